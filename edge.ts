@@ -77,7 +77,7 @@ export type { ServiceDefinition } from "./runtime/model/definition.ts";
 export { type ErrorDetail, MuonError, type Status } from "./runtime/model/errors.ts";
 export type { ReadOptions, RecordOptions, StoredEvent } from "./runtime/model/event.ts";
 export { bytesOfText, textOfBytes } from "./runtime/util/binary_text.ts";
-export type { Input } from "./runtime/model/input.ts";
+export type { Input } from "./runtime/model/schema/input.ts";
 export type { Handler, Interceptor, Invocation } from "./runtime/model/interceptor.ts";
 export type { Resource } from "./runtime/model/resource.ts";
 export { bind } from "./runtime/model/bind.ts";

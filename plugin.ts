@@ -48,8 +48,8 @@ export {
   parseRecord,
   type ServiceRecord,
   type ValueRecord,
-} from "./runtime/model/record.ts";
-export { mergeRecords } from "./runtime/model/record_set.ts";
+} from "./runtime/model/record/record.ts";
+export { mergeRecords } from "./runtime/model/record/record_set.ts";
 
 // Brokers.
 export type { ScheduledMessage, ScheduledMessages, ScheduledQuery } from "./runtime/broker/scheduled.ts";
@@ -125,7 +125,7 @@ export type { Peer } from "./runtime/system/host.ts";
 
 // What the endpoints `Debug.Describe`, `Debug.Health` and `Debug.Stats` of every service return.
 export type { Description, EndpointDescription, Health, Stats } from "./runtime/server/debug.ts";
-export { type BreakingChange, breakingChanges } from "./runtime/model/breaking_changes.ts";
+export { type BreakingChange, breakingChanges } from "./runtime/model/schema/breaking_changes.ts";
 
 // What all of them use.
 export { type Clock, sleep, type Timer, type TimerOptions } from "./runtime/system/clock.ts";
@@ -135,5 +135,5 @@ export { Metadata, type MetadataInit } from "./runtime/model/metadata.ts";
 export type { Files, Platform, System } from "./runtime/system/platform.ts";
 export type { CallPolicy, Limits } from "./runtime/model/policy.ts";
 export type { PolicyProvider } from "./runtime/model/policy_provider.ts";
-export type { AnySchema, StandardSchemaV1 } from "./runtime/model/schema.ts";
+export type { AnySchema, StandardSchemaV1 } from "./runtime/model/schema/schema.ts";
 export type { ResourceFact, ResourceReport } from "./runtime/model/resource.ts";

@@ -60,6 +60,6 @@ export {
 } from "./testing/virtual_platform.ts";
 export { VirtualNetwork } from "./testing/virtual_network.ts";
 export { type Random, seeded } from "./runtime/system/random.ts";
-export { type BreakingChange, breakingChanges } from "./runtime/model/breaking_changes.ts";
-export { type DataChange, type DataChanges, dataChanges } from "./runtime/model/data_changes.ts";
+export { type BreakingChange, breakingChanges } from "./runtime/model/schema/breaking_changes.ts";
+export { type DataChange, type DataChanges, dataChanges } from "./runtime/model/schema/data_changes.ts";
 export type { Description } from "./runtime/server/debug.ts";

@@ -12,7 +12,7 @@ import type { HttpOptions } from "../runtime/model/http_route.ts";
 import type { Interceptor } from "../runtime/model/interceptor.ts";
 import type { RetryPolicy } from "../runtime/model/policy.ts";
 import type { AnyResource } from "../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import type { MaybeSchema } from "./types.ts";
 
 /** Options of `@Service`. */

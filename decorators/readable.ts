@@ -10,7 +10,7 @@ import type {
   SubscriptionDefinition,
 } from "../runtime/model/definition.ts";
 import type { Interceptor } from "../runtime/model/interceptor.ts";
-import type { AnySchema } from "../runtime/model/schema.ts";
+import type { AnySchema } from "../runtime/model/schema/schema.ts";
 
 /**
  * Freezes a definition. `JSON.stringify` and `console.log`, on Deno, Bun and Node, then show the name of a schema's

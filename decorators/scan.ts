@@ -31,7 +31,7 @@ import { type AnyResource, usesProblem } from "../runtime/model/resource.ts";
 import { implementationProblems, implemented } from "./implemented.ts";
 import { type Class, descriptorOf, lineage, nameOf } from "./reflect.ts";
 import { readable } from "./readable.ts";
-import { schemaProblem } from "../runtime/model/schema.ts";
+import { schemaProblem } from "../runtime/model/schema/schema.ts";
 import { type MemberNote, type MethodNote, ownNotes, type ServiceNote, type SubscribeNote } from "./bag.ts";
 import type { ServiceOf } from "./types.ts";
 

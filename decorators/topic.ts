@@ -6,7 +6,7 @@
 
 import type { Topic } from "../runtime/model/context.ts";
 import { checkTopicName } from "../runtime/model/definition.ts";
-import { isSchema, type StandardSchemaV1 } from "../runtime/model/schema.ts";
+import { isSchema, type StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 
 /**
  * Creates a topic with a schema for its events. `@Subscribe` and `publish` are checked against it.

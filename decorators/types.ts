@@ -9,8 +9,8 @@ import type { DeliveryResult } from "../runtime/broker/broker.ts";
 import type { Context } from "../runtime/model/context.ts";
 import type { DataOf, DeclaredBy } from "../runtime/model/declared_errors.ts";
 import type { Kind } from "../runtime/model/endpoint.ts";
-import type { Returned, Sendable } from "../runtime/model/input.ts";
-import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema.ts";
+import type { Returned, Sendable } from "../runtime/model/schema/input.ts";
+import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 
 /** A unary method. */
 export type UnaryHandler<I, O> = (input: I, ctx: Context) => O | Promise<O>;

@@ -35,7 +35,7 @@ export type {
   Node,
   /** @deprecated Import it from `@muon/muon/plugin`. */
   ServiceRecord,
-} from "../runtime/model/record.ts";
+} from "../runtime/model/record/record.ts";
 export type {
   /** @deprecated Import it from `@muon/muon/plugin`. */
   Candidate,

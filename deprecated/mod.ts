@@ -73,7 +73,7 @@ export type {
 export type {
   /** @deprecated Import it from `@muon/muon/plugin`. */
   EndpointDescription,
-} from "../runtime/model/description.ts";
+} from "../runtime/model/schema/description.ts";
 export type {
   /** @deprecated It has no public successor. */
   Kind,
@@ -99,17 +99,17 @@ export {
   parseRecord,
   /** @deprecated Import it from `@muon/muon/plugin`. */
   type ValueRecord,
-} from "../runtime/model/record.ts";
+} from "../runtime/model/record/record.ts";
 export {
   /** @deprecated Import it from `@muon/muon/plugin`. */
   mergeRecords,
-} from "../runtime/model/record_set.ts";
+} from "../runtime/model/record/record_set.ts";
 export type {
   /** @deprecated Import it from `@muon/muon/plugin`. */
   AnySchema,
   /** @deprecated Import it from `@muon/muon/plugin`. */
   StandardSchemaV1,
-} from "../runtime/model/schema.ts";
+} from "../runtime/model/schema/schema.ts";
 export {
   /** @deprecated Import it from `@muon/muon/registry/cache`. */
   type CachedRegistry,

@@ -5,7 +5,7 @@
  */
 
 import type { Topic } from "../runtime/model/context.ts";
-import type { StandardSchemaV1 } from "../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import type { Clock } from "../runtime/system/clock.ts";
 import type { Logger } from "../runtime/system/log.ts";
 import { redactFields } from "../runtime/system/redact.ts";

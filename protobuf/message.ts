@@ -16,7 +16,7 @@ import {
 } from "@bufbuild/protobuf";
 import { type Marshal, PROTOBUF, type TypeInfo } from "../runtime/codec/codec.ts";
 import { valueText } from "../runtime/model/errors.ts";
-import type { StandardSchemaV1 } from "../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
 import { fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { isBytes, toBase64 } from "../runtime/util/bytes.ts";

@@ -7,7 +7,7 @@
 import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { untilAborted } from "../../runtime/util/async.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { EndpointRecord, ServiceRecord } from "../../runtime/model/record.ts";
+import type { EndpointRecord, ServiceRecord } from "../../runtime/model/record/record.ts";
 import { nearest } from "../../runtime/util/suggest.ts";
 import { matches, namesMethod, type Rule } from "./rules.ts";
 

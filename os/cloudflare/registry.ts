@@ -6,7 +6,7 @@
 
 import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { definePlugin, type PluginDefinition } from "../../runtime/plugin/plugin.ts";
 import { createFollowedRegistry, type FollowedBackend } from "../../runtime/registry/followed.ts";
 import { bindingOf, bindingsOf, type Fetcher, missingService, SERVICES } from "./bindings.ts";

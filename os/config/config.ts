@@ -6,7 +6,7 @@
 
 import { counted } from "../../runtime/client/detachment.ts";
 import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
-import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { checkName } from "../store/names.ts";
 import { LiveConfig } from "./live.ts";
 

@@ -6,7 +6,7 @@
 
 import { messageOf, MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { isSecret, redact, REDACTED } from "../../runtime/system/redact.ts";
 import { untilAborted } from "../../runtime/util/async.ts";

@@ -8,7 +8,7 @@ import { messageOf } from "../../runtime/model/errors.ts";
 import { type CallPolicy, callPolicyOf } from "../../runtime/model/policy.ts";
 import type { PolicyProvider } from "../../runtime/model/policy_provider.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { withoutNull } from "../../runtime/util/without_null.ts";
 import { isOsService } from "../auth/auth.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { dateOf } from "../../runtime/model/json_input.ts";
-import type { Shape } from "../../runtime/model/json_shape.ts";
+import { dateOf } from "../../runtime/model/schema/json_input.ts";
+import type { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { isPlainObject } from "../freeze.ts";
 
 /** A setting as its source has typed it, and as it was written if that is known. */

@@ -4,13 +4,13 @@
  * @module
  */
 
-import { Shape } from "../../runtime/model/json_shape.ts";
+import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import {
   jsonSchema,
   type StandardIssue,
   type StandardResult,
   type StandardSchemaV1,
-} from "../../runtime/model/schema.ts";
+} from "../../runtime/model/schema/schema.ts";
 import { deepFreeze, isPlainObject } from "../freeze.ts";
 import { read, type Reading, READINGS } from "./readings.ts";
 import type { Layer } from "./sources.ts";

@@ -7,7 +7,7 @@
 import type { Topic } from "../../runtime/model/context.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { isPlainObject } from "../freeze.ts";

@@ -6,8 +6,8 @@
  */
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
-import { RecordWatch, type RecordWatchOptions } from "../../runtime/model/record_watch.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import { RecordWatch, type RecordWatchOptions } from "../../runtime/model/record/record_watch.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import {

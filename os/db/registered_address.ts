@@ -8,8 +8,8 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { DATABASES } from "../../runtime/model/foreign_nodes.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import { DATABASES } from "../../runtime/model/record/foreign_nodes.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 
 /** The built-in stores that have no server of their own. No record may choose one. */

@@ -8,7 +8,7 @@ import type { Client } from "../../runtime/model/call.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";

@@ -6,10 +6,10 @@
 
 import { counted } from "../../runtime/client/detachment.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
-import { declareBucket } from "../../runtime/model/declared_buckets.ts";
+import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import {
   type Bucket,

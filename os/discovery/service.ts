@@ -8,7 +8,7 @@
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { isObject, type ServiceRecord } from "../../runtime/model/record.ts";
+import { isObject, type ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import {
   DISCOVERY,

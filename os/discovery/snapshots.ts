@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { Snapshot, SnapshotRequest } from "../../runtime/registry/muon/snapshot.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";

@@ -9,7 +9,7 @@ import type { Caller } from "../../runtime/model/context.ts";
 import { checkTopicName, isPattern } from "../../runtime/model/definition.ts";
 import { isOfCall, MuonError } from "../../runtime/model/errors.ts";
 import type { ReadFrom } from "../../runtime/model/event.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { traceIdOf, TRACEPARENT } from "../../runtime/model/trace.ts";
 import { withoutCredentials } from "../../runtime/events/event_credentials.ts";
 import type { Clock } from "../../runtime/system/clock.ts";

@@ -8,7 +8,7 @@
  */
 
 import { type Announcement, announcementIn, verified } from "../../runtime/edge/push_wire.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { type EdgeKey, PROOF_AGE } from "../../runtime/system/edge_key.ts";
 import { kv } from "../kv/bucket.ts";

@@ -19,7 +19,7 @@ import {
   subscriptionName,
 } from "../../runtime/edge/push_wire.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
-import { RecordWatch } from "../../runtime/model/record_watch.ts";
+import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";

@@ -12,7 +12,7 @@ import {
   type PushResponse,
 } from "../../runtime/edge/push_wire.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
-import { isObject } from "../../runtime/model/record.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { EDGE_PROOF, type EdgeKey } from "../../runtime/system/edge_key.ts";
 import { neverConnected } from "../../runtime/system/fetch.ts";

@@ -12,7 +12,7 @@ import { checkTopicName, isPattern } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { checkedHeader } from "../auth/reserved_keys.ts";
 import { ANY_TEXT, type Field, fields, numberIn, optional, PAIRS, textFor } from "../service/fields.ts";

@@ -6,10 +6,10 @@
  */
 
 import type { Topic } from "../../runtime/model/context.ts";
-import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record.ts";
-import { RecordWatch } from "../../runtime/model/record_watch.ts";
+import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record/record.ts";
+import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { untilAborted } from "../../runtime/util/async.ts";

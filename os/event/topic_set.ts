@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { isObject } from "../../runtime/model/record.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import type { EventQuery, EventRecord, EventSetQuery } from "./event.ts";

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 
 /** A value that is ready to be written. */

@@ -7,7 +7,7 @@
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
-import { validate } from "../../runtime/model/schema.ts";
+import { validate } from "../../runtime/model/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { ORIGINAL_PEER, type WatchedPeer } from "../../runtime/server/shortcuts.ts";
 import { ipOf } from "../../runtime/system/peer_address.ts";

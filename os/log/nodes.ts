@@ -5,7 +5,7 @@
  */
 
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecordedLine } from "../../runtime/model/span.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { followLines } from "../nodes/follow_lines.ts";

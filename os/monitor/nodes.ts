@@ -5,9 +5,9 @@
  */
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record.ts";
-import { compare } from "../../runtime/model/record_set.ts";
-import { RecordWatch } from "../../runtime/model/record_watch.ts";
+import { BROKER_SERVICE, type ServiceRecord } from "../../runtime/model/record/record.ts";
+import { compare } from "../../runtime/model/record/record_set.ts";
+import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
@@ -15,7 +15,7 @@ import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { askEach, nameOf, type Place, placesOf } from "../nodes/places.ts";
 import type { Monitor, NodeChange, NodeHealth, NodeStats, ServiceHealth } from "./monitor.ts";
 import { checkNode, type Finding, statsOf } from "./probe.ts";
-import { hasProtocol } from "../../runtime/model/foreign_nodes.ts";
+import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
 
 /** Longest time between two checks of a node, in ms. Up to a fifth less, at random, spreads the checks. */
 const INTERVAL = 10_000;

@@ -6,7 +6,7 @@
 
 import type { Caller } from "../../runtime/model/context.ts";
 import { isMisdirected, MuonError, textOf } from "../../runtime/model/errors.ts";
-import { isObject } from "../../runtime/model/record.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import { callTo, isOnEdge, lacksEndpoint, nameOf, type Place } from "../nodes/places.ts";
 import type { NodeHealth, NodeStats } from "./monitor.ts";
 

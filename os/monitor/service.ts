@@ -7,7 +7,7 @@
 import type { Context, Topic } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Routes } from "../../runtime/service/routes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { isHostPort } from "../../runtime/system/host_port.ts";

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { RecordedLine } from "../../runtime/model/span.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { untilAborted } from "../../runtime/util/async.ts";

@@ -6,9 +6,9 @@
 
 import type { CallOptions } from "../../runtime/model/call.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { isDatabase, namesNoProtocol } from "../../runtime/model/foreign_nodes.ts";
-import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../runtime/model/record.ts";
-import type { RecordReader } from "../../runtime/model/record_watch.ts";
+import { isDatabase, namesNoProtocol } from "../../runtime/model/record/foreign_nodes.ts";
+import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../runtime/model/record/record.ts";
+import type { RecordReader } from "../../runtime/model/record/record_watch.ts";
 import { EDGE_NODE } from "../../runtime/system/edge_key.ts";
 
 /** Nodes that are asked at a time. */

@@ -5,8 +5,8 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { isObject, type ServiceRecord } from "../../runtime/model/record.ts";
-import { compare } from "../../runtime/model/record_set.ts";
+import { isObject, type ServiceRecord } from "../../runtime/model/record/record.ts";
+import { compare } from "../../runtime/model/record/record_set.ts";
 import type { Recent, RecentRequest, RecordedLine, Span } from "../../runtime/model/span.ts";
 import { NODE_TIMEOUT, type NodeAccess, streamAsOwner } from "./owner_call.ts";
 import { askEach, lacksEndpoint, nameOf, type NodeName, type Place, processesOf } from "./places.ts";

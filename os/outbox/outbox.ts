@@ -15,7 +15,7 @@ import { checkEventId } from "../../runtime/model/event.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";

@@ -12,7 +12,7 @@ import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
 import { checkSingleTopic } from "../../runtime/model/definition.ts";
 import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { encodeEvent } from "../../runtime/events/event_codec.ts";
 import {

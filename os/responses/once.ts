@@ -16,7 +16,7 @@ import {
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { refusedValueOf } from "../../runtime/model/schema.ts";
+import { refusedValueOf } from "../../runtime/model/schema/schema.ts";
 import { unlistedMetadata } from "./changing_fields.ts";
 import { type Ending, ID, idempotencyKeys } from "./claims.ts";
 import { digest } from "./digest.ts";

@@ -8,7 +8,7 @@ import type { Client, Credentials } from "../../runtime/model/call.ts";
 import type { Caller } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { Node } from "../../runtime/model/record.ts";
+import type { Node } from "../../runtime/model/record/record.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";

@@ -5,8 +5,8 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Node } from "../../runtime/model/record.ts";
-import { RecordWatch } from "../../runtime/model/record_watch.ts";
+import type { Node } from "../../runtime/model/record/record.ts";
+import { RecordWatch } from "../../runtime/model/record/record_watch.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { ownerOf } from "../../runtime/selector/rendezvous.ts";
 

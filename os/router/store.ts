@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { type AuthorOptions, Changes, changeTopic } from "../changes.ts";
 import { Documents } from "../kv/documents.ts";
 import { stores } from "../kv/stores.ts";

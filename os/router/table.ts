@@ -6,10 +6,10 @@
 
 import { checkServiceName } from "../../runtime/model/definition.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
-import { isObject } from "../../runtime/model/record.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
+import { parseVersionRange } from "../../runtime/model/record/version.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Weight } from "../../runtime/model/selection.ts";
-import { parseVersionRange } from "../../runtime/model/version.ts";
 import type { Random } from "../../runtime/system/random.ts";
 import { checked, type Field, fields, numberIn, optional, PAIRS, TEXT, textFor } from "../service/fields.ts";
 import type { Load, NewRoute, Route, RouteKey } from "./router.ts";

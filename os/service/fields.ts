@@ -4,8 +4,8 @@
  * @module
  */
 
-import { isObject } from "../../runtime/model/record.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 
 /** What one field of an input must be. */
 export interface Field {

@@ -5,7 +5,7 @@
  */
 
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecentRequest, Span } from "../../runtime/model/span.ts";
 import { nameOf, recordsOf } from "../nodes/places.ts";
 import {

@@ -12,7 +12,7 @@ import { timeoutProblem } from "../../runtime/model/definition.ts";
 import type { ServiceContract } from "../../runtime/model/endpoint.ts";
 import { MuonError, ofCall } from "../../runtime/model/errors.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
-import type { Returned, Sendable } from "../../runtime/model/input.ts";
+import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { memberOf } from "./endpoints.ts";

@@ -6,9 +6,9 @@
 
 import type { Parsed } from "../../decorators/types.ts";
 import type { Context } from "../../runtime/model/context.ts";
-import type { Sendable } from "../../runtime/model/input.ts";
 import type { RetryPolicy } from "../../runtime/model/policy.ts";
-import type { AnySchema } from "../../runtime/model/schema.ts";
+import type { Sendable } from "../../runtime/model/schema/input.ts";
+import type { AnySchema } from "../../runtime/model/schema/schema.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 
 /** The signals of a workflow: the schema of each signal's data, by name. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { validate } from "../../runtime/model/schema.ts";
+import { validate } from "../../runtime/model/schema/schema.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
 import type { EngineParts } from "./parts.ts";

@@ -8,7 +8,7 @@ import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
-import { validate } from "../../runtime/model/schema.ts";
+import { validate } from "../../runtime/model/schema/schema.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { CONFLICT } from "../kv/turns.ts";
 import { digest } from "../responses/digest.ts";

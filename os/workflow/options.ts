@@ -10,8 +10,8 @@ import { errorsProblem } from "../../runtime/model/error_options.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { type Interceptor, interceptorsProblem } from "../../runtime/model/interceptor.ts";
 import { checkNames, numbersOf } from "../../runtime/model/policy.ts";
-import { isObject } from "../../runtime/model/record.ts";
-import { schemaProblem } from "../../runtime/model/schema.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
+import { schemaProblem } from "../../runtime/model/schema/schema.ts";
 import { isName } from "../store/names.ts";
 import type { Signals } from "./flow.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { accepts, type AnySchema, jsonSchema } from "../../runtime/model/schema.ts";
+import { accepts, type AnySchema, jsonSchema } from "../../runtime/model/schema/schema.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type Field, fields, oneOf } from "../service/fields.ts";
 import { isKey } from "../store/names.ts";

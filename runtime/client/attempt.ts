@@ -8,7 +8,7 @@ import type { Marshal } from "../codec/codec.ts";
 import { isDebug } from "../model/definition.ts";
 import { MuonError, ofCall } from "../model/errors.ts";
 import { Metadata } from "../model/metadata.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import type { Traced } from "../model/trace.ts";
 import type { Pick } from "../selector/selector.ts";
 import type {

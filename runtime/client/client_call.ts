@@ -17,7 +17,7 @@ import { isMisdirected, isRefused, MuonError, type Where } from "../model/errors
 import type { Invocation } from "../model/interceptor.ts";
 import { Metadata } from "../model/metadata.ts";
 import { backoff } from "../model/policy.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import { IDEMPOTENCY_KEY } from "../model/idempotency.ts";
 import { isRenewal } from "../model/renewal.ts";
 import type { Resource } from "../model/resource.ts";

@@ -10,7 +10,7 @@ import { Metadata } from "../model/metadata.ts";
 import type { Platform } from "../system/platform.ts";
 import { fixedPolicy } from "../model/policy_provider.ts";
 import { seeded } from "../system/random.ts";
-import type { Node, ServiceRecord } from "../model/record.ts";
+import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { Outcome, Selector } from "../selector/selector.ts";
 import type {
   ClientStream,

@@ -7,14 +7,14 @@
  * @module
  */
 
-import { breakingChanges, type DescribedService } from "../model/breaking_changes.ts";
+import { breakingChanges, type DescribedService } from "../model/schema/breaking_changes.ts";
 import type { Clock } from "../system/clock.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import { describeEndpoint, schemaHash } from "../model/description.ts";
+import { describeEndpoint, schemaHash } from "../model/schema/description.ts";
 import type { Candidate, Filter } from "../model/selection.ts";
 import type { Logger } from "../system/log.ts";
-import { hasEndpoint } from "../model/node_endpoints.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import { hasEndpoint } from "../model/record/node_endpoints.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 
 /** Time in ms after which a failed request for the schemas of a version may be repeated. */
 const ASK_AGAIN = 10_000;

@@ -7,11 +7,11 @@
 
 import type { Clock, Timer } from "../system/clock.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
-import { SERVER_NAMES } from "../model/foreign_nodes.ts";
-import { UNKNOWN_PROTOCOL } from "../model/foreign_nodes.ts";
+import { SERVER_NAMES } from "../model/record/foreign_nodes.ts";
+import { UNKNOWN_PROTOCOL } from "../model/record/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { RunInContext } from "../system/platform.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import type { CallHandler, Connection, DialOptions, Transport } from "../transport/transport.ts";
 import type { HeadersFor } from "./edge_proofs.ts";
 import { type CalledMethod, chooseConnection, isCrowded, type OwnedConnection } from "./extra_connections.ts";

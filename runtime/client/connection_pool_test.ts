@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import type { MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import type { Connection, Transport } from "../transport/transport.ts";
 import { CONNECTION_IDLE, ConnectionPool } from "./connection_pool.ts";
 

@@ -7,7 +7,7 @@
 import { MuonError } from "../model/errors.ts";
 import { isHostPort } from "../system/host_port.ts";
 import { redact } from "../system/log.ts";
-import type { Node, ServiceRecord } from "../model/record.ts";
+import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { Pick } from "../selector/selector.ts";
 
 /** Key in the metadata of a node that a call has named by its address. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import type { Clock } from "../system/clock.ts";
 import { EDGE_NODE, EDGE_PROOF, EdgeKey, PROOF_AGE } from "../system/edge_key.ts";
 import type { DialOptions } from "../transport/transport.ts";

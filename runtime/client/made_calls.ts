@@ -8,7 +8,7 @@ import { CallStats } from "../model/call_stats.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import { isDebug } from "../model/definition.ts";
 import type { MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import { StatsTable } from "../model/stats_table.ts";
 import { Senders } from "../model/senders.ts";

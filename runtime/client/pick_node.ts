@@ -6,7 +6,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { DATABASES, isDatabase } from "../model/foreign_nodes.ts";
+import { DATABASES, isDatabase } from "../model/record/foreign_nodes.ts";
 import type { PickContext } from "../model/selection.ts";
 import type { Pick } from "../selector/selector.ts";
 import { untilAborted } from "../util/async.ts";

@@ -5,7 +5,7 @@
  */
 
 import { type Attempt, isMisdirected, type MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 
 /**
  * Whether a failed call may be retried. It may if it certainly did not run, or if the endpoint is idempotent and the

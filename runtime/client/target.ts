@@ -20,7 +20,7 @@ import {
 } from "../model/idempotency.ts";
 import type { PickContext } from "../model/selection.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
-import type { Node, ServiceRecord } from "../model/record.ts";
+import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { RequestHeader } from "../transport/transport.ts";
 import { unknownName } from "../util/suggest.ts";
 import { withoutNull } from "../util/without_null.ts";

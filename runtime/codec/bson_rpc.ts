@@ -5,9 +5,9 @@
  */
 
 import { messageOf, MuonError } from "../model/errors.ts";
-import { type Replacement, replaceScalars } from "../model/json_input.ts";
-import { Shape } from "../model/json_shape.ts";
-import { type AnySchema, jsonSchema } from "../model/schema.ts";
+import { type Replacement, replaceScalars } from "../model/schema/json_input.ts";
+import { Shape } from "../model/schema/json_shape.ts";
+import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
 import { readDocument, writeDocument } from "../util/go_bson.ts";
 import { serializable } from "../util/serializable.ts";

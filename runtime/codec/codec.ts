@@ -5,7 +5,7 @@
  */
 
 import type { ProtoFile } from "../model/proto_file.ts";
-import type { AnySchema } from "../model/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 
 /** Content type of protobuf's binary format. */
 export const PROTOBUF = "application/protobuf";

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { AnySchema } from "../model/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 import { type Codec, joinMarshals, type Marshal, type PackingLimits, typeOf } from "./codec.ts";
 
 /** Encodes and decodes packed CBOR. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isObject, shown } from "../model/record.ts";
+import { isObject, shown } from "../model/record/record.ts";
 import type { Platform } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
 import { didYouMean } from "../util/suggest.ts";

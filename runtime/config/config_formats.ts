@@ -6,7 +6,7 @@
 
 import type { Scalar } from "yaml";
 import { messageOf } from "../model/errors.ts";
-import { isObject } from "../model/record.ts";
+import { isObject } from "../model/record/record.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
 import { fileJson, fileText, pastedIn } from "../util/text_file.ts";
 import { UsageError } from "./usage_error.ts";

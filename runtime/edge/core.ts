@@ -10,7 +10,7 @@ import type { Context } from "../model/context.ts";
 import { DESTINATIONS, ORIGINAL_PEER, type WatchedPeer } from "../server/shortcuts.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { createServerWith, type Server } from "../server/server.ts";
 import { checkGuards } from "../server/guards.ts";

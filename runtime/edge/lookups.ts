@@ -6,7 +6,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "../registry/registry.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";

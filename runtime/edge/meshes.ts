@@ -13,7 +13,7 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import { limitsOf } from "../model/policy.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { Resource } from "../model/resource.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";

@@ -9,7 +9,7 @@ import type { BrokerAbilities } from "../broker/broker.ts";
 import type { CallOptions, Credentials } from "../model/call.ts";
 import type { Caller } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import { type Channel, channelOf } from "../registry/muon/channel.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Clock } from "../system/clock.ts";

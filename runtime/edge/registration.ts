@@ -5,7 +5,7 @@
  */
 
 import { messageOf } from "../model/errors.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";

@@ -16,7 +16,7 @@ import {
 import { HttpPublisher } from "../broker/http/publisher.ts";
 import type { Caller } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
-import { BROKER_SERVICE } from "../model/record.ts";
+import { BROKER_SERVICE } from "../model/record/record.ts";
 import { definePlugin, type PluginContext } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import { OWN_PARTS } from "../mesh/own_parts.ts";

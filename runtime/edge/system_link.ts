@@ -7,7 +7,7 @@
 import type { Broker } from "../broker/broker.ts";
 import { messageOf } from "../model/errors.ts";
 import { limitsOf } from "../model/policy.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { Advertised, ConfiguredPlugin } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import { checkNamespaceOf, createPart, type PartContext } from "../mesh/create_plugin.ts";

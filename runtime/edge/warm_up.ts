@@ -11,7 +11,7 @@
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { declareRoutes } from "../model/http_route.ts";
-import type { AnySchema } from "../model/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 import type { Handled } from "../server/served.ts";
 import { SILENT } from "../system/log.ts";
 import type { System } from "../system/platform.ts";

@@ -14,7 +14,7 @@ import type { RecordOptions } from "../model/event.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
-import type { AnySchema } from "../model/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 import { fromBase64, toBase64 } from "../util/bytes.ts";
 import { isJsonValue } from "../util/json.ts";
 import { checkFormat } from "../model/stored_format.ts";

@@ -11,7 +11,7 @@ import { messageOf, MuonError } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
 import { type Handler, intercept, type Interceptor, interceptorsProblem } from "../model/interceptor.ts";
 import { mayWrite, roundMs, writes } from "../system/log.ts";
-import { type AnySchema, validate } from "../model/schema.ts";
+import { type AnySchema, validate } from "../model/schema/schema.ts";
 import type { OpenSpan, SpanEnd, SpanRecorder } from "../model/span.ts";
 import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import { joinSpan } from "../server/call_span.ts";

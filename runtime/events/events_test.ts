@@ -12,7 +12,7 @@ import { MuonError } from "../model/errors.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import { lineLogger } from "../system/log.ts";
 import { Metadata } from "../model/metadata.ts";
-import type { AnySchema } from "../model/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 import type { Outgoing } from "../server/server_call.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";

@@ -31,7 +31,7 @@ import { FENCE, Metadata } from "../model/metadata.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames, LIMITS } from "../model/policy.ts";
-import { type AnySchema, schemaProblem, validate } from "../model/schema.ts";
+import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.ts";
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";

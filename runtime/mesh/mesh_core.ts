@@ -39,7 +39,7 @@ import { limitsOf } from "../model/policy.ts";
 import { checkedPolicy, fixedPolicy, isProvider, type PolicyProvider } from "../model/policy_provider.ts";
 import type { Resource } from "../model/resource.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { StandardSchemaV1 } from "../model/schema.ts";
+import type { StandardSchemaV1 } from "../model/schema/schema.ts";
 import { probeReadiness } from "../selector/registry_selector.ts";
 import type { Traffic } from "../server/debug.ts";
 import type { Outgoing, Parent } from "../server/server_call.ts";

@@ -5,10 +5,10 @@
  * @module
  */
 
-import { hasEndpoint } from "../model/node_endpoints.ts";
+import { hasEndpoint } from "../model/record/node_endpoints.ts";
 import type { NearPick } from "../client/client_core.ts";
 import type { Filter, PickContext } from "../model/selection.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { CallHandler, Connection, Listener, Transport } from "../transport/transport.ts";
 import { until } from "./phases.ts";
 

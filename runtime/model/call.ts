@@ -7,7 +7,7 @@
 import type { Declared } from "./declared_errors.ts";
 import type { MuonError } from "./errors.ts";
 import type { Decision, Filter, Strategy, Weight } from "./selection.ts";
-import type { Returned, Sendable } from "./input.ts";
+import type { Returned, Sendable } from "./schema/input.ts";
 import type { Metadata, MetadataInit } from "./metadata.ts";
 
 /** Options of a call, the second argument of a client's methods. */

@@ -11,8 +11,8 @@ import type { Peer } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { Metadata, MetadataInit } from "./metadata.ts";
-import type { RecordReader } from "./record_watch.ts";
-import type { StandardSchemaV1 } from "./schema.ts";
+import type { RecordReader } from "./record/record_watch.ts";
+import type { StandardSchemaV1 } from "./schema/schema.ts";
 
 /** A topic with the schema of its events. */
 export interface Topic<S extends StandardSchemaV1 = StandardSchemaV1> {

@@ -6,7 +6,7 @@
  */
 
 import { declaredOf } from "./declared_detail.ts";
-import type { AnySchema, StandardSchemaV1 } from "./schema.ts";
+import type { AnySchema, StandardSchemaV1 } from "./schema/schema.ts";
 
 /** The statuses that a declared error can have. The others mean that a node or the network has failed. */
 export const DECLARABLE = [

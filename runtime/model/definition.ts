@@ -15,7 +15,7 @@ import type { JobDefinition } from "./job.ts";
 import { type RetryPolicy, retryPolicyOf } from "./policy.ts";
 import type { ProtoFile } from "./proto_file.ts";
 import { type AnyResource, usesProblem } from "./resource.ts";
-import type { AnySchema } from "./schema.ts";
+import type { AnySchema } from "./schema/schema.ts";
 
 export type { Kind };
 

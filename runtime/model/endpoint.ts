@@ -5,7 +5,7 @@
  */
 
 import type { ErrorDeclarations } from "./declared_errors.ts";
-import type { AnySchema } from "./schema.ts";
+import type { AnySchema } from "./schema/schema.ts";
 
 /** Which side of a call streams: neither, the server, the client, or both. */
 export type Kind = "unary" | "server" | "client" | "bidi";

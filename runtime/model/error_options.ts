@@ -6,7 +6,7 @@
 
 import { DECLARABLE } from "./declared_errors.ts";
 import { STATUSES, valueText } from "./errors.ts";
-import { schemaProblem } from "./schema.ts";
+import { schemaProblem } from "./schema/schema.ts";
 
 /** Returns what is wrong with `errors`, or `undefined` if it is valid or missing. */
 export function errorsProblem(holder: { readonly errors?: unknown }): string | undefined {

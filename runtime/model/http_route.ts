@@ -8,8 +8,8 @@ import type { ServiceDefinition } from "./definition.ts";
 import type { Endpoint } from "./endpoint.ts";
 import { valueText } from "./errors.ts";
 import { checkStatus, isChoosableStatus } from "./http_response.ts";
-import { Shape } from "./json_shape.ts";
-import { jsonSchema } from "./schema.ts";
+import { Shape } from "./schema/json_shape.ts";
+import { jsonSchema } from "./schema/schema.ts";
 
 /** The HTTP methods that a route can have. */
 export const HTTP_METHODS = ["GET", "POST", "PUT", "PATCH", "DELETE"] as const;

@@ -8,7 +8,7 @@ import type { Context, Resource, Values } from "./context.ts";
 import type { Endpoint, Kind } from "./endpoint.ts";
 import { textOf } from "./errors.ts";
 import type { Metadata } from "./metadata.ts";
-import type { Node } from "./record.ts";
+import type { Node } from "./record/record.ts";
 import type { Filter, Weight } from "./selection.ts";
 
 /** A call, a stream or an event that passes through interceptors. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Node, ServiceRecord } from "./record.ts";
+import type { Node, ServiceRecord } from "./record/record.ts";
 
 /** A node that may be picked, with what this process knows of its health. */
 export interface Candidate {

@@ -5,7 +5,7 @@
  */
 
 import type { Context } from "./context.ts";
-import type { AnySchema } from "./schema.ts";
+import type { AnySchema } from "./schema/schema.ts";
 
 /** In the metadata of an endpoint: the name of the workflow that it belongs to. */
 export const WORKFLOW = "muon_workflow";

@@ -32,7 +32,7 @@ import { ProtoShop } from "../../tests/fixtures/proto_shop.ts";
 import { buf } from "../../toolkit/codegen/buf.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { PROTOBUF } from "../codec/codec.ts";
-import type { AnySchema } from "../model/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 import { derive } from "./derive.ts";
 import { compileFile } from "./descriptor.ts";
 import { fieldNumber, SchemaTypes } from "./schema_types.ts";

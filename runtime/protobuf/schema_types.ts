@@ -6,8 +6,8 @@
 
 import { pascalCase } from "../model/definition.ts";
 import { identifierOf, type ProtoFile } from "../model/proto_file.ts";
-import { accepts, type AnySchema, jsonSchema } from "../model/schema.ts";
-import { pointed } from "../model/value_record.ts";
+import { pointed } from "../model/record/value_record.ts";
+import { accepts, type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
 import { camelCase, fieldName, shortName } from "./descriptor.ts";
 import { type Field, hasFields, MessageType } from "./message_type.ts";

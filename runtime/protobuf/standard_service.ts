@@ -6,7 +6,7 @@
 
 import { PROTOBUF, type TypeInfo } from "../codec/codec.ts";
 import { DEFAULT_VERSION, type Kind, type ServiceDefinition } from "../model/definition.ts";
-import type { AnySchema } from "../model/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 import { compileFile, type FileDeclaration } from "./descriptor.ts";
 import type { MessageType } from "./message_type.ts";
 

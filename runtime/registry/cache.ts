@@ -8,8 +8,8 @@ import { messageOf, MuonError } from "../model/errors.ts";
 import { untilAborted } from "../util/async.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
-import { RecordWatch } from "../model/record_watch.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import { RecordWatch } from "../model/record/record_watch.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import { RecordHub } from "./hub.ts";
 import type { ExpiredRecords, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 

@@ -5,7 +5,7 @@ import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
 import { MuonError } from "../model/errors.ts";
 import { lineLogger } from "../system/log.ts";
 import { seeded } from "../system/random.ts";
-import { GRACE } from "../model/record_watch.ts";
+import { GRACE } from "../model/record/record_watch.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createCachedRegistry } from "./cache.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "./memory.ts";

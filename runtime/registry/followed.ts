@@ -6,8 +6,8 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { ServiceRecord } from "../model/record.ts";
-import { mergeRecords } from "../model/record_set.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
+import { mergeRecords } from "../model/record/record_set.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import { untilAborted } from "../util/async.ts";

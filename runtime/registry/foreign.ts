@@ -6,8 +6,8 @@
  */
 
 import { BOOLEAN } from "../engine/address.ts";
-import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../model/foreign_nodes.ts";
-import type { Node, ServiceRecord } from "../model/record.ts";
+import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../model/record/foreign_nodes.ts";
+import type { Node, ServiceRecord } from "../model/record/record.ts";
 
 /** The metadata by which transports recognise each protocol. */
 const PROTOCOLS: ReadonlyMap<string, Node["metadata"]> = new Map<string, Node["metadata"]>([

@@ -6,8 +6,8 @@
 
 import { MuonError } from "../model/errors.ts";
 import { PushIterator } from "../util/push_iterator.ts";
-import { applyChange, compare, diffRecord, type RecordChange } from "../model/record_set.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import { applyChange, compare, diffRecord, type RecordChange } from "../model/record/record_set.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { RegistryEvent, WatchOptions } from "./registry.ts";
 
 interface Watcher {

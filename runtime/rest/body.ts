@@ -5,8 +5,8 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { Shape } from "../model/json_shape.ts";
 import type { Limits } from "../model/policy.ts";
+import type { Shape } from "../model/schema/json_shape.ts";
 import type { Clock } from "../system/clock.ts";
 import type { BareRequest } from "../system/host.ts";
 import { readSized } from "../util/body.ts";

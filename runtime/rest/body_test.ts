@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Shape } from "../model/json_shape.ts";
 import { LIMITS } from "../model/policy.ts";
+import { Shape } from "../model/schema/json_shape.ts";
 import { utf8 } from "../util/bytes.ts";
 import { decodeBody } from "./body.ts";
 

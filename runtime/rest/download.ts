@@ -6,9 +6,9 @@
 
 import { MuonError } from "../model/errors.ts";
 import { byteCountOf, CHOSEN_STATUS, DOWNLOAD_LENGTH, isBodiless } from "../model/http_response.ts";
-import type { Shape } from "../model/json_shape.ts";
 import type { Metadata } from "../model/metadata.ts";
-import { isObject } from "../model/record.ts";
+import { isObject } from "../model/record/record.ts";
+import type { Shape } from "../model/schema/json_shape.ts";
 import { HttpCall, type HttpCallOptions } from "../transport/http/inbound.ts";
 import { EMPTY, fromBase64, utf8 } from "../util/bytes.ts";
 import { errorText, ID } from "./errors.ts";

@@ -5,9 +5,9 @@
  * @module
  */
 
-import { Shape, valuesOf } from "../model/json_shape.ts";
 import type { Limits } from "../model/policy.ts";
-import { isObject } from "../model/record.ts";
+import { isObject } from "../model/record/record.ts";
+import { Shape, valuesOf } from "../model/schema/json_shape.ts";
 import { overLimit, wrongField } from "./errors.ts";
 import { isUpload, jsonOr, type Place, takesAnyText, textOf, valueOf } from "./field_value.ts";
 import { CHARSET_FIELD, type Content, type Field, looseTextOf, textReader } from "./fields.ts";

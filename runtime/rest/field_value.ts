@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Schema, type Shape, typesOf, valuesOf } from "../model/json_shape.ts";
+import { type Schema, type Shape, typesOf, valuesOf } from "../model/schema/json_shape.ts";
 import { utf8 } from "../util/bytes.ts";
 import { wrongField } from "./errors.ts";
 import { type Content, textReader } from "./fields.ts";

@@ -7,7 +7,7 @@ import { z } from "zod";
 import { MuonError } from "../model/errors.ts";
 import { parseHttpRoute } from "../model/http_route.ts";
 import { LIMITS } from "../model/policy.ts";
-import { jsonSchema } from "../model/schema.ts";
+import { jsonSchema } from "../model/schema/schema.ts";
 import { seeded } from "../system/random.ts";
 import { looseTextOf, readFields } from "./fields.ts";
 import { inputOf } from "./input.ts";

@@ -4,11 +4,11 @@
  * @module
  */
 
-import { type Replacement, replaceScalars } from "../model/json_input.ts";
-import { type Schema, Shape, valuesOf } from "../model/json_shape.ts";
-import { sizeOf } from "../model/large_values.ts";
 import { LIMITS, type Limits } from "../model/policy.ts";
-import { isObject } from "../model/record.ts";
+import { isObject } from "../model/record/record.ts";
+import { type Replacement, replaceScalars } from "../model/schema/json_input.ts";
+import { type Schema, Shape, valuesOf } from "../model/schema/json_shape.ts";
+import { sizeOf } from "../model/schema/large_values.ts";
 import { decodeBody, isJson, type Reading, type RequestBody } from "./body.ts";
 import { overLimit, refusal, wrongField } from "./errors.ts";
 import { objectOf } from "./field_tree.ts";

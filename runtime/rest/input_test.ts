@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { jsonSchema } from "../model/schema.ts";
+import { jsonSchema } from "../model/schema/schema.ts";
 import { inputOf, type Schema } from "./input.ts";
 import { JSON_CODEC } from "./json.ts";
 

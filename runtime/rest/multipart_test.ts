@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { z } from "zod";
-import { jsonSchema } from "../model/schema.ts";
+import { jsonSchema } from "../model/schema/schema.ts";
 import { seeded } from "../system/random.ts";
 import { inputOf } from "./input.ts";
 import { JSON_CODEC } from "./json.ts";

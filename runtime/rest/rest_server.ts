@@ -6,7 +6,7 @@
 
 import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
-import { Shape } from "../model/json_shape.ts";
+import { Shape } from "../model/schema/json_shape.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import { type Limits, limitsOf } from "../model/policy.ts";
 import type { Clock } from "../system/clock.ts";

@@ -7,7 +7,7 @@
 import type { ServiceDefinition } from "../model/definition.ts";
 import { HTTP_DOWNLOAD, HTTP_METHODS, type HttpRoute, parseHttpRoute } from "../model/http_route.ts";
 import type { Limits } from "../model/policy.ts";
-import { jsonSchema } from "../model/schema.ts";
+import { jsonSchema } from "../model/schema/schema.ts";
 import type { Clock } from "../system/clock.ts";
 import { Cors, type CorsOptions } from "../system/cors.ts";
 import type { Protocol, RequestHead } from "../system/host.ts";

@@ -5,8 +5,8 @@
  */
 
 import type { Clock } from "../system/clock.ts";
-import { compare, mergeRecords, sortedById } from "../model/record_set.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import { compare, mergeRecords, sortedById } from "../model/record/record_set.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { EjectionPolicy } from "./ejection.ts";
 import { type Eligible, findEligible } from "./eligible.ts";
 import { type Ejected, type NodeGroup, NodeState, type Version } from "./node_state.ts";

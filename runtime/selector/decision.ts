@@ -4,7 +4,7 @@
  * @module
  */
 
-import { hasEndpoint } from "../model/node_endpoints.ts";
+import { hasEndpoint } from "../model/record/node_endpoints.ts";
 import { MuonError } from "../model/errors.ts";
 import { didYouMean } from "../util/suggest.ts";
 import type { ExpiredRecords } from "../registry/registry.ts";

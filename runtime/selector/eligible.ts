@@ -4,7 +4,7 @@
  * @module
  */
 
-import { calledNames, hasEndpoint, LACKS } from "../model/node_endpoints.ts";
+import { calledNames, hasEndpoint, LACKS } from "../model/record/node_endpoints.ts";
 import type { Random } from "../system/random.ts";
 import type { NodeState, Version } from "./node_state.ts";
 import type { Filter, PickContext, Weight } from "./selector.ts";

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { hasEndpoint } from "../model/node_endpoints.ts";
-import type { ServiceRecord } from "../model/record.ts";
-import { parseVersionRange } from "../model/version.ts";
+import { hasEndpoint } from "../model/record/node_endpoints.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
+import { parseVersionRange } from "../model/record/version.ts";
 import { Reused } from "./reused.ts";
 import type { Filter } from "./selector.ts";
 

@@ -5,8 +5,8 @@
  */
 
 import { isMisdirected, isRefused, type MuonError, type Status } from "../model/errors.ts";
-import { UNREADY } from "../model/readiness.ts";
-import type { Node, ServiceRecord } from "../model/record.ts";
+import { UNREADY } from "../model/record/readiness.ts";
+import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { Clock } from "../system/clock.ts";
 import type { EjectionPolicy } from "./ejection.ts";
 import type { Candidate, Outcome } from "./selector.ts";

@@ -5,8 +5,8 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { UNLISTED } from "../model/foreign_nodes.ts";
-import { isObject } from "../model/record.ts";
+import { UNLISTED } from "../model/record/foreign_nodes.ts";
+import { isObject } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import type { CandidateGroup } from "./candidates.ts";

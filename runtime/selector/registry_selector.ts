@@ -11,7 +11,7 @@ import { untilAborted } from "../util/async.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, RunInContext, System } from "../system/platform.ts";
 import { below } from "../system/random.ts";
-import { BROKER_SERVICE } from "../model/record.ts";
+import { BROKER_SERVICE } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import { ejectionOf, type EjectionPolicy } from "./ejection.ts";
 import {

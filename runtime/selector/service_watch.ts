@@ -6,15 +6,15 @@
 
 import type { Timer } from "../system/clock.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
-import { UNLISTED } from "../model/foreign_nodes.ts";
+import { UNLISTED } from "../model/record/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { Logger } from "../system/log.ts";
 import type { Random } from "../system/random.ts";
-import type { ServiceRecord } from "../model/record.ts";
-import { applyChange } from "../model/record_set.ts";
-import { GRACE, RecordWatch } from "../model/record_watch.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
+import { applyChange } from "../model/record/record_set.ts";
+import { GRACE, RecordWatch } from "../model/record/record_watch.ts";
 import type { Registry } from "../registry/registry.ts";
-import { usableRecords } from "../model/validate_records.ts";
+import { usableRecords } from "../model/record/validate_records.ts";
 import { CandidateGroup, type CandidateGroupOptions } from "./candidates.ts";
 import { ReadinessProbes, type ReadinessProbesOptions } from "./readiness_probes.ts";
 

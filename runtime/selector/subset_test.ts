@@ -4,7 +4,7 @@ import { pickContext, record } from "../../testing/conformance/selector.ts";
 import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { MuonError } from "../model/errors.ts";
-import type { Node, ServiceRecord } from "../model/record.ts";
+import type { Node, ServiceRecord } from "../model/record/record.ts";
 import { seeded } from "../system/random.ts";
 import { byLabel, byVersion } from "./filters.ts";
 import { createSelector, type SelectorOptions } from "./registry_selector.ts";

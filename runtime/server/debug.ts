@@ -6,15 +6,19 @@
  * @module
  */
 
-import { type BucketDescription, type DeclaredBucket, declaredBuckets } from "../model/declared_buckets.ts";
+import {
+  type BucketDescription,
+  type DeclaredBucket,
+  declaredBuckets,
+} from "../model/schema/declared_buckets.ts";
 import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/definition.ts";
-import { describeEndpoint, type EndpointDescription } from "../model/description.ts";
+import { describeEndpoint, type EndpointDescription } from "../model/schema/description.ts";
 import type { Context } from "../model/context.ts";
 import { MuonError } from "../model/errors.ts";
 import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
-import { jsonSchema } from "../model/schema.ts";
-import { storedSchema } from "../model/stored_schema.ts";
+import { jsonSchema } from "../model/schema/schema.ts";
+import { storedSchema } from "../model/schema/stored_schema.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
 import type { Share } from "../model/senders.ts";
 import type { Decision } from "../model/selection.ts";
@@ -24,7 +28,7 @@ import { LATENCY_BUCKETS } from "../util/latency.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
 import { ignoresToken } from "./guards.ts";
 
-export type { EndpointDescription } from "../model/description.ts";
+export type { EndpointDescription } from "../model/schema/description.ts";
 
 /** What the `Debug` endpoints need to know of the process. */
 export interface DebugInfo {

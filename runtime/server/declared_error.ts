@@ -6,11 +6,11 @@
 
 import { DECLARED, declaredOf, type NativeTypes } from "../model/declared_detail.ts";
 import type { DataArgument, ErrorDeclarations } from "../model/declared_errors.ts";
-import { schemaHash } from "../model/description.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { LIMITS } from "../model/policy.ts";
-import { type AnySchema, jsonSchema, validate } from "../model/schema.ts";
+import { schemaHash } from "../model/schema/description.ts";
+import { type AnySchema, jsonSchema, validate } from "../model/schema/schema.ts";
 import { isPromise } from "../util/async.ts";
 import { isBytes, toBase64 } from "../util/bytes.ts";
 import { writeJson } from "../util/json.ts";

@@ -9,11 +9,11 @@ import { CBOR, joinMarshals, type Marshal, PACKED_CBOR_FOR_JSON, PROTOBUF, typeO
 import type { Codecs } from "../codec/codecs.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import { needsNativeTypes, withNativeTypes } from "../model/json_input.ts";
-import { Shape } from "../model/json_shape.ts";
+import { needsNativeTypes, withNativeTypes } from "../model/schema/json_input.ts";
+import { Shape } from "../model/schema/json_shape.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { packageOf } from "../model/proto_file.ts";
-import { type AnySchema, jsonSchema } from "../model/schema.ts";
+import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import type { ProtobufServices } from "../protobuf/protobuf.ts";
 import type { Clock } from "../system/clock.ts";
 import type { IncomingCall, RequestHeader } from "../transport/transport.ts";

@@ -6,7 +6,7 @@
 
 import type { Clock } from "../system/clock.ts";
 import { messageOf } from "../model/errors.ts";
-import { RETURNED_FALSE } from "../model/readiness.ts";
+import { RETURNED_FALSE } from "../model/record/readiness.ts";
 import type { Protocol, RequestHead } from "../system/host.ts";
 import { redact } from "../system/log.ts";
 import { METRICS_CONTENT_TYPE } from "../util/metrics_text.ts";

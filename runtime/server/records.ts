@@ -6,9 +6,9 @@
 
 import { IGNORES_TOKEN } from "../model/authorization.ts";
 import { type EndpointDefinition, pascalCase, type ServiceDefinition } from "../model/definition.ts";
-import { describeEndpoint, schemaHash } from "../model/description.ts";
-import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record.ts";
-import { VALUE_LEVELS, valueRecordOf } from "../model/value_record.ts";
+import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record/record.ts";
+import { VALUE_LEVELS, valueRecordOf } from "../model/record/value_record.ts";
+import { describeEndpoint, schemaHash } from "../model/schema/description.ts";
 import { ignoresToken } from "./guards.ts";
 
 /** Most characters for the requests and responses in a record: registries refuse records above 64 KiB. */

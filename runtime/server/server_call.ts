@@ -29,7 +29,7 @@ import { FENCE, isReservedHeader, Metadata, type MetadataInit, withHeaders } fro
 import { checkNames } from "../model/policy.ts";
 import type { Resource } from "../model/resource.ts";
 import type { RunInContext } from "../system/platform.ts";
-import type { StandardSchemaV1 } from "../model/schema.ts";
+import type { StandardSchemaV1 } from "../model/schema/schema.ts";
 import type { OpenSpan } from "../model/span.ts";
 import type { CallWatcher, IncomingCall } from "../transport/transport.ts";
 import type { Detachment, DetachmentOptions } from "../client/detachment.ts";

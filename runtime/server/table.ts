@@ -17,8 +17,8 @@ import type { EndpointDefinition, ServiceDefinition } from "../model/definition.
 import { errorsProblem, passOnProblem } from "../model/error_options.ts";
 import { isPromise, isStream } from "../util/async.ts";
 import { MappedStream } from "../util/map_stream.ts";
-import { Shape } from "../model/json_shape.ts";
-import { accepts, type AnySchema, jsonSchema, validate } from "../model/schema.ts";
+import { Shape } from "../model/schema/json_shape.ts";
+import { accepts, type AnySchema, jsonSchema, validate } from "../model/schema/schema.ts";
 import type { Context } from "../model/context.ts";
 import type { Platform } from "../system/platform.ts";
 import { trackingHandlerStart } from "./handler_start.ts";

@@ -16,7 +16,7 @@ import {
 } from "../model/definition.ts";
 import { interceptorsProblem } from "../model/interceptor.ts";
 import { checkNames } from "../model/policy.ts";
-import { schemaProblem } from "../model/schema.ts";
+import { schemaProblem } from "../model/schema/schema.ts";
 import type { Handled, Subscribed } from "../server/served.ts";
 import type { SubscribeToOptions } from "./service.ts";
 

@@ -5,8 +5,8 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import { Shape } from "../model/json_shape.ts";
-import { type AnySchema, jsonSchema } from "../model/schema.ts";
+import { Shape } from "../model/schema/json_shape.ts";
+import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import type { Logger } from "../system/log.ts";
 
 const NO_FILE = "no call can carry a File, so z.file() refuses every upload; use " +

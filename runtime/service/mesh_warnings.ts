@@ -5,7 +5,7 @@
  */
 
 import type { Logger } from "../system/log.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import { losesEvents, SEPARATE_STORES, UNSTORED_QUEUES, withSeparateStores } from "./one_host.ts";
 

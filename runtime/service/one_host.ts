@@ -6,7 +6,7 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { AnyResource, Resource } from "../model/resource.ts";
 import { rankOf } from "../selector/rendezvous.ts";
 import type { Platform } from "../system/platform.ts";

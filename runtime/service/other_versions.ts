@@ -5,8 +5,8 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import { schemaHash } from "../model/description.ts";
-import { jsonSchema } from "../model/schema.ts";
+import { schemaHash } from "../model/schema/description.ts";
+import { jsonSchema } from "../model/schema/schema.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Clock } from "../system/clock.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";

@@ -7,8 +7,8 @@
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import type { Setting } from "../config/setting_source.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
-import { withUnready } from "../model/readiness.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import { withUnready } from "../model/record/readiness.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { recordOf } from "../server/records.ts";
 import type { Server } from "../server/server.ts";

@@ -6,7 +6,7 @@
 
 import { until } from "../mesh/phases.ts";
 import { RunningChecks } from "../mesh/running_checks.ts";
-import { plainReason } from "../model/readiness.ts";
+import { plainReason } from "../model/record/readiness.ts";
 import { CHECK_TIMEOUT, type OpsOptions, runChecks } from "../server/ops.ts";
 import { captureContext } from "../system/async_context.ts";
 import type { Timer } from "../system/clock.ts";

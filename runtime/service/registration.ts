@@ -9,7 +9,7 @@ import { messageOf, MuonError } from "../model/errors.ts";
 import type { Logger } from "../system/log.ts";
 import { backoff } from "../model/policy.ts";
 import type { Random } from "../system/random.ts";
-import type { ServiceRecord } from "../model/record.ts";
+import type { ServiceRecord } from "../model/record/record.ts";
 import { type Registry, renewOrRegister } from "../registry/registry.ts";
 import { SERVICE_DEFAULTS, type ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";

@@ -11,7 +11,7 @@ import type { ImplementedBy } from "../model/definition.ts";
 import type { OrTombstone, ReadFrom, RecordOptions } from "../model/event.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { RetryPolicy } from "../model/policy.ts";
-import type { AnySchema, StandardSchemaV1 } from "../model/schema.ts";
+import type { AnySchema, StandardSchemaV1 } from "../model/schema/schema.ts";
 import type { Routes } from "./routes.ts";
 
 /** Options of {@link Service.subscribe}. */

@@ -25,7 +25,7 @@ import { loggerFor } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Resource } from "../model/resource.ts";
-import type { StandardSchemaV1 } from "../model/schema.ts";
+import type { StandardSchemaV1 } from "../model/schema/schema.ts";
 import { providePackages } from "../system/packages.ts";
 import { StartError } from "../system/start_error.ts";
 import { withoutNull } from "../util/without_null.ts";

@@ -10,7 +10,7 @@ import { deadlineIn } from "../mesh/phases.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import type { JobDefinition } from "../model/job.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import type { Candidate } from "../model/selection.ts";
 import { NO_RESPONSE } from "../selector/readiness_probes.ts";
 import { rankOf } from "../selector/rendezvous.ts";

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 
 const HOST_PORT = /^(?:[A-Za-z0-9_.-]+|\[[0-9A-Fa-f:.%]+\]):\d{1,5}$/;
 

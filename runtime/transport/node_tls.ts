@@ -4,8 +4,8 @@
  * @module
  */
 
-import { SERVER_NAMES } from "../model/foreign_nodes.ts";
-import type { Node } from "../model/record.ts";
+import { SERVER_NAMES } from "../model/record/foreign_nodes.ts";
+import type { Node } from "../model/record/record.ts";
 import { withServerNames } from "../system/fetch.ts";
 import type { DialTlsOptions, PeerTlsOptions } from "../system/platform.ts";
 

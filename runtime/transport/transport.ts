@@ -11,7 +11,7 @@ import type { Kind } from "../model/endpoint.ts";
 import type { MuonError, Status } from "../model/errors.ts";
 import type { Peer, Protocol } from "../system/host.ts";
 import type { Metadata } from "../model/metadata.ts";
-import type { Node } from "../model/record.ts";
+import type { Node } from "../model/record/record.ts";
 import type { Traced } from "../model/trace.ts";
 import type { Marshal, PackingLimits } from "../codec/codec.ts";
 

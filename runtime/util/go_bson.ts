@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Shape } from "../model/json_shape.ts";
+import type { Shape } from "../model/schema/json_shape.ts";
 import { concat, isBytes, text, utf8 } from "./bytes.ts";
 
 const DOUBLE = 0x01;

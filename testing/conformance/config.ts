@@ -10,7 +10,7 @@ import { describe, test } from "node:test";
 import { type Config, config } from "../../os/config/config.ts";
 import type { ConfigStore } from "../../os/config/store.ts";
 import type { Caller } from "../../runtime/model/context.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 
 /** Two processes that share a store. */
 export interface ConfigHarness extends AsyncDisposable {

@@ -9,7 +9,7 @@ import { describe, test } from "node:test";
 import { MuonError, type MuonErrorOptions } from "../../runtime/model/errors.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
 import { type Random, seeded } from "../../runtime/system/random.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import type {
   Candidate,

@@ -10,7 +10,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import type { EndpointDefinition } from "../../runtime/model/definition.ts";
-import type { AnySchema } from "../../runtime/model/schema.ts";
+import type { AnySchema } from "../../runtime/model/schema/schema.ts";
 
 const fail = () => {
   throw new Error("do not read me");

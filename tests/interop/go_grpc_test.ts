@@ -17,7 +17,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import { message } from "../../protobuf/mod.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { without } from "../../tools/programs.ts";
 import { buildGo, GoPeer } from "./go.ts";
 

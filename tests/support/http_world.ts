@@ -7,7 +7,7 @@
 import { createHttpBroker, type HttpBroker, type HttpBrokerOptions } from "../../runtime/broker/http/http.ts";
 import { endOfTurn } from "../../adapters/node/event_loop.ts";
 import { seeded } from "../../runtime/system/random.ts";
-import type { ServiceRecord } from "../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";

@@ -12,7 +12,7 @@ import { definitionOf } from "../../decorators/scan.ts";
 import { Service } from "../../decorators/service.ts";
 import { Subscribe } from "../../decorators/subscribe.ts";
 import type { Caller, Context } from "../../runtime/model/context.ts";
-import type { Input } from "../../runtime/model/input.ts";
+import type { Input } from "../../runtime/model/schema/input.ts";
 import type { LogFields } from "../../runtime/system/log.ts";
 import { type Equal, is } from "./equal.ts";
 

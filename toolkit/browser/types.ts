@@ -5,7 +5,7 @@
  */
 
 import type { Declared } from "../../runtime/model/declared_errors.ts";
-import type { Returned, Sendable } from "../../runtime/model/input.ts";
+import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import type { CallError } from "./response.ts";
 
 /** Options of a call, the second argument of a client's methods. */

@@ -5,7 +5,7 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
-import { isObject } from "../../runtime/model/record.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import type { Health } from "../process/command_line.ts";
 import { eachNode, type NodeAnswer } from "./nodes.ts";
 

@@ -9,7 +9,7 @@ import { readFile } from "node:fs/promises";
 import process from "node:process";
 import type { OwnFlags } from "../../plugin.ts";
 import { variableOf } from "../../runtime/config/unknown_variables.ts";
-import { isObject } from "../../runtime/model/record.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import { didYouMean } from "../../runtime/util/suggest.ts";
 import { FLAGS, UsageError } from "../process/command_line.ts";
 import { PROJECT_FILE } from "./project.ts";

@@ -7,7 +7,7 @@
 import { BROKER_SERVICE, type CommandLine, endpointOf, nearest } from "../process/command_line.ts";
 import type { EndpointRecord, Node, Registry, ServiceRecord } from "../../plugin.ts";
 import { CommandError, wrongUse } from "./command.ts";
-import { hasProtocol, isDatabase, UNLISTED } from "../../runtime/model/foreign_nodes.ts";
+import { hasProtocol, isDatabase, UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 
 /** A service with its records, one a version. */
 export interface KnownService {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isObject } from "../../runtime/model/record.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import type { Reading } from "../../runtime/rest/body.ts";
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
 import { type BareRequest, isJson, jsonIn, type RequestBody } from "../serving/rest.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { Weight } from "../../plugin.ts";
-import { preferReady } from "../../runtime/model/readiness.ts";
+import { preferReady } from "../../runtime/model/record/readiness.ts";
 import { Shape } from "../serving/rest.ts";
 import type { ExposedMethod } from "./routes.ts";
 

@@ -7,7 +7,7 @@
 import type { Description, ServiceRecord } from "../../plugin.ts";
 import { type Clock, sleep } from "../process/command_line.ts";
 import { isUnlisted, whyUnlisted, withMethods } from "./unlisted_methods.ts";
-import { hasProtocol } from "../../runtime/model/foreign_nodes.ts";
+import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
 
 /** Wait before nodes that did not respond are asked again, in ms. It doubles up to {@link AGAIN}. */
 const RETRY = 1_000;

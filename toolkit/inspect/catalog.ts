@@ -7,7 +7,7 @@
 import { applyChange, BROKER_SERVICE, type Clock, sleep } from "../process/command_line.ts";
 import type { Mesh } from "../../mod.ts";
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
-import { isDatabase } from "../../runtime/model/foreign_nodes.ts";
+import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
 import { AskedMethods } from "./asked_methods.ts";
 import { describeNodes } from "./describe_nodes.ts";
 

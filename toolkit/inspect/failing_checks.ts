@@ -5,8 +5,8 @@
  */
 
 import { textOf } from "../../runtime/model/errors.ts";
-import { plainReason } from "../../runtime/model/readiness.ts";
-import { isObject } from "../../runtime/model/record.ts";
+import { plainReason } from "../../runtime/model/record/readiness.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 
 /** Most characters of the text. */
 const LONGEST = 500;

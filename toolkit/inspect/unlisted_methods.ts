@@ -5,10 +5,10 @@
  */
 
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import { hasProtocol, UNLISTED } from "../../runtime/model/foreign_nodes.ts";
+import { hasProtocol, UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 import { HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
-import { schemaHash } from "../../runtime/model/description.ts";
-import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/value_record.ts";
+import { schemaHash } from "../../runtime/model/schema/description.ts";
+import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/record/value_record.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
 import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 

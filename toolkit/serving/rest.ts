@@ -7,8 +7,8 @@
 
 export { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
 export { MuonError } from "../../runtime/model/errors.ts";
-export { withNativeTypes } from "../../runtime/model/json_input.ts";
-export { Shape } from "../../runtime/model/json_shape.ts";
+export { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
+export { Shape } from "../../runtime/model/schema/json_shape.ts";
 export { LIMITS, type Limits, limitsOf } from "../../runtime/model/policy.ts";
 export {
   formFields,

@@ -19,7 +19,7 @@ import {
 } from "../process/command_line.ts";
 import { type Context, MuonError, type ServiceDefinition } from "../../mod.ts";
 import { type DeliveryResult, type ServiceRecord, sleep } from "../../plugin.ts";
-import { UNREADY } from "../../runtime/model/readiness.ts";
+import { UNREADY } from "../../runtime/model/record/readiness.ts";
 import { encodeValue, isTransport, JSON_CODEC } from "../serving/rest.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
 import { networkReason } from "../process/network_error.ts";

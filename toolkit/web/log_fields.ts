@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isObject } from "../../runtime/model/record.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 
 /** Most characters of one field, and of all fields of a line. */
 const LONGEST = { field: 600, all: 3_000 } as const;

@@ -13,7 +13,7 @@ import {
 import { redactedError } from "../serving/outside_error.ts";
 import type { Mesh } from "../../mod.ts";
 import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
-import { isDatabase } from "../../runtime/model/foreign_nodes.ts";
+import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
 import { readBacklog } from "../inspect/backlog.ts";
 import { isAlive, reasonOf } from "../cli/nodes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
-import { UNREADY } from "../../runtime/model/readiness.ts";
+import { UNREADY } from "../../runtime/model/record/readiness.ts";
 import { memberOf, methodsOf, shortIds } from "../cli/services.ts";
 import { reads } from "./descriptions.ts";
 import type { NodeView, ServiceView } from "./model.ts";

@@ -6,7 +6,7 @@
  */
 
 import { failureOf } from "../../../runtime/engine/errors.ts";
-import { sameRecord, type ServiceRecord } from "../../../runtime/model/record.ts";
+import { sameRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import type { RecordWriter } from "../../../runtime/registry/followed.ts";
 import { byNode, keyOf } from "../../../runtime/registry/registration.ts";
 import { hashOf } from "../../../runtime/registry/stored/format.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import {
   createFollowedRegistry,

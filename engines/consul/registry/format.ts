@@ -7,7 +7,7 @@
  */
 
 import { hostAndPort } from "../../../runtime/engine/address.ts";
-import { isObject, type ServiceRecord } from "../../../runtime/model/record.ts";
+import { isObject, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import { checkRegistration } from "../../../runtime/registry/registration.ts";
 import { fromHex, text, toHex, utf8 } from "../../../runtime/util/bytes.ts";

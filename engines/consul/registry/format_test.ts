@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isRecord } from "../../../runtime/model/record.ts";
+import { isRecord } from "../../../runtime/model/record/record.ts";
 import { below, seeded } from "../../../runtime/system/random.ts";
 import { toHex } from "../../../runtime/util/bytes.ts";
 import { compress } from "../../../runtime/util/compression.ts";

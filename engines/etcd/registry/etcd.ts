@@ -6,7 +6,12 @@
  */
 
 import { messageOf } from "../../../runtime/model/errors.ts";
-import { type Node, parseRecord, sameRecord, type ServiceRecord } from "../../../runtime/model/record.ts";
+import {
+  type Node,
+  parseRecord,
+  sameRecord,
+  type ServiceRecord,
+} from "../../../runtime/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";

@@ -7,8 +7,8 @@
 
 import { failureOf } from "../../../runtime/engine/errors.ts";
 import { SharedWatch } from "../../../runtime/engine/shared_watch.ts";
-import { hasProtocol } from "../../../runtime/model/foreign_nodes.ts";
-import type { ServiceRecord } from "../../../runtime/model/record.ts";
+import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
+import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import {
   createFollowedRegistry,

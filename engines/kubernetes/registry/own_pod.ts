@@ -5,8 +5,8 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
-import type { ServiceRecord } from "../../../runtime/model/record.ts";
-import { mergeRecords } from "../../../runtime/model/record_set.ts";
+import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { mergeRecords } from "../../../runtime/model/record/record_set.ts";
 import type { RecordWriter } from "../../../runtime/registry/followed.ts";
 import { byNode, keyOf, parseStored } from "../../../runtime/registry/registration.ts";
 import { isLoopback } from "../../../runtime/system/host_port.ts";

@@ -5,8 +5,8 @@
  */
 
 import { hostAndPort } from "../../../runtime/engine/address.ts";
-import { hasProtocol } from "../../../runtime/model/foreign_nodes.ts";
-import type { ServiceRecord } from "../../../runtime/model/record.ts";
+import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
+import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KubernetesObject, Selection } from "../client/kubernetes.ts";

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { parseRecord, type ServiceRecord } from "../../../runtime/model/record.ts";
-import { compare } from "../../../runtime/model/record_set.ts";
+import { parseRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { compare } from "../../../runtime/model/record/record_set.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 
 /** Subject of queries. Every process responds with its own services. */

@@ -6,7 +6,7 @@
  */
 
 import type { Subscription } from "@nats-io/transport-node";
-import { parseRecord, sameRecord, type ServiceRecord } from "../../../runtime/model/record.ts";
+import { parseRecord, sameRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { Msg, Subscription } from "@nats-io/transport-node";
-import { sameRecord, type ServiceRecord } from "../../../runtime/model/record.ts";
+import { sameRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { Nats } from "../client/nats.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";

@@ -5,7 +5,7 @@
  */
 
 import { EngineError } from "../../../runtime/engine/errors.ts";
-import type { ServiceRecord } from "../../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import type { RecordWriter } from "../../../runtime/registry/followed.ts";
 import { byNode, keyOf, parseStored, SHARED_ID } from "../../../runtime/registry/registration.ts";
 import { sleep } from "../../../runtime/system/clock.ts";

@@ -6,7 +6,7 @@
  */
 
 import { hostAndPort } from "../../../runtime/engine/address.ts";
-import { isObject, type ServiceRecord } from "../../../runtime/model/record.ts";
+import { isObject, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import { hashOf } from "../../../runtime/registry/stored/format.ts";
 

@@ -12,7 +12,7 @@ import {
   ZooKeeperSession,
 } from "../client/zookeeper.ts";
 import { failureOf } from "../../../runtime/engine/errors.ts";
-import type { ServiceRecord } from "../../../runtime/model/record.ts";
+import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";

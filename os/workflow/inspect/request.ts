@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { isObject } from "../../../runtime/model/record.ts";
+import { isObject } from "../../../runtime/model/record/record.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import {
   BOOLEAN,

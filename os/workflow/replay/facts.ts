@@ -6,7 +6,7 @@
 
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
 import { isOfCall, messageOf, MuonError, ofCall } from "../../../runtime/model/errors.ts";
-import { isObject } from "../../../runtime/model/record.ts";
+import { isObject } from "../../../runtime/model/record/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
 import { redact, stringify } from "../../../runtime/system/redact.ts";
 import type { ChildRun, TaskType } from "../flow.ts";

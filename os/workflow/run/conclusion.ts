@@ -6,7 +6,7 @@
 
 import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { validate } from "../../../runtime/model/schema.ts";
+import { validate } from "../../../runtime/model/schema/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
 import { isFailure } from "../../responses/failures.ts";
 import type { OpenTask } from "../flow.ts";

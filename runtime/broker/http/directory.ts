@@ -9,10 +9,10 @@ import { isError, messageOf, MuonError } from "../../model/errors.ts";
 import { untilAborted } from "../../util/async.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
-import { BROKER_SERVICE, type ServiceRecord } from "../../model/record.ts";
-import { RecordWatch } from "../../model/record_watch.ts";
+import { BROKER_SERVICE, type ServiceRecord } from "../../model/record/record.ts";
+import { RecordWatch } from "../../model/record/record_watch.ts";
 import type { Registry } from "../../registry/registry.ts";
-import { type RecordEvent, usableRecords } from "../../model/validate_records.ts";
+import { type RecordEvent, usableRecords } from "../../model/record/validate_records.ts";
 import { LEASE, type Subscriber, subscriberOf } from "./wire.ts";
 
 /** Maximum wait before a registry that has never responded is read again, in ms. The minimum is half of it. */

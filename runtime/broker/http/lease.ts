@@ -9,7 +9,7 @@ import { untilAborted } from "../../util/async.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 import { type Registry, renewOrRegister } from "../../registry/registry.ts";
 import { LEASE } from "./wire.ts";
 

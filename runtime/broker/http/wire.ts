@@ -6,7 +6,7 @@
  */
 
 import { isHostPort } from "../../system/host_port.ts";
-import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../model/record.ts";
+import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../model/record/record.ts";
 
 /** Version that means "no queue". Any other version is the name of a queue. */
 export const BROADCAST = "ff.http.broadcast";

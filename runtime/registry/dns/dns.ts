@@ -6,7 +6,7 @@
 
 import { hostAndPort } from "../../engine/address.ts";
 import { MuonError } from "../../model/errors.ts";
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import type { Dns } from "../../system/dns.ts";
 import { type Logger, SILENT } from "../../system/log.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Files } from "../../system/platform.ts";
 import type { PolledBackend } from "../polled.ts";

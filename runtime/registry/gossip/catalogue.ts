@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../model/record.ts";
-import { compare } from "../../model/record_set.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
+import { compare } from "../../model/record/record_set.ts";
 import { utf8 } from "../../util/bytes.ts";
 import type { Snapshot } from "./record_messages.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isObject, parseRecord, type ServiceRecord } from "../../model/record.ts";
+import { isObject, parseRecord, type ServiceRecord } from "../../model/record/record.ts";
 import { concat, hasAt, text, utf8 } from "../../util/bytes.ts";
 import { compress, decompress } from "./wire/lzw.ts";
 

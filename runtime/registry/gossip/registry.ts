@@ -5,8 +5,8 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
-import { sameRecord, type ServiceRecord } from "../../model/record.ts";
-import { mergeRecords } from "../../model/record_set.ts";
+import { sameRecord, type ServiceRecord } from "../../model/record/record.ts";
+import { mergeRecords } from "../../model/record/record_set.ts";
 import type { Timer } from "../../system/clock.ts";
 import { isLoopback } from "../../system/host_port.ts";
 import type { Logger } from "../../system/log.ts";

@@ -9,7 +9,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { PeerAddress } from "../../system/peers.ts";
 import type { Random } from "../../system/random.ts";

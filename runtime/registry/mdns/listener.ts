@@ -5,7 +5,7 @@
  */
 
 import type { DatagramSource } from "../../system/platform.ts";
-import { parseRecord, type ServiceRecord } from "../../model/record.ts";
+import { parseRecord, type ServiceRecord } from "../../model/record/record.ts";
 import type { DnsMessage } from "../../util/dns_message.ts";
 import { serviceName, type Sighting, sightings } from "./form.ts";
 import { decodePayload, type Payload, type Zlib } from "./payload.ts";

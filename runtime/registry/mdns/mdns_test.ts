@@ -5,7 +5,7 @@ import { type Heard, MdnsWorld, zlib } from "../../../tests/support/mdns_world.t
 import { utf8 } from "../../util/bytes.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { System } from "../../system/platform.ts";
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 import { seeded } from "../../system/random.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { applyEvent } from "../hub.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { mergeRecords } from "../../model/record_set.ts";
-import { sameRecord, type ServiceRecord } from "../../model/record.ts";
+import { mergeRecords } from "../../model/record/record_set.ts";
+import { sameRecord, type ServiceRecord } from "../../model/record/record.ts";
 import { keyOf } from "./form.ts";
 
 /** Polls in a row that a node may miss; with one more it counts as dead (RFC 6762 §10.5). */

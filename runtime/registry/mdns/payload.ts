@@ -7,7 +7,7 @@
 
 import { compress, decompress } from "../../util/compression.ts";
 import { fromHex, text, toHex, utf8 } from "../../util/bytes.ts";
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 
 /** The largest JSON that is written or read, in bytes: as much as the backends of other registries take. */
 export const MAX_JSON = 65_536;

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { deflateSync } from "node:zlib";
 import { zlib as turnZlib } from "../../../tests/support/mdns_world.ts";
 import { utf8 } from "../../util/bytes.ts";
-import { parseRecord, type ServiceRecord } from "../../model/record.ts";
+import { parseRecord, type ServiceRecord } from "../../model/record/record.ts";
 import { decodePayload, encodePayload, MAX_JSON, webZlib } from "./payload.ts";
 
 const record: ServiceRecord = {

@@ -8,7 +8,7 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";

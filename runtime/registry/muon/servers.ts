@@ -5,7 +5,7 @@
  */
 
 import { messageOf, MuonError, type Status } from "../../model/errors.ts";
-import { isObject } from "../../model/record.ts";
+import { isObject } from "../../model/record/record.ts";
 import { fetchOf, neverConnected } from "../../system/fetch.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { OWNER_PROOF, ownerProofs } from "../../system/owner_proof.ts";

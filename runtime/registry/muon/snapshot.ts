@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { ServiceRecord } from "../../model/record.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
 
 /** Name of the service. */
 export const DISCOVERY = "muon.discovery";

@@ -9,7 +9,12 @@
 
 import { looseText, utf8, withoutBom } from "../../util/bytes.ts";
 import { fnv1a64 } from "../../util/fnv.ts";
-import { type EndpointRecord, parseEndpoint, parseRecord, type ServiceRecord } from "../../model/record.ts";
+import {
+  type EndpointRecord,
+  parseEndpoint,
+  parseRecord,
+  type ServiceRecord,
+} from "../../model/record/record.ts";
 
 /** The largest record without its endpoints, in bytes: as much as Deno KV takes for a value. */
 export const MAX_RECORD = 65_536;

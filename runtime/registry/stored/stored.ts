@@ -9,7 +9,7 @@ import type { Clock } from "../../system/clock.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Platform, Processes } from "../../system/platform.ts";
-import { type EndpointRecord, type Node, sameRecord, type ServiceRecord } from "../../model/record.ts";
+import { type EndpointRecord, type Node, sameRecord, type ServiceRecord } from "../../model/record/record.ts";
 import type { PolledBackend } from "../polled.ts";
 import { SHARED_ID } from "../registration.ts";
 import type { ExpiredRecords } from "../registry.ts";

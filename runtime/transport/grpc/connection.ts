@@ -10,7 +10,7 @@ import { indexedField, sizeOfList } from "../../http2/fields.ts";
 import { http2Limits } from "../../http2/limits.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { limitsCaller } from "../../model/policy.ts";
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import { renewalError } from "../../model/renewal.ts";
 import type { Timer } from "../../system/clock.ts";
 import type { ByteSocket, HeaderField, Peer } from "../../system/host.ts";

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import { untilAborted } from "../../util/async.ts";
 import { createMucpTransport } from "../mucp/mucp.ts";

@@ -7,7 +7,7 @@
  */
 
 import { type Limits, limitsOf } from "../../model/policy.ts";
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { clockInContext } from "../../system/async_context.ts";
 import type { HttpStream, Peer, RequestHead } from "../../system/host.ts";

@@ -6,7 +6,7 @@
 
 import { indexedField } from "../../http2/fields.ts";
 import { MuonError } from "../../model/errors.ts";
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import { TRACEPARENT } from "../../model/trace.ts";
 import type { HeaderField } from "../../system/host.ts";
 import { pathOf } from "../http/paths.ts";

@@ -6,7 +6,7 @@ import { describe, test } from "node:test";
 import { concat, looseText, utf8 } from "../../util/bytes.ts";
 import { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import type { CallHandle, Connection, ReplySink, RequestHeader, Transport } from "../transport.ts";
 import { createMucpTransport } from "./mucp.ts";

@@ -11,7 +11,7 @@ import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import type { Transport } from "../transport.ts";
 import { tlsFor } from "../node_tls.ts";

@@ -6,7 +6,7 @@
 
 import { messageOf, MuonError, type Where } from "../../model/errors.ts";
 import type { Limits } from "../../model/policy.ts";
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import type { Clock } from "../../system/clock.ts";
 import { neverConnected } from "../../system/fetch.ts";
 import type { Peer } from "../../system/host.ts";

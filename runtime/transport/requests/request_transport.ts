@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Node } from "../../model/record.ts";
+import type { Node } from "../../model/record/record.ts";
 import type { Peer } from "../../system/host.ts";
 
 /** One message, or a stream of messages. */

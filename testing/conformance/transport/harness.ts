@@ -22,7 +22,7 @@ import type {
   RequestHeader,
   Transport,
 } from "../../../runtime/transport/transport.ts";
-import type { Node } from "../../../runtime/model/record.ts";
+import type { Node } from "../../../runtime/model/record/record.ts";
 import { realLimit } from "../real_time.ts";
 
 /** A server that `testTransport` calls. */

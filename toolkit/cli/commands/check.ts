@@ -1,7 +1,7 @@
 /** `muon check` */
 import type { CommandLine, Description, Stats } from "../../process/command_line.ts";
 import { breakingChanges, type EndpointDescription, type ServiceRecord } from "../../../plugin.ts";
-import { type DataChange, dataChanges } from "../../../runtime/model/data_changes.ts";
+import { type DataChange, dataChanges } from "../../../runtime/model/schema/data_changes.ts";
 import { isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { readStats } from "../../web/stats.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";

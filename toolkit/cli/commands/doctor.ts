@@ -21,7 +21,7 @@ import { allServices, memberOf, methodsOf, placeOf, shortIds, unreadableIn } fro
 import { jsonLine } from "../view/json.ts";
 import { fields } from "../../web/stats.ts";
 import { clean, styleOf } from "../view/style.ts";
-import { hasProtocol } from "../../../runtime/model/foreign_nodes.ts";
+import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
 
 /** Seconds by which clocks may differ before records seem too old or too new. */
 const CLOCK_SKEW = 2;

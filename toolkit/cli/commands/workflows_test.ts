@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { definitionOf, Method, Service, SILENT } from "../../../mod.ts";
 import { workflows } from "../../../os/mod.ts";
-import { UNLISTED } from "../../../runtime/model/foreign_nodes.ts";
+import { UNLISTED } from "../../../runtime/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
 import { VirtualCluster } from "../../../tests/support/virtual_cluster.ts";

@@ -8,7 +8,7 @@
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Clock, Registry } from "../../../plugin.ts";
-import { isReady, UNREADY } from "../../../runtime/model/readiness.ts";
+import { isReady, UNREADY } from "../../../runtime/model/record/readiness.ts";
 import { placeOf } from "../services.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import { type NodeOf, untilNodes } from "./registered.ts";

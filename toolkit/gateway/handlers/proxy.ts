@@ -9,7 +9,7 @@ import { isWebServer } from "../../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../../plugin.ts";
 import { pathOfUrl, refuseBodyOfGet, ROUTES_ONLY } from "../../serving/rest.ts";
 import type { Exposure } from "../../inspect/exposure.ts";
-import { isReady, preferReady } from "../../../runtime/model/readiness.ts";
+import { isReady, preferReady } from "../../../runtime/model/record/readiness.ts";
 import { repeatCheck } from "../../../runtime/server/rechecks.ts";
 import { notAvailable } from "../absences.ts";
 import type { GatewayHandler, Passed, Unrouted } from "../handler.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isObject } from "../../../runtime/model/record.ts";
+import { isObject } from "../../../runtime/model/record/record.ts";
 import { wrongField } from "../../../runtime/rest/errors.ts";
 import { JSON_CODEC, looseText, refusal, Shape, utf8 } from "../../serving/rest.ts";
 import type { ExposedMethod, Routes } from "../routes.ts";

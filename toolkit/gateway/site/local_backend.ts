@@ -6,8 +6,8 @@
 
 import { joinMarshals, type Marshal, typeOf } from "../../../runtime/codec/codec.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../../../runtime/model/definition.ts";
-import type { ServiceRecord } from "../../../runtime/model/record.ts";
-import { type AnySchema, jsonSchema } from "../../../runtime/model/schema.ts";
+import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
+import { type AnySchema, jsonSchema } from "../../../runtime/model/schema/schema.ts";
 import { errorForOutside } from "../../../runtime/rest/outside_error.ts";
 import type { LocalDoorOptions } from "../../../runtime/rest/web.ts";
 import { describeService } from "../../../runtime/server/debug.ts";

@@ -6,7 +6,7 @@
  * @module
  */
 
-import { isPromise } from "../util/async.ts";
+import { isPromise } from "../../util/async.ts";
 
 /** What is used of Standard Schema, whose own file imports this one. */
 interface Validator {

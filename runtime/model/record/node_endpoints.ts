@@ -5,7 +5,7 @@
  * @module
  */
 
-import { endpointOf } from "./names.ts";
+import { endpointOf } from "../names.ts";
 import type { EndpointRecord, Node, ServiceRecord } from "./record.ts";
 
 /** Key of a node's metadata in a merged record: the endpoints that only other nodes have, separated by commas. */

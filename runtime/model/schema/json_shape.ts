@@ -5,7 +5,7 @@
  * @module
  */
 
-import { isObject } from "./record.ts";
+import { isObject } from "../record/record.ts";
 
 /** A JSON Schema. */
 export type Schema = Readonly<Record<string, unknown>>;

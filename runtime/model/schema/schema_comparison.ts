@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isObject } from "./record.ts";
+import { isObject } from "../record/record.ts";
 
 /** A JSON Schema that is an object. */
 export type JsonSchemaObject = Readonly<Record<string, unknown>>;

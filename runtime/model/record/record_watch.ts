@@ -5,11 +5,11 @@
  * @module
  */
 
-import { type Clock, sleep, type Timer } from "../system/clock.ts";
-import { iterateUntil } from "../util/async.ts";
-import type { Logger } from "../system/log.ts";
-import { backoff } from "./policy.ts";
-import type { Random } from "../system/random.ts";
+import { type Clock, sleep, type Timer } from "../../system/clock.ts";
+import { iterateUntil } from "../../util/async.ts";
+import type { Logger } from "../../system/log.ts";
+import { backoff } from "../policy.ts";
+import type { Random } from "../../system/random.ts";
 import { applyChange } from "./record_set.ts";
 import type { ServiceRecord } from "./record.ts";
 import { type RecordEvent, usableEvent } from "./validate_records.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import semver from "semver";
-import { seeded } from "../system/random.ts";
+import { seeded } from "../../system/random.ts";
 import { parseVersionRange } from "./version.ts";
 
 const { random } = { random: seeded(1) };

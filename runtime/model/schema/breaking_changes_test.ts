@@ -2,8 +2,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
+import type { EndpointDefinition } from "../definition.ts";
 import { breakingChanges } from "./breaking_changes.ts";
-import type { EndpointDefinition } from "./definition.ts";
 import { describeEndpoint } from "./description.ts";
 import type { AnySchema } from "./schema.ts";
 

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { messageOf, MuonError, textOf } from "./errors.ts";
-import { isPromise } from "../util/async.ts";
+import { messageOf, MuonError, textOf } from "../errors.ts";
+import { isPromise } from "../../util/async.ts";
 import { MAX_ISSUES, runBounded } from "./large_values.ts";
 
 /**

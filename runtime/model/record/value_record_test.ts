@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { jsonSchema } from "./schema.ts";
+import { jsonSchema } from "../schema/schema.ts";
 import { valueRecordOf } from "./value_record.ts";
 
 /** A value as Go Micro's tools print it: `name type { fields }`. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { seeded } from "../system/random.ts";
+import { seeded } from "../../system/random.ts";
 import { dateOf } from "./json_input.ts";
 import { validate } from "./schema.ts";
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { AnyResource } from "./resource.ts";
+import type { AnyResource } from "../resource.ts";
 import type { AnySchema } from "./schema.ts";
 
 /** A bucket or table, as a program declares it. */

@@ -5,8 +5,8 @@
  * @module
  */
 
-import { messageOf } from "./errors.ts";
-import type { Logger } from "../system/log.ts";
+import { messageOf } from "../errors.ts";
+import type { Logger } from "../../system/log.ts";
 import {
   isObject,
   isRecord,

@@ -6,10 +6,10 @@
  * @module
  */
 
+import type { WorkflowDescription } from "../workflow.ts";
 import { isDescribed } from "./breaking_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
 import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
-import type { WorkflowDescription } from "./workflow.ts";
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
 export interface DescribedData {

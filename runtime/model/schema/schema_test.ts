@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { MuonError } from "./errors.ts";
+import { MuonError } from "../errors.ts";
 import { type AnySchema, isSchema, jsonSchema, type StandardResult, validate } from "./schema.ts";
 
 function fixed(result: StandardResult<unknown>): AnySchema {

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { fromBase64Url } from "../util/bytes.ts";
-import { MuonError } from "./errors.ts";
+import { fromBase64Url } from "../../util/bytes.ts";
+import { MuonError } from "../errors.ts";
 import type { Shape } from "./json_shape.ts";
 
 /** What {@link replaceScalars} does. */

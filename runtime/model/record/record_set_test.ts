@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { below, seeded } from "../system/random.ts";
+import { below, seeded } from "../../system/random.ts";
 import { applyChange, diffRecord, mergeRecords } from "./record_set.ts";
 import type { ServiceRecord } from "./record.ts";
 

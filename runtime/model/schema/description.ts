@@ -4,12 +4,12 @@
  * @module
  */
 
-import { utf8 } from "../util/bytes.ts";
-import type { EndpointDefinition } from "./definition.ts";
-import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD } from "./http_route.ts";
-import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "./idempotency.ts";
+import { utf8 } from "../../util/bytes.ts";
+import type { EndpointDefinition } from "../definition.ts";
+import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD } from "../http_route.ts";
+import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../idempotency.ts";
+import { MESH_ONLY } from "../workflow.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "./schema.ts";
-import { MESH_ONLY } from "./workflow.ts";
 
 /** Description of an endpoint, as `Debug.Describe` returns it. */
 export interface EndpointDescription {
