@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { until } from "../testing/conformance/real_time.ts";
-import { AuthWorld, bearer } from "../tests/support/auth_world.ts";
+import { AuthWorld, bearer } from "../tests/support/worlds/auth_world.ts";
 import { auth, authChanged, type RecordedChange, routeChanged } from "./mod.ts";
 import { routerDefinition } from "./router/service.ts";
 import { authDefinition, serveOs } from "./services.ts";

@@ -12,7 +12,7 @@ import { collect, eventually, inTrace, serving } from "../testing/conformance/pa
 import { testRouter } from "../testing/conformance/router.ts";
 import { testTraces } from "../testing/conformance/trace.ts";
 import { HALVES, harnessOf, realCluster } from "../tests/support/os_parts.ts";
-import { VirtualCluster } from "../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../tests/support/worlds/virtual_cluster.ts";
 import { without } from "../tools/programs.ts";
 import { type Server, startServer } from "../tools/servers/server.ts";
 import { auth, eventHistory, logs, monitor, type NodeChange, nodeChanged, router, traces } from "./mod.ts";

@@ -7,7 +7,7 @@
 import { context, propagation, ROOT_CONTEXT, SpanKind, trace } from "@opentelemetry/api";
 import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { TracerProvider } from "@opentelemetry/sdk-trace";
-import "../../tests/support/context_manager.ts";
+import "../../tests/support/fakes/context_manager.ts";
 import type { Call } from "./ends.ts";
 
 let ended = 0;

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";
-import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
-import { shopWith, storeWith } from "../../tests/support/shortcuts.ts";
+import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { shopWith, storeWith } from "../../tests/support/worlds/shortcuts.ts";
 import { accountOf, allow, auth, serviceToken } from "../mod.ts";
 import { authDefinition, serveOs } from "../services.ts";
 import { oauthRoutes } from "./oauth_routes.ts";

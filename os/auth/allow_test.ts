@@ -4,7 +4,7 @@ import { z } from "zod";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import {
   accountOf,
   allow,

@@ -7,7 +7,7 @@ import { type Context, type Interceptor, Method, Service, SILENT, Subscribe } fr
 import { Metadata } from "../../plugin.ts";
 import { isCredential } from "../../runtime/events/event_credentials.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld, bearer } from "../../tests/support/auth_world.ts";
+import { AuthWorld, bearer } from "../../tests/support/worlds/auth_world.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
 import { createGateway, events } from "../../toolkit/gateway/mod.ts";

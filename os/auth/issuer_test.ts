@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { edge, Method, Service } from "../../edge.ts";
 import { jsonLogger, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
-import { KEY, LOGIN, METADATA, openId } from "../../tests/support/openid.ts";
+import { KEY, LOGIN, METADATA, openId } from "../../tests/support/fakes/openid.ts";
+import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { identifyBy } from "../../toolkit/gateway/authorize.ts";
 import { allow } from "../mod.ts";
 

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { definePlugin } from "../../plugin.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
-import { Issuers } from "../../tests/support/issuers.ts";
+import { Issuers } from "../../tests/support/fakes/issuers.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { auth, osCredentials } from "../mod.ts";
 
 const ISSUER = "https://login.example";

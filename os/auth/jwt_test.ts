@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { generateKeyPairSync } from "node:crypto";
 import { test } from "node:test";
-import { statusOf } from "../../tests/support/auth_world.ts";
-import { KEY, LOGIN, METADATA, openId } from "../../tests/support/openid.ts";
+import { KEY, LOGIN, METADATA, openId } from "../../tests/support/fakes/openid.ts";
+import { statusOf } from "../../tests/support/worlds/auth_world.ts";
 
 const ALL_TENANTS = `${LOGIN}/{tenantid}/v2.0`;
 const tenant = (tid) => ({ tid, iss: `${LOGIN}/${tid}/v2.0` });

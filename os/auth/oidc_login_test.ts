@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { elapse } from "../../tests/support/elapse.ts";
-import { METADATA, openId } from "../../tests/support/openid.ts";
+import { METADATA, openId } from "../../tests/support/fakes/openid.ts";
 import { osCredentials } from "../mod.ts";
 
 const FORM = { "content-type": "application/x-www-form-urlencoded" };

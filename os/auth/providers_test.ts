@@ -11,7 +11,7 @@ import { type Context, Method, Service } from "../../mod.ts";
 import { system } from "../../preset.ts";
 import { type AuthHarness, testAuth } from "../../testing/conformance/auth.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { accountOf, allow, auth, osCredentials, serviceToken } from "../mod.ts";
 import { authDefinition, serveOs } from "../services.ts";
 

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { auth, kvDefinition, osCredentials } from "../mod.ts";
 import { serveOs } from "../services.ts";
 

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { seeded } from "../../runtime/system/random.ts";
 import { VirtualFiles } from "../../testing.ts";
-import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { kv, lock, osCredentials, type Rule, table } from "../mod.ts";
 import { authDefinition, OS_PARTS, serveOs } from "../services.ts";
 import { parseStoredRule, storedRule } from "./rule_store.ts";

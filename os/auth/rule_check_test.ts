@@ -1,8 +1,8 @@
 /** The warning about a rule that matches nothing in the registry. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
 import { elapse, soFar } from "../../tests/support/elapse.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { auth } from "../mod.ts";
 import { authDefinition, serveOs } from "../services.ts";
 

@@ -1,7 +1,7 @@
 /** Which values the fields of a rule may have, and which calls they match. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { auth } from "../mod.ts";
 
 const RULE = { id: "a", scope: "", service: "muon.kv", endpoint: "*", access: "granted", priority: 0 };

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, Method, type MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { allow, auth, osCredentials } from "../mod.ts";
 import { authDefinition, serveOs } from "../services.ts";
 

@@ -6,11 +6,11 @@ import { test } from "node:test";
 import { Metadata, SILENT } from "../../mod.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import { fakeContext } from "../../testing.ts";
-import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
-import { Issuers } from "../../tests/support/issuers.ts";
+import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { mounted } from "../../tests/support/mounted.ts";
-import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
 import { accountOf, allow, allowAnyone, allowPublic, auth, cached, once, tokenOf } from "../mod.ts";
 

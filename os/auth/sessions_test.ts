@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
-import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
-import { shopWith } from "../../tests/support/shortcuts.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { stores } from "../kv/stores.ts";
 import { allow, auth, sessions } from "../mod.ts";
 import { BUCKET, REVOKED, SESSIONS } from "./layout.ts";

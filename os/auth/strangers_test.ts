@@ -5,7 +5,7 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { UserKey } from "../../runtime/system/user_key.ts";
 import { createVirtualSystem, VirtualFiles } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { kvDefinition } from "../kv/service.ts";
 import { auth, configStore, osCredentials } from "../mod.ts";
 import { authDefinition, OS_PARTS, remoteConfigStore, serveOs } from "../services.ts";

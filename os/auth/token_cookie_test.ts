@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
-import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
 import {

@@ -8,7 +8,7 @@ import { after, describe, test } from "node:test";
 import { z } from "zod";
 import { Method, Service, Subscribe } from "../../edge.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
-import { assertStaticSite, writeStaticSite } from "../../tests/support/static_site.ts";
+import { assertStaticSite, writeStaticSite } from "../../tests/support/suites/static_site.ts";
 import { Every, kv } from "../mod.ts";
 import { cloudflare } from "./mod.ts";
 

@@ -5,7 +5,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { Method, Service, Subscribe } from "../../edge.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/played_cloudflare.ts";
+import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/fakes/played_cloudflare.ts";
 import { event, kv } from "../mod.ts";
 import { pack } from "./parcel.ts";
 

@@ -5,7 +5,7 @@ import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
 import { Method, Service } from "../../edge.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/played_cloudflare.ts";
+import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/fakes/played_cloudflare.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { allow, auth, config, configStore, Every, kv, lock, sessions } from "../mod.ts";
 

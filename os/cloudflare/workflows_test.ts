@@ -8,7 +8,7 @@ import { describe, test } from "node:test";
 import { edge } from "../../edge.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
-import { shopWith } from "../../tests/support/workflow_world.ts";
+import { shopWith } from "../../tests/support/worlds/workflow_world.ts";
 import { Keys } from "../workflow/store/keys.ts";
 import { cloudflare } from "./mod.ts";
 import { WorkflowAlarms } from "./workflow_alarms.ts";

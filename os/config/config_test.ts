@@ -7,7 +7,7 @@ import { system } from "../../preset.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testConfig } from "../../testing/conformance/config.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { config, type ConfigChange, configChanged, configStore, livePolicy } from "../mod.ts";
 import { remoteConfigStore, serveOs } from "../services.ts";
 

@@ -7,7 +7,7 @@ import { z } from "zod";
 import { parseConfig } from "../../runtime/config/config_formats.ts";
 import { checkConfig, readConfig } from "../../runtime/config/config_file.ts";
 import { parseValue } from "../../runtime/config/flag_values.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { config } from "../mod.ts";
 
 const ID = "1234567890123456789";

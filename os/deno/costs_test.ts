@@ -7,7 +7,7 @@ import { z } from "zod";
 import { type Context, Method, Service, system } from "../../edge.ts";
 import { CORE, type HasCore } from "../../runtime/edge/core.ts";
 import { SILENT } from "../../runtime/system/log.ts";
-import { type Bill, BilledDenoKv } from "../../tests/support/billed_deno_kv.ts";
+import { type Bill, BilledDenoKv } from "../../tests/support/fakes/billed_deno_kv.ts";
 import { allow, auth, Every, kv, type Tick } from "../mod.ts";
 import { deno } from "./mod.ts";
 

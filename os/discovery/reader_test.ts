@@ -5,7 +5,7 @@ import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registr
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { collect, eventually, serving } from "../../testing/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { auth } from "../mod.ts";
 import { discoveryDefinition, discoveryService } from "./service.ts";
 

@@ -5,7 +5,7 @@ import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { collect, eventually, serving } from "../../testing/conformance/part.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { auth, authChanged, configChanged, configStore, eventHistory, serviceChanged } from "../mod.ts";
 import { serveOs } from "../services.ts";
 

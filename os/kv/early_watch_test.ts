@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, MuonError } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
-import { unreachable } from "../../tests/support/played_store.ts";
+import { unreachable } from "../../tests/support/fakes/played_store.ts";
 import { withStore } from "../../tests/support/stores.ts";
 import { kv } from "../mod.ts";
 

@@ -6,7 +6,7 @@ import { edge, Method, Service } from "../../edge.ts";
 import { createService } from "../../mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { PlayedStore, unreachable } from "../../tests/support/played_store.ts";
+import { PlayedStore, unreachable } from "../../tests/support/fakes/played_store.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { kv } from "./bucket.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { createService, MuonError, topic } from "../../mod.ts";
-import { PlayedStore } from "../../tests/support/played_store.ts";
+import { PlayedStore } from "../../tests/support/fakes/played_store.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { kv } from "./bucket.ts";
 

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../runtime/system/clock.ts";
-import { LimitWorld } from "../../tests/support/limit_world.ts";
+import { LimitWorld } from "../../tests/support/worlds/limit_world.ts";
 import { limit } from "../mod.ts";
 
 /** A durable queue has room for any backlog, and keeps the times of postponed events over a deploy. */

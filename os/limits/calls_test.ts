@@ -2,9 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { Method, MuonError, Service } from "../../mod.ts";
-import { statusOf } from "../../tests/support/auth_world.ts";
-import { LimitWorld } from "../../tests/support/limit_world.ts";
-import { away, never } from "../../tests/support/workflow_world.ts";
+import { statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { LimitWorld } from "../../tests/support/worlds/limit_world.ts";
+import { away, never } from "../../tests/support/worlds/workflow_world.ts";
 import { limit } from "../mod.ts";
 
 const FULL = "resource_exhausted";

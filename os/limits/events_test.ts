@@ -3,8 +3,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
-import { LimitWorld } from "../../tests/support/limit_world.ts";
-import { away } from "../../tests/support/workflow_world.ts";
+import { LimitWorld } from "../../tests/support/worlds/limit_world.ts";
+import { away } from "../../tests/support/worlds/workflow_world.ts";
 import { limit } from "../mod.ts";
 
 test("events wait for their turn on all nodes, use up no attempt, and delay no other key", async () => {

@@ -4,7 +4,7 @@ import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { createWsTransport } from "../../runtime/transport/ws/ws.ts";
 import { serving } from "../../testing/conformance/part.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { callAsOwner } from "./owner_call.ts";
 
 for (const claim of ["id", "id and address"]) {

@@ -6,8 +6,8 @@ import { edge, Method, Service } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { edgeSystem } from "../../tests/support/edge_system.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
+import { edgeSystem } from "../../tests/support/worlds/edge_system.ts";
 import { event, kv } from "../mod.ts";
 
 const notes = kv("notes", z.string());

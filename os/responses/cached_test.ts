@@ -5,8 +5,8 @@ import { MuonError, SILENT, topic } from "../../mod.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld, bearer, statusOf } from "../../tests/support/auth_world.ts";
-import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { allow, auth, cached } from "../mod.ts";
 

@@ -6,7 +6,7 @@ import { valueKey } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { mounted } from "../../tests/support/mounted.ts";
-import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { accountOf, allowAnyone, cached, once } from "../mod.ts";
 
 const SEED = 48;

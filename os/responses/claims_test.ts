@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../mod.ts";
-import { statusOf } from "../../tests/support/auth_world.ts";
 import { elapse, soFar } from "../../tests/support/elapse.ts";
-import { storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { once } from "../mod.ts";
 import { GRACE } from "./claims.ts";
 

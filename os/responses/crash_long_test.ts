@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { connect, createService } from "../../mod.ts";
 import { sleep } from "../../plugin.ts";
 import { simulate } from "../../testing.ts";
-import { statusOf } from "../../tests/support/auth_world.ts";
-import { shopWith } from "../../tests/support/shortcuts.ts";
+import { statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { once } from "../mod.ts";
 import { GRACE } from "./claims.ts";
 

@@ -2,10 +2,10 @@
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
 import { test } from "node:test";
-import { bearer, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
-import { storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { stores } from "../kv/stores.ts";
 import { allowAnyone, auth, cached, once } from "../mod.ts";
 import { decode } from "./response.ts";

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { edge, Method, Service } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
-import { statusOf } from "../../tests/support/auth_world.ts";
 import { elapse, soFar } from "../../tests/support/elapse.ts";
-import { twoNodes } from "../../tests/support/shortcuts.ts";
+import { statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { cached } from "../mod.ts";
 import { LOAD_WAIT } from "./loads.ts";
 

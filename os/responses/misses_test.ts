@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { valueKey } from "../../mod.ts";
-import { twoNodes } from "../../tests/support/shortcuts.ts";
+import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { cached } from "../mod.ts";
 import { MISSES_IN_A_ROW, WATCHED_REQUESTS } from "./misses.ts";
 

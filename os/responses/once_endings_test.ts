@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
-import { statusOf } from "../../tests/support/auth_world.ts";
-import { twoNodes } from "../../tests/support/shortcuts.ts";
+import { statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { once } from "../mod.ts";
 
 const ONCE = { interceptors: [once()] };

@@ -4,9 +4,9 @@ import { test } from "node:test";
 import { valueKey } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
-import { bearer } from "../../tests/support/auth_world.ts";
 import { mounted } from "../../tests/support/mounted.ts";
-import { twoNodes } from "../../tests/support/shortcuts.ts";
+import { bearer } from "../../tests/support/worlds/auth_world.ts";
+import { twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { accountOf, allow, once } from "../mod.ts";
 
 const USER = valueKey("user", undefined);

@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MuonError } from "../../mod.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
 import { elapse, soFar } from "../../tests/support/elapse.ts";
-import { shopWith, storeWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
+import { shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { cached } from "../mod.ts";
 import { encode } from "./response.ts";
 

@@ -1,9 +1,9 @@
 /** What `once` and `cached` share: their options, whose call it is, and what they add to a service. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
 import { elapse } from "../../tests/support/elapse.ts";
-import { shopWith, twoNodes } from "../../tests/support/shortcuts.ts";
+import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
+import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { createGateway } from "../../toolkit/gateway/gateway.ts";
 import { cached, once } from "../mod.ts";
 

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { connect, createService, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { shopWith } from "../../tests/support/shortcuts.ts";
+import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { cached, once } from "../mod.ts";

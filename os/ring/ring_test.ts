@@ -8,7 +8,7 @@ import { below, seeded } from "../../runtime/system/random.ts";
 import { VirtualClock, VirtualFiles } from "../../testing.ts";
 import { testKv } from "../../testing/conformance/kv.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld, statusOf } from "../../tests/support/auth_world.ts";
+import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { harnessOf, withStore } from "../../tests/support/stores.ts";
 import { MOVED, ringDefinition } from "./driver.ts";
 import { auth, kv, lock, osCredentials } from "../mod.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { definePlugin } from "../../plugin.ts";
 import { eventually, serving } from "../../testing/conformance/part.ts";
 import { realCluster } from "../../tests/support/os_parts.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { router } from "../mod.ts";
 import { routedIfStored, routeOfCall } from "./for_tools.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { byVersion, type Interceptor, type Mesh, type MuonError } from "../../mod.ts";
 import { eventually, serving } from "../../testing/conformance/part.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { limit, routed, router } from "../mod.ts";
 import { serveOs } from "../services.ts";
 import { LoadMeter, type Sample } from "./load.ts";

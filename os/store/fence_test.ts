@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, Service } from "../../mod.ts";
-import { PlayedStore } from "../../tests/support/played_store.ts";
+import { PlayedStore } from "../../tests/support/fakes/played_store.ts";
 import { kv } from "../kv/bucket.ts";
 import { lock } from "../sync/lock.ts";
 

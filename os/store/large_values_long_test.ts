@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { slowLink } from "../../tests/support/slow_link.ts";
+import { slowLink } from "../../tests/support/fakes/slow_link.ts";
 import { sharedServers, withStore } from "../../tests/support/stores.ts";
 import { OpenedStores } from "../../toolkit/store/opened_stores.ts";
 import { without } from "../../tools/programs.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { PlayedBackend } from "../../tests/support/played_backend.ts";
+import { PlayedBackend } from "../../tests/support/fakes/played_backend.ts";
 import { SteppedClock, track } from "../../tests/support/stepped_time.ts";
 import { VersionedKv } from "./versioned.ts";
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { sleep } from "../../runtime/system/clock.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { PlayedStore, unreachable } from "../../tests/support/played_store.ts";
+import { PlayedStore, unreachable } from "../../tests/support/fakes/played_store.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { lock } from "./lock.ts";
 

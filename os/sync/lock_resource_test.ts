@@ -1,7 +1,7 @@
 /** A lock as a resource: its declaration, readiness and report. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { PlayedStore } from "../../tests/support/played_store.ts";
+import { PlayedStore } from "../../tests/support/fakes/played_store.ts";
 import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";
 

@@ -4,7 +4,7 @@ import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { replay } from "../../testing.ts";
 import { debugAsOwner } from "../../tests/support/owner_debug.ts";
-import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { joined } from "./inspect/messages.ts";
 import { decode } from "./replay/facts.ts";
 import { RUN_ID } from "./schemas.ts";

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { replay } from "../../testing.ts";
-import { MINUTE, shopWith, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { MINUTE, shopWith, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { exportJournal } from "./replay/exported.ts";
 
 const signals = { go: z.void(), other: z.void() };

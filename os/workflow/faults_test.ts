@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
-import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { notRetryable } from "../store/retries.ts";
 import { encode } from "./replay/facts.ts";
 

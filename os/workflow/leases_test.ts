@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 
 const reachable = (perform) => perform();
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { decode, encode } from "./replay/facts.ts";
 
 const by = (customer) => customer;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
-import { MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 
 const signals = { go: z.number(), stop: z.void() };
 const ONCE = { retry: { attempts: 1 } };

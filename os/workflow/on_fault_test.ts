@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MuonError } from "../../mod.ts";
-import { MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { settingsOf } from "./options.ts";
 
 const BLOCK = { onFault: "block" };

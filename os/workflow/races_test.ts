@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { track } from "../../tests/support/stepped_time.ts";
-import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { away, MINUTE, never, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 
 const signals = { go: z.number() };
 const KEY = { idempotencyKey: "k" };

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { seeded } from "../../testing.ts";
-import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { away, DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { workflows } from "../mod.ts";
 import { idOf, Keys, timeOf } from "./store/keys.ts";
 

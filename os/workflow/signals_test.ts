@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 
 const signals = { paid: z.number().transform((cents) => cents * 2), note: z.string(), stop: z.void() };
 

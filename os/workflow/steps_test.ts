@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError, safe } from "../../mod.ts";
-import { DAY, MINUTE, never, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { DAY, MINUTE, never, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 
 const fail = (status, detail = "no") => Promise.reject(new MuonError(status, detail));
 

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
-import { MINUTE, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 
 const fail = (status) => Promise.reject(new MuonError(status, "no"));
 

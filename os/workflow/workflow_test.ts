@@ -5,7 +5,7 @@ import { z } from "zod";
 import { connect, createService, definitionOf, Method, Service, SILENT } from "../../mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
-import { shopWith, WorkflowWorld } from "../../tests/support/workflow_world.ts";
+import { shopWith, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { once, Workflow, workflows } from "../mod.ts";
 
 describe("@Workflow", () => {

@@ -1,7 +1,7 @@
 /** When a consumer starts its handlers: in each turn of the event loop, and after crashes. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { PlayedQueue } from "../../tests/support/played_queue.ts";
+import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 
 describe("the number of handlers that start in a turn", () => {
   /** A queue with a lease of five seconds. `turn` ends a turn after `ms`, and returns how many handlers it had. */

@@ -1,7 +1,7 @@
 /** How a consumer keeps its events reserved, and what it does if a reservation may have ended. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { PlayedQueue } from "../../tests/support/played_queue.ts";
+import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 
 /** A queue with a lease of three seconds. `lapse` makes one renewal fail. */
 function leased(options = {}) {

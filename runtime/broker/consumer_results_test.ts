@@ -1,7 +1,7 @@
 /** What a consumer asks of its server, and what it reports for each result of a handler. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { PlayedQueue } from "../../tests/support/played_queue.ts";
+import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 import { RefusedMessage } from "./broker.ts";
 
 const THREE_ATTEMPTS = { queue: "mail", retry: { attempts: 3 } };

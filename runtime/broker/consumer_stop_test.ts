@@ -1,7 +1,7 @@
 /** How a consumer drains and closes. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { PlayedQueue } from "../../tests/support/played_queue.ts";
+import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 import { track } from "../../tests/support/stepped_time.ts";
 import { HELD_BACK } from "./member.ts";
 

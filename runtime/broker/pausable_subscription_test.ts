@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { PlayedQueue } from "../../tests/support/played_queue.ts";
+import { PlayedQueue } from "../../tests/support/fakes/played_queue.ts";
 import { PausableSubscription } from "./pausable_subscription.ts";
 
 test("disposing hands back the events of the current subscription, and of one that still drains", async () => {

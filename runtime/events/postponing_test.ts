@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createVirtualSystem } from "../../testing.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
 
 const POSTPONED = { retry: 100, counted: false };

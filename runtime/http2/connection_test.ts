@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { frame, headers, REQUEST, ScriptedPeer, setting, uint32s } from "../../tests/support/http2.ts";
+import { frame, headers, REQUEST, ScriptedPeer, setting, uint32s } from "../../tests/support/fakes/http2.ts";
 import type { HttpStream } from "../system/host.ts";
 import { STALLED } from "../util/backlog.ts";
 import { concat, text, utf8 } from "../util/bytes.ts";

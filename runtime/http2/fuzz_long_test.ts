@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
-import { fuzz } from "../../tests/support/http2_fuzz.ts";
+import { fuzz } from "../../tests/support/suites/http2_fuzz.ts";
 
 const MIB = 1_048_576;
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { fuzz } from "../../tests/support/http2_fuzz.ts";
+import { fuzz } from "../../tests/support/suites/http2_fuzz.ts";
 
 test("100,000 random frames and header blocks cause only protocol errors, and break no limit", () => {
   const { decoded, streams, bytesRead, codes } = fuzz(100_000, 1);

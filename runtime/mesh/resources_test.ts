@@ -19,7 +19,7 @@ import { settingsOfCode } from "../config/resource_settings.ts";
 import { LIMITS } from "../model/policy.ts";
 import { jsonLogger } from "../system/log.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { within, world } from "../../tests/support/service_world.ts";
+import { within, world } from "../../tests/support/worlds/service_world.ts";
 import { Resources } from "./resources.ts";
 import { z } from "zod";
 

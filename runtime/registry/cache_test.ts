@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { greeter, testRegistry } from "../../testing/conformance/registry.ts";
-import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
+import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts";
 import { MuonError } from "../model/errors.ts";
 import { lineLogger } from "../system/log.ts";
 import { seeded } from "../system/random.ts";

@@ -1,7 +1,7 @@
 /** Which nodes of a fixed list a selector asks for their readiness, and what it makes of their responses. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { registryThat, within, world } from "../../tests/support/service_world.ts";
+import { registryThat, within, world } from "../../tests/support/worlds/service_world.ts";
 import { MuonError, type Status } from "../model/errors.ts";
 import { createSelector, probeReadiness } from "./registry_selector.ts";
 

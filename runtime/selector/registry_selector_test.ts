@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
 import { pickContext, record, testSelector, use } from "../../testing/conformance/selector.ts";
-import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
+import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts";
 import { MuonError } from "../model/errors.ts";
 import { lineLogger } from "../system/log.ts";
 import { seeded } from "../system/random.ts";

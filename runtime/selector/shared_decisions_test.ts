@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pickContext, record } from "../../testing/conformance/selector.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
-import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
+import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts";
 import { MuonError } from "../model/errors.ts";
 import { SILENT } from "../system/log.ts";
 import { below, seeded } from "../system/random.ts";

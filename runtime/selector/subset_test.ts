@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { pickContext, record } from "../../testing/conformance/selector.ts";
-import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
+import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
-import { shopWith } from "../../tests/support/shortcuts.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
+import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
 
 /** Starts a service with a guard at each of the places. Returns the methods that it warns of, and the guards that it has prepared. */
 async function startWithGuardsAt(...places: string[]) {

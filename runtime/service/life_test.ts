@@ -8,8 +8,8 @@ import {
   service,
   within,
   world,
-} from "../../tests/support/service_world.ts";
-import { ScriptedRegistry } from "../../tests/support/scripted_registry.ts";
+} from "../../tests/support/worlds/service_world.ts";
+import { ScriptedRegistry } from "../../tests/support/fakes/scripted_registry.ts";
 import { createService, MuonError } from "../../mod.ts";
 import { definePlugin, type ServiceRecord, type Stats } from "../../plugin.ts";
 import { inMemory } from "../../testing.ts";

@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { z } from "zod";
 import { edge, type EdgeOptions } from "../../edge.ts";
 import { byLabel, type Context, type Decision, Method, Service } from "../../mod.ts";
-import { BillingNodes, broken, working } from "../../tests/support/billing_nodes.ts";
-import { registryThat } from "../../tests/support/service_world.ts";
+import { BillingNodes, broken, working } from "../../tests/support/worlds/billing_nodes.ts";
+import { registryThat } from "../../tests/support/worlds/service_world.ts";
 
 const hanging = (): Promise<void> => new Promise(() => {});
 

@@ -2,7 +2,13 @@
 // test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { registryThat, service, within, type World, world } from "../../tests/support/service_world.ts";
+import {
+  registryThat,
+  service,
+  within,
+  type World,
+  world,
+} from "../../tests/support/worlds/service_world.ts";
 import { createService, type ServiceOptions } from "../../mod.ts";
 import { sleep } from "../system/clock.ts";
 

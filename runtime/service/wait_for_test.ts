@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { connect, createService, type MuonError, type ServiceOptions } from "../../mod.ts";
-import { definition, service, within, type World, world } from "../../tests/support/service_world.ts";
+import { definition, service, within, type World, world } from "../../tests/support/worlds/service_world.ts";
 
 /** A service of another name and port than {@link service}'s. */
 function orders(made: World, options: ServiceOptions) {

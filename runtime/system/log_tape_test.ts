@@ -1,7 +1,7 @@
 import { configure, getLogger, type LogLevel, type LogRecord, reset } from "@logtape/logtape";
 import assert from "node:assert/strict";
 import { afterEach, test } from "node:test";
-import { service, within, world } from "../../tests/support/service_world.ts";
+import { service, within, world } from "../../tests/support/worlds/service_world.ts";
 import { logTapeLogger } from "./log_tape.ts";
 
 /** What reached LogTape's sink, below the category `acme`. */

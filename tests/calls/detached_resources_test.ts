@@ -7,7 +7,7 @@ import { config, eventHistory, kv, lock, once, table } from "../../os/mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { elapse } from "../support/elapse.ts";
-import { twoNodes } from "../support/shortcuts.ts";
+import { twoNodes } from "../support/worlds/shortcuts.ts";
 
 const OPERATIONS: Readonly<Record<string, (ctx: Context) => Promise<unknown>>> = {
   "a bucket": (ctx) => ctx.use(kv("notes", z.string())).set("a", "b"),

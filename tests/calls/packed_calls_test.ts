@@ -7,9 +7,9 @@ import { connect, createService, Method, Service, SILENT, system } from "../../m
 import { CBOR, PACKED_CBOR, PACKED_CBOR_FOR_JSON } from "../../runtime/codec/codec.ts";
 import { createMemoryTransport, MemoryNetwork } from "../../runtime/transport/memory/memory.ts";
 import type { Transport } from "../../runtime/transport/transport.ts";
-import { packed, PLAIN } from "../support/packed_properties.ts";
+import { watched } from "../support/fakes/watched_transport.ts";
 import { rowsOf } from "../support/random_values.ts";
-import { watched } from "../support/watched_transport.ts";
+import { packed, PLAIN } from "../support/suites/packed_properties.ts";
 
 const ROWS = rowsOf(200);
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;

@@ -18,7 +18,7 @@ import {
 import { Every, type Flow, kv, once, Workflow, workflows } from "../../os/mod.ts";
 import { fakeContext, replace } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld, bearer } from "../support/auth_world.ts";
+import { AuthWorld, bearer } from "../support/worlds/auth_world.ts";
 import { debugAsOwner } from "../support/owner_debug.ts";
 import { elapse } from "../support/elapse.ts";
 

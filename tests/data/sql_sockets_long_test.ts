@@ -14,7 +14,7 @@ import { startServer } from "../../tools/servers/server.ts";
 import { SERVERS } from "../../tools/servers/servers.ts";
 import { CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { openStore } from "../support/engines.ts";
-import { slowLink } from "../support/slow_link.ts";
+import { slowLink } from "../support/fakes/slow_link.ts";
 import { withStore } from "../support/stores.ts";
 
 /** Returns a system whose steady clock runs faster than the real time. */

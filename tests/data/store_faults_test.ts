@@ -9,8 +9,8 @@ import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { FAULTY, faultyStore } from "../support/faulty_store.ts";
 import { keepAlive } from "../support/keep_alive.ts";
-import { numbers, testFaults, watching } from "../support/store_faults.ts";
 import { withStore } from "../support/stores.ts";
+import { numbers, testFaults, watching } from "../support/suites/store_faults.ts";
 
 const alive = keepAlive();
 after(() => alive[Symbol.dispose]());

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { allServices } from "../../toolkit/cli/services.ts";
 import { without } from "../../tools/programs.ts";
 import { OTHER_KEY, startMember } from "../support/gossip.ts";
-import { callAndPullCable } from "../support/two_hosts.ts";
+import { callAndPullCable } from "../support/suites/two_hosts.ts";
 
 test("two hosts make a call as the guide says, and find each other again after a pulled cable", {
   skip: without("namespaces"),

@@ -12,7 +12,7 @@ import { without } from "../../tools/programs.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { KEY, startMember } from "../support/gossip.ts";
-import { callAndPullCable } from "../support/two_hosts.ts";
+import { callAndPullCable } from "../support/suites/two_hosts.ts";
 
 test(
   "two hosts on IPv6 find each other again after 50 s without a cable",

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { connect, MuonError } from "../../mod.ts";
 import { createCachedRegistry } from "../../runtime/registry/cache.ts";
 import type { Registry, RegistryEvent } from "../../plugin.ts";
-import { registryThat, service, within, world } from "../support/service_world.ts";
+import { registryThat, service, within, world } from "../support/worlds/service_world.ts";
 
 const never = (): Promise<never> => new Promise(() => {});
 

@@ -16,7 +16,7 @@ import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { startNginx } from "../support/nginx.ts";
 import { blockWith, Project } from "../support/project.ts";
-import { assertStaticSite, writeStaticSite } from "../support/static_site.ts";
+import { assertStaticSite, writeStaticSite } from "../support/suites/static_site.ts";
 import { offline } from "../support/wrangler.ts";
 
 const GUIDE = "docs/guides/web_application.md";

@@ -5,7 +5,7 @@ import { type Context, createService, MuonError, type Service, SILENT, system } 
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
-import { definition } from "../support/service_world.ts";
+import { definition } from "../support/worlds/service_world.ts";
 
 describe("a browser's page", () => {
   let service: Service;

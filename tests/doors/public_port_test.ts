@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService } from "../../mod.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
-import { definition } from "../support/service_world.ts";
+import { definition } from "../support/worlds/service_world.ts";
 
 const memory = { registry: "memory", broker: "memory" } as const;
 

@@ -9,7 +9,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { freePorts, startServer } from "../../tools/servers/server.ts";
 import { spawnProgram } from "../support/processes.ts";
-import { SECRET } from "../support/edge_system.ts";
+import { SECRET } from "../support/worlds/edge_system.ts";
 import { startWorkers } from "../support/miniflare.ts";
 import { blockWith, Project } from "../support/project.ts";
 import { bookAt, TICKETS } from "../support/tickets.ts";

@@ -10,7 +10,7 @@ import { connect, SILENT } from "../../mod.ts";
 import { auth, event, kv, osCredentials, table, traces } from "../../os/mod.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { edgeSystem } from "../support/edge_system.ts";
+import { edgeSystem } from "../support/worlds/edge_system.ts";
 
 const notes = kv("notes", z.string());
 const rows = table("rows", z.object({ n: z.number() }), { index: ["n"] });

@@ -9,7 +9,7 @@ import { limit, traces } from "../../os/mod.ts";
 import { announce, PUSH, verified } from "../../runtime/edge/push_wire.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { edgeSystem, SECRET } from "../support/edge_system.ts";
+import { edgeSystem, SECRET } from "../support/worlds/edge_system.ts";
 
 const wall = { wall: () => Date.now() };
 

@@ -1,6 +1,6 @@
 // test: once
 // test: posix
-import { testChaos } from "../support/event_chaos.ts";
+import { testChaos } from "../support/suites/event_chaos.ts";
 
 testChaos({ events: 20_000, rounds: 1, pause: 200 }, [
   { broker: "kafka", server: "kafka", ordered: true },

@@ -1,6 +1,6 @@
 // test: once
 // test: posix
-import { testChaos } from "../support/event_chaos.ts";
+import { testChaos } from "../support/suites/event_chaos.ts";
 
 testChaos({ events: 100_000, rounds: 5, pause: 50 });
 testChaos({ events: 100_000, rounds: 0, pause: 0 });

@@ -1,6 +1,6 @@
 // test: once
 // test: posix
-import { testChaos } from "../support/event_chaos.ts";
+import { testChaos } from "../support/suites/event_chaos.ts";
 
 for (const [events, rounds] of [[100_000, 3], [100_000, 0]]) {
   testChaos({ events, rounds, pause: 40 * rounds }, [{

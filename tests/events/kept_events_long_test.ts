@@ -1,4 +1,4 @@
-import { testFrozenMember } from "../support/kept_events.ts";
+import { testFrozenMember } from "../support/suites/kept_events.ts";
 
 testFrozenMember({ name: "the default broker" });
 testFrozenMember({ name: "the jetstream broker", server: "nats", broker: "jetstream" });

@@ -1,6 +1,6 @@
 // test: slow, on bun
 // test: posix
-import { testKeptEvents } from "../support/kept_events.ts";
+import { testKeptEvents } from "../support/suites/kept_events.ts";
 
 testKeptEvents({ name: "the default broker" });
 testKeptEvents({ name: "the jetstream broker", server: "nats", broker: "jetstream" });

@@ -5,8 +5,8 @@ import { createService, Service, Subscribe } from "../../mod.ts";
 import { Every } from "../../os/mod.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
-import { BillingNodes, broken, working } from "../support/billing_nodes.ts";
-import { registryThat } from "../support/service_world.ts";
+import { BillingNodes, broken, working } from "../support/worlds/billing_nodes.ts";
+import { registryThat } from "../support/worlds/service_world.ts";
 
 /** Returns a broker in memory that says whether it stores events, and classes that note which node got an event. */
 function events(nodes: BillingNodes, { durable = true } = {}) {

@@ -13,7 +13,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { psql } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { spawnOn } from "../support/processes.ts";
-import { breakableLink } from "../support/breakable_link.ts";
+import { breakableLink } from "../support/fakes/breakable_link.ts";
 import { installClients } from "./packages.ts";
 
 const WRITERS = [

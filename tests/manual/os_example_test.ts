@@ -2,7 +2,7 @@
 // test: slow, on node
 // test: heavy
 import { currentRuntime } from "../../tools/runtimes.ts";
-import { testShopOn } from "../support/os_example.ts";
+import { testShopOn } from "../support/suites/os_example.ts";
 
 testShopOn("sqlite");
 testShopOn(({ deno: "etcd", bun: "postgres", node: "redis" } as const)[currentRuntime()]);

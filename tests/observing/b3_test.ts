@@ -8,7 +8,7 @@ import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@open
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
-import "../support/context_manager.ts";
+import "../support/fakes/context_manager.ts";
 
 const TRACE = "80f198ee56343ba864fe8b2a57d3eff7";
 const PARENT = "e457b5a2e4d86bd1";

@@ -29,8 +29,8 @@ import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
 import { startMuon } from "../support/command.ts";
-import "../support/context_manager.ts";
-import { shopWith } from "../support/workflow_world.ts";
+import "../support/fakes/context_manager.ts";
+import { shopWith } from "../support/worlds/workflow_world.ts";
 
 const handled = Promise.withResolvers<void>();
 

@@ -14,7 +14,7 @@ import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { binaryOf, currentRuntime, ROOT, type Runtime } from "../../tools/runtimes.ts";
 import { spawnOn, spawnProgram } from "../support/processes.ts";
-import { assertStaticSite, writeStaticSite } from "../support/static_site.ts";
+import { assertStaticSite, writeStaticSite } from "../support/suites/static_site.ts";
 
 const exec = promisify(execFile);
 const runtime = currentRuntime();

@@ -9,8 +9,8 @@ import { connect, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { DURABLE, testChaos } from "../support/event_chaos.ts";
 import { recentReleases, release } from "../support/releases.ts";
+import { DURABLE, testChaos } from "../support/suites/event_chaos.ts";
 
 const old = release("d510b07");
 

@@ -1,7 +1,7 @@
 /** Processes of a release and current ones in one queue of Kafka. It starts a server of its own, so it is a file of its own. */
 // test: once
-import { testChaos } from "../support/event_chaos.ts";
 import { recentReleases } from "../support/releases.ts";
+import { testChaos } from "../support/suites/event_chaos.ts";
 
 for (const old of recentReleases()) {
   testChaos({ events: 4_000, rounds: 1, pause: 200, old }, [{

@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { ROOT } from "../../tools/runtimes.ts";
 import { recentReleases } from "../support/releases.ts";
-import { shopWith } from "../support/shortcuts.ts";
+import { shopWith } from "../support/worlds/shortcuts.ts";
 
 /** Starts a node with the code in a folder. Its handler adds the tenant of each call to `runs`. */
 async function nodeOf(folder, { data, runs }) {

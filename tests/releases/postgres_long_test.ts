@@ -2,9 +2,9 @@
 // test: once
 import { testLive } from "../stored/live.ts";
 import { BROKER, OUTBOX, STORE_WITH_TABLES } from "../stored/samples.ts";
-import { testChaos } from "../support/event_chaos.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
+import { testChaos } from "../support/suites/event_chaos.ts";
 import { testPartners } from "./partners.ts";
 import { testSharedWork } from "./shared_work.ts";
 

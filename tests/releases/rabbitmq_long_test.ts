@@ -3,9 +3,9 @@
 import { DEAD_LETTER, QUEUE, RETRY } from "../stored/broker_parts.ts";
 import { testLive } from "../stored/live.ts";
 import { broker } from "../stored/samples.ts";
-import { testChaos } from "../support/event_chaos.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
+import { testChaos } from "../support/suites/event_chaos.ts";
 import { testPartners } from "./partners.ts";
 
 for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrSkip("rabbitmq"))) {

@@ -21,7 +21,7 @@ import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { main } from "../../toolkit/cli/main.ts";
 import first from "../fixtures/releases/216e56d.json" with { type: "json" };
 import second from "../fixtures/releases/d510b07.json" with { type: "json" };
-import { frame, HEAD, hex, type TestEnd, testHead, TestPair } from "../support/muon_v1.ts";
+import { frame, HEAD, hex, type TestEnd, testHead, TestPair } from "../support/worlds/muon_v1.ts";
 
 const { record } = first;
 const ttl = 60_000;

@@ -12,9 +12,9 @@ import { sessions } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { releasesSince } from "../stored/fixture.ts";
 import { RELEASES } from "../stored/release.ts";
-import { bearer, statusOf } from "../support/auth_world.ts";
 import { release } from "../support/releases.ts";
-import { shopWith } from "../support/shortcuts.ts";
+import { bearer, statusOf } from "../support/worlds/auth_world.ts";
+import { shopWith } from "../support/worlds/shortcuts.ts";
 
 for (const commit of RELEASES) {
   const { skip, folder } = release(commit);

@@ -10,7 +10,7 @@ import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@open
 import * as z from "zod";
 import { seeded } from "../../runtime/system/random.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import "../support/context_manager.ts";
+import "../support/fakes/context_manager.ts";
 import { release } from "../support/releases.ts";
 
 const { folder, skip } = release("eefecb9");

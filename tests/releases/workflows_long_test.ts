@@ -9,9 +9,9 @@ import { storedId } from "../../os/workflow/store/run_id.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { optionsOf, releaseIn } from "../stored/release.ts";
-import { statusOf } from "../support/auth_world.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 import { release } from "../support/releases.ts";
+import { statusOf } from "../support/worlds/auth_world.ts";
 
 const old = release("eefecb9");
 /** Longer than the time between two looks for due runs. */

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { fromBase64 } from "../../runtime/util/bytes.ts";
-import { DAY, WorkflowWorld } from "../support/workflow_world.ts";
+import { DAY, WorkflowWorld } from "../support/worlds/workflow_world.ts";
 
 /** When the entries were written. */
 const WRITTEN = 1_800_000_000_000;

@@ -13,7 +13,7 @@ import { type OsPart, serveOs } from "../../os/services.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import type { PartHarness } from "../../testing/conformance/part.ts";
 import { runningClock } from "./running_clock.ts";
-import { VirtualCluster } from "./virtual_cluster.ts";
+import { VirtualCluster } from "./worlds/virtual_cluster.ts";
 
 /** The two halves of a part. */
 export const HALVES = ["embedded", "service"] as const;

@@ -6,7 +6,7 @@
 
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { createVirtualSystem } from "../../testing.ts";
-import type { AuthWorld } from "./auth_world.ts";
+import type { AuthWorld } from "./worlds/auth_world.ts";
 
 /** Calls a `Debug` endpoint of the only node of the service `shop`, and returns its responses. */
 export async function debugAsOwner(world: AuthWorld, endpoint: string, input?: unknown): Promise<unknown[]> {

@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { connect, SILENT } from "../../mod.ts";
 import { Flag, Frame, FRAME_HEADER, PREFACE, readUint32, Setting } from "../../runtime/http2/frames.ts";
 import { concat, EMPTY, utf8 } from "../../runtime/util/bytes.ts";
-import { block, frame, setting, uint32s } from "../support/http2.ts";
+import { block, frame, setting, uint32s } from "../support/fakes/http2.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 const head = (id: number, more = {}) =>

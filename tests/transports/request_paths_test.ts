@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { connect } from "node:net";
 import { after, before, test } from "node:test";
 import { createService, type Service, SILENT } from "../../mod.ts";
-import { definition } from "../support/service_world.ts";
+import { definition } from "../support/worlds/service_world.ts";
 
 let service: Service;
 before(async () => {

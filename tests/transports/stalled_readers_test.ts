@@ -6,7 +6,7 @@ import { createMemoryTransport } from "../../runtime/transport/memory/memory.ts"
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { STALLED } from "../../runtime/util/backlog.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
-import { testHead } from "../support/muon_v1.ts";
+import { testHead } from "../support/worlds/muon_v1.ts";
 
 const ITEM = new Uint8Array(10_000);
 

@@ -16,7 +16,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { runMuon } from "../support/command.ts";
-import { shopWith } from "../support/workflow_world.ts";
+import { shopWith } from "../support/worlds/workflow_world.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-runs-"));
 after(() => rmSync(folder, { recursive: true, force: true }));

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MINUTE, WorkflowWorld } from "../support/workflow_world.ts";
+import { MINUTE, WorkflowWorld } from "../support/worlds/workflow_world.ts";
 
 test("500 runs that meet a typo end after its fix, and none is refunded or charged twice", {
   timeout: 120_000,

@@ -13,7 +13,7 @@ import {
 import { allow, allowPublic, auth, cached, once } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createGateway } from "../gateway/mod.ts";
 import { createClient } from "./mod.ts";
 

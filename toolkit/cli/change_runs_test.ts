@@ -11,8 +11,8 @@ import { definePlugin } from "../../plugin.ts";
 import { Clubs, startClubs } from "../../tests/support/clubs.ts";
 import { FailingOrders, startOrders } from "../../tests/support/failing_orders.ts";
 import { blocksOf } from "../../tests/support/snippets.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
-import { away, DAY, shopWith as shopWithMethod } from "../../tests/support/workflow_world.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
+import { away, DAY, shopWith as shopWithMethod } from "../../tests/support/worlds/workflow_world.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
 /** Nodes of `orders` on one store. `beforeCommit` is called with the number of the node. */

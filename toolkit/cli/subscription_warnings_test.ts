@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem } from "../../testing.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 
 test("a warning fails the health checks while it lasts, and leaves the node ready", async () => {
   await using cluster = new VirtualCluster();

@@ -9,7 +9,7 @@ import { z } from "zod";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
 import { accountOf, allow, allowAnyone, auth } from "../../os/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createVirtualSystem } from "../../testing.ts";
 import { authorizeBy } from "./authorize.ts";
 import { ipOf, networkOf } from "./client_address.ts";

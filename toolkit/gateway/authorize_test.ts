@@ -8,8 +8,8 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { createVirtualSystem, VirtualClock } from "../../testing.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
-import { Issuers } from "../../tests/support/issuers.ts";
+import { Issuers } from "../../tests/support/fakes/issuers.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { type Authorize, authorizeBy, type AuthorizeRequest, type Called } from "./authorize.ts";
 
 const METHOD: Called = {

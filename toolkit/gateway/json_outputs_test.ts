@@ -7,9 +7,9 @@ import { connect, type Context, createService, Method, Service, SILENT, system }
 import { PACKED_CBOR_FOR_JSON } from "../../runtime/codec/codec.ts";
 import { AS_JSON } from "../../runtime/codec/packed/format.ts";
 import { createMemoryTransport, MemoryNetwork } from "../../runtime/transport/memory/memory.ts";
-import { PLAIN } from "../../tests/support/packed_properties.ts";
+import { watched } from "../../tests/support/fakes/watched_transport.ts";
 import { nested, randomValue, rowsOf } from "../../tests/support/random_values.ts";
-import { watched } from "../../tests/support/watched_transport.ts";
+import { PLAIN } from "../../tests/support/suites/packed_properties.ts";
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
 import { createGateway } from "./mod.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Context, jsonLogger, Method, MuonError, Service } from "../../mod.ts";
-import { AuthWorld } from "../../tests/support/auth_world.ts";
+import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { createClient } from "../browser/mod.ts";
 import { createGateway } from "./mod.ts";
 

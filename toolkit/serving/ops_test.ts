@@ -8,8 +8,8 @@ import { freePort } from "../../bench/peers/peer.ts";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { startSlack } from "../../tests/support/chat_servers.ts";
 import { startMuon } from "../../tests/support/command.ts";
+import { startSlack } from "../../tests/support/fakes/chat_servers.ts";
 
 @Service("shop")
 class Shop {

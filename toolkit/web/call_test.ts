@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { readCommandLine } from "../process/command_line.ts";
 import { serving } from "../../testing/conformance/part.ts";
-import { VirtualCluster } from "../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../tests/support/worlds/virtual_cluster.ts";
 import { tryCall } from "./call.ts";
 
 test("calls from the page carry the token of muon web, but never the owner's proof", async () => {

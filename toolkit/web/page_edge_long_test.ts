@@ -6,8 +6,8 @@ import { z } from "zod";
 import { type Context, edge, Method, Service, Subscribe } from "../../edge.ts";
 import { kv } from "../../os/mod.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
-import { edgeSystem } from "../../tests/support/edge_system.ts";
 import { startWeb } from "../../tests/support/shop.ts";
+import { edgeSystem } from "../../tests/support/worlds/edge_system.ts";
 import { without } from "../../tools/programs.ts";
 
 const carts = kv("carts.open", z.number());

@@ -13,7 +13,7 @@ import { createService } from "../../../mod.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { recovered } from "../../../tests/support/faulty_store.ts";
-import { dbOf, meshOn, sales, testRowStore } from "../../../tests/support/row_stores.ts";
+import { dbOf, meshOn, sales, testRowStore } from "../../../tests/support/suites/row_stores.ts";
 import { CLIENT, filesWith, NEXT, tlsFront } from "../../../tests/support/rotation.ts";
 import { withStore } from "../../../tests/support/stores.ts";
 import { without } from "../../../tools/programs.ts";

@@ -9,8 +9,8 @@ import { describe, test } from "node:test";
 import { system } from "../../../mod.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
-import { dbOf, meshOn, sales, testRowStore } from "../../../tests/support/row_stores.ts";
 import { sharedServers } from "../../../tests/support/stores.ts";
+import { dbOf, meshOn, sales, testRowStore } from "../../../tests/support/suites/row_stores.ts";
 import { without } from "../../../tools/programs.ts";
 
 const skip = without("opensearch");

@@ -4,8 +4,8 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { createService } from "../../../mod.ts";
-import { meshOn, sales } from "../../../tests/support/row_stores.ts";
 import { withStore } from "../../../tests/support/stores.ts";
+import { meshOn, sales } from "../../../tests/support/suites/row_stores.ts";
 
 async function responding(status, body) {
   const server = createServer((_, response) => response.writeHead(status).end(body));

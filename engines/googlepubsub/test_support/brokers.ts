@@ -9,7 +9,7 @@ import process from "node:process";
 import { system as machine } from "../../../mod.ts";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../testing/conformance/broker.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { emulatorVariables } from "../../../tools/servers/pubsub.ts";
 import {

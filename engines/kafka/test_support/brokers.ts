@@ -18,7 +18,7 @@ import type { Broker, DeadLetter, Message, SubscribeOptions } from "../../../run
 import { lineLogger, type Logger } from "../../../runtime/system/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { createKafkaBroker, type KafkaBroker, type KafkaBrokerOptions } from "../broker/kafka.ts";
 
 const system = await machine();

@@ -10,8 +10,8 @@ import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 import { openStore } from "../../../tests/support/engines.ts";
-import { put, testHostedStore } from "../../../tests/support/hosted_stores.ts";
-import { assertWorks, DATA_PRIVILEGES, said } from "../../../tests/support/printed_sql.ts";
+import { put, testHostedStore } from "../../../tests/support/suites/hosted_stores.ts";
+import { assertWorks, DATA_PRIVILEGES, said } from "../../../tests/support/suites/printed_sql.ts";
 
 function outboxAt(url: string) {
   const pool = createPool({ uri: url, connectionLimit: 2 });

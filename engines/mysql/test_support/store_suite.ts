@@ -31,7 +31,7 @@ import { SERVERS } from "../../../tools/servers/servers.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { spawnProgram } from "../../../tests/support/processes.ts";
 import { mirror, openStore } from "../../../tests/support/engines.ts";
-import { testFaults } from "../../../tests/support/store_faults.ts";
+import { testFaults } from "../../../tests/support/suites/store_faults.ts";
 import { sharedServers, testStore, withStore } from "../../../tests/support/stores.ts";
 
 const put = (key: string, value = "1"): KvStep[] => [{ key, value: utf8(value) }];

@@ -12,7 +12,7 @@ import { SILENT } from "../../../runtime/system/log.ts";
 import { connectNats } from "../client/nats.ts";
 import type { BrokerHarness, BrokerProcess } from "../../../testing/conformance/broker.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 
 /** Connects brokers to a NATS server. Disposing them deletes all its streams. */
 export async function jetStreamHarness(

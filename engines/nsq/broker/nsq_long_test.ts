@@ -14,7 +14,7 @@ import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids, TOPIC } from "../../../testing/conformance/broker/harness.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { without } from "../../../tools/programs.ts";
 import { freePorts, startServer } from "../../../tools/servers/server.ts";
 import { text } from "../../../runtime/util/bytes.ts";

@@ -10,7 +10,7 @@ import {
 } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { without } from "../../../tools/programs.ts";
 import { startCluster } from "../../../tools/servers/clusters.ts";

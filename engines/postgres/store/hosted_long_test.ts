@@ -2,9 +2,9 @@
 // test: once
 import assert from "node:assert/strict";
 import { until } from "../../../testing/conformance/real_time.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
 import { openStore } from "../../../tests/support/engines.ts";
-import { put, testHostedStore } from "../../../tests/support/hosted_stores.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
+import { put, testHostedStore } from "../../../tests/support/suites/hosted_stores.ts";
 
 const hostedTest = testHostedStore("postgres");
 

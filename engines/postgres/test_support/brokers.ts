@@ -10,7 +10,7 @@ import { system as machine } from "../../../mod.ts";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../testing/conformance/broker.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { createPostgresBroker, type PostgresBroker, type PostgresBrokerOptions } from "../broker/postgres.ts";
 
 const system = await machine();

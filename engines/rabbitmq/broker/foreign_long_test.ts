@@ -9,7 +9,7 @@ import { bytesOfText } from "../../../runtime/util/binary_text.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { foreignClient, open, recordedLog, unique } from "../test_support/brokers.ts";
 

@@ -10,7 +10,7 @@ import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { collect, ids } from "../../../testing/conformance/broker/harness.ts";
 import { publishInSequence } from "../../../testing/conformance/broker/sequences.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { foreignClient, open, Pinger, rabbitHarness, recordedLog, unique } from "../test_support/brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import transport from "../transport/rabbitmq.ts";

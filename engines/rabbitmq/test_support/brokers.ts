@@ -15,7 +15,7 @@ import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import { lineLogger, type Logger } from "../../../runtime/system/log.ts";
 import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import type { Server } from "../../../tools/servers/server.ts";
 import { createRabbitMqBroker, type RabbitMqBroker, type RabbitMqBrokerOptions } from "../broker/rabbitmq.ts";
 

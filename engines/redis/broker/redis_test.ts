@@ -9,7 +9,7 @@ import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
-import { breakableLink } from "../../../tests/support/breakable_link.ts";
+import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { flush, open, redisHarness } from "../test_support/brokers.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { startServer } from "../../../tools/servers/server.ts";

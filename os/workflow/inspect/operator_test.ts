@@ -4,7 +4,7 @@ import { z } from "zod";
 import { MuonError } from "../../../mod.ts";
 import { replay } from "../../../testing.ts";
 import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
-import { away, DAY, MINUTE, never, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
+import { away, DAY, MINUTE, never, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { workflowCallOf } from "../../mod.ts";
 import { encode } from "../replay/facts.ts";
 import { joined } from "./messages.ts";

@@ -4,7 +4,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { z } from "zod";
 import { seeded } from "../../../runtime/system/random.ts";
-import { checkConditions, MINUTE, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
+import { checkConditions, MINUTE, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { MemoryKv } from "../../store/drivers/memory.ts";
 import { decode, encode } from "../replay/facts.ts";
 import { decodeHead, encodeHead } from "../store/head.ts";

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { z } from "zod";
 import { MuonError } from "../../../mod.ts";
 import { VirtualFiles } from "../../../testing.ts";
-import { away, DAY, MINUTE, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
+import { away, DAY, MINUTE, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 import { workflows } from "../../mod.ts";
 
 const ONCE = { retry: { attempts: 1 } };

@@ -6,7 +6,7 @@ import { hostedJob } from "../../../runtime/mesh/jobs.ts";
 import { Values } from "../../../runtime/model/context.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import { newTraceparent } from "../../../runtime/model/trace.ts";
-import { DAY, MINUTE, shopWith, WorkflowWorld } from "../../../tests/support/workflow_world.ts";
+import { DAY, MINUTE, shopWith, WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
 
 /** `shift` works as an alarm does. It returns how long it took, and in how many ms the next run is due. */
 async function edgeWith(world, method, options) {

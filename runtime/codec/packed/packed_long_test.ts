@@ -1,5 +1,5 @@
 import { test } from "node:test";
-import { compareSeeds, fuzzSeeds } from "../../../tests/support/packed_properties.ts";
+import { compareSeeds, fuzzSeeds } from "../../../tests/support/suites/packed_properties.ts";
 
 test("20,000 random values arrive as with CBOR", { timeout: 600_000 }, () => compareSeeds(1_000, 20_000));
 

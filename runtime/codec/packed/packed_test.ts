@@ -2,14 +2,14 @@
 // test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { nested, rowsOf } from "../../../tests/support/random_values.ts";
 import {
   assertAsCbor,
   compareSeeds,
   outcomeOf,
   packed,
   PLAIN,
-} from "../../../tests/support/packed_properties.ts";
-import { nested, rowsOf } from "../../../tests/support/random_values.ts";
+} from "../../../tests/support/suites/packed_properties.ts";
 import { cbor } from "../cbor/cbor.ts";
 import type { Marshal } from "../codec.ts";
 import { AS_JSON, PACKED } from "./format.ts";

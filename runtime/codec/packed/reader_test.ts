@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
-import { fuzzSeeds, packed, PLAIN } from "../../../tests/support/packed_properties.ts";
+import { fuzzSeeds, packed, PLAIN } from "../../../tests/support/suites/packed_properties.ts";
 import { concat, fromHex, toHex } from "../../util/bytes.ts";
 import { decodePacked } from "./reader.ts";
 

@@ -12,7 +12,7 @@ import { openNpmKv } from "../../../adapters/node/kv.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
 import { manualTime, POLL } from "../../../tests/support/manual_time.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";
-import { MemoryKv } from "../../../tests/support/memory_kv.ts";
+import { MemoryKv } from "../../../tests/support/fakes/memory_kv.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { utf8 } from "../../util/bytes.ts";
 import { MuonError } from "../../model/errors.ts";

@@ -9,7 +9,7 @@ import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
 import { manualTime, POLL } from "../../../tests/support/manual_time.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";
-import { MemoryFiles } from "../../../tests/support/memory_files.ts";
+import { MemoryFiles } from "../../../tests/support/fakes/memory_files.ts";
 import { registryPair } from "../../../tests/support/registry_pair.ts";
 import { text, utf8 } from "../../util/bytes.ts";
 import { MuonError } from "../../model/errors.ts";

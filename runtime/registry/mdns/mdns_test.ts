@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { greeter, testRegistry } from "../../../testing/conformance/registry.ts";
-import { type Heard, MdnsWorld, zlib } from "../../../tests/support/mdns_world.ts";
+import { type Heard, MdnsWorld, zlib } from "../../../tests/support/worlds/mdns_world.ts";
 import { utf8 } from "../../util/bytes.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { System } from "../../system/platform.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { deflateSync } from "node:zlib";
-import { zlib as turnZlib } from "../../../tests/support/mdns_world.ts";
+import { zlib as turnZlib } from "../../../tests/support/worlds/mdns_world.ts";
 import { utf8 } from "../../util/bytes.ts";
 import { parseRecord, type ServiceRecord } from "../../model/record/record.ts";
 import { decodePayload, encodePayload, MAX_JSON, webZlib } from "./payload.ts";

@@ -2,7 +2,7 @@
 // test: heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { burst, ModelNode, type Plan, type Result, steady } from "../../../tests/support/event_loop.ts";
+import { burst, ModelNode, type Plan, type Result, steady } from "../../../tests/support/fakes/event_loop.ts";
 import { seeded } from "../../system/random.ts";
 import { BYTES_OF_CALL, MAX_WAITING_BYTES, WATCH } from "./call_queue.ts";
 import { LOOK } from "./loop_watch.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
-import { frame, headers, REQUEST, ScriptedPeer } from "../../../tests/support/http2.ts";
+import { frame, headers, REQUEST, ScriptedPeer } from "../../../tests/support/fakes/http2.ts";
 import { ErrorCode } from "../../http2/errors.ts";
 import { Flag, Frame, PREFACE } from "../../http2/frames.ts";
 import { HpackDecoder } from "../../http2/hpack.ts";

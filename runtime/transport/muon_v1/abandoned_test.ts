@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { testHead, TestPair } from "../../../tests/support/muon_v1.ts";
+import { testHead, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 import { MuonError } from "../../model/errors.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { EMPTY } from "../../util/bytes.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../model/errors.ts";
-import { TestPair } from "../../../tests/support/muon_v1.ts";
+import { TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 import { Admission, OVERTAKERS } from "./admission.ts";
 
 /** The receiver has room for one message of this size. */

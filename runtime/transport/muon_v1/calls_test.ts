@@ -21,7 +21,7 @@ import {
   TestEnd,
   testHead,
   TestPair,
-} from "../../../tests/support/muon_v1.ts";
+} from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("calls", () => {
   test("both peers can make unary calls at the same time", async () => {

@@ -5,7 +5,7 @@ import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 import { socketPair } from "../memory/socket_pair.ts";
 import type { Connection } from "../transport.ts";
 import { ConnectionFactory, ServerConnections } from "./connections.ts";
-import { testHead } from "../../../tests/support/muon_v1.ts";
+import { testHead } from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("connections beyond maxConnections", () => {
   test("connections beyond the limit are refused without processing their calls, until others have closed", async () => {

@@ -16,7 +16,7 @@ import {
   TestEnd,
   TestPair,
   toHex,
-} from "../../../tests/support/muon_v1.ts";
+} from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("credit", () => {
   const item = new Uint8Array(1_000);

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { MuonError } from "../../model/errors.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import * as frames from "./frames.ts";
-import { frame, greeted, hex, TestEnd, TestPair } from "../../../tests/support/muon_v1.ts";
+import { frame, greeted, hex, TestEnd, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("keepalive", () => {
   test("PING goes out at once and every 15 s, and its round trip is known", async () => {

@@ -8,7 +8,7 @@ import * as frames from "./frames.ts";
 import type { InboundCall } from "./server_stream.ts";
 import { wireOptions } from "./limits.ts";
 import { Explainer } from "../../../tests/support/explain_muon_v1.ts";
-import { frame, greeted, HEAD, hex, outcome, TestPair } from "../../../tests/support/muon_v1.ts";
+import { frame, greeted, HEAD, hex, outcome, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("limits", () => {
   test("a message larger than the peer's limit is not sent", async () => {

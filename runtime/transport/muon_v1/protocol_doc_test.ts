@@ -6,7 +6,7 @@ import { Metadata } from "../../model/metadata.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { Explainer } from "../../../tests/support/explain_muon_v1.ts";
 import { WIRE } from "./limits.ts";
-import { hex, TestEnd, TestPair, toHex } from "../../../tests/support/muon_v1.ts";
+import { hex, TestEnd, TestPair, toHex } from "../../../tests/support/worlds/muon_v1.ts";
 
 interface Example {
   readonly from: string;

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { below, type Random, seeded } from "../../system/random.ts";
 import * as frames from "./frames.ts";
-import { frame, greeted, HEAD, HELLO, hex, TestPair } from "../../../tests/support/muon_v1.ts";
+import { frame, greeted, HEAD, HELLO, hex, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("a peer that breaks the protocol", () => {
   const lies: [string, Uint8Array[], RegExp][] = [

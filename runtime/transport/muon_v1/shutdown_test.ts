@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
-import { all, hex, outcome, TestPair } from "../../../tests/support/muon_v1.ts";
+import { all, hex, outcome, TestPair } from "../../../tests/support/worlds/muon_v1.ts";
 
 describe("GOAWAY and the end", () => {
   test("a draining peer finishes the calls it has accepted, and runs no others", async () => {

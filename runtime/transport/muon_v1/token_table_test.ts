@@ -6,7 +6,7 @@ import { isValue, Metadata } from "../../model/metadata.ts";
 import { below, seeded } from "../../system/random.ts";
 import { concat, utf8 } from "../../util/bytes.ts";
 import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
-import { frame, greeted, hex, testHead, TestPair, toHex } from "../../../tests/support/muon_v1.ts";
+import { frame, greeted, hex, testHead, TestPair, toHex } from "../../../tests/support/worlds/muon_v1.ts";
 import { socketPair } from "../memory/socket_pair.ts";
 import { ConnectionFactory, ServerConnections } from "./connections.ts";
 import { CALL } from "./frames.ts";

@@ -8,7 +8,7 @@ import { KeysIn, KeysOut, metadataRoom, RoutesIn, RoutesOut } from "./header_tab
 import { wireOptions } from "./limits.ts";
 import { ProtocolError, Reader } from "./reader.ts";
 import { Sender, type Wire } from "./sender.ts";
-import { hex, testHead, toHex } from "../../../tests/support/muon_v1.ts";
+import { hex, testHead, toHex } from "../../../tests/support/worlds/muon_v1.ts";
 import { Writer } from "./writer.ts";
 
 /** What a frame's payload is written as. */

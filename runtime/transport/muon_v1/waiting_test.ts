@@ -6,7 +6,13 @@ import { below, seeded } from "../../system/random.ts";
 import type { CallHandle, ClientStream, ReplySink } from "../transport.ts";
 import { Explainer } from "../../../tests/support/explain_muon_v1.ts";
 import type { wireOptions } from "./limits.ts";
-import { hex, type TestCall, type TestEnd, testHead, TestPair } from "../../../tests/support/muon_v1.ts";
+import {
+  hex,
+  type TestCall,
+  type TestEnd,
+  testHead,
+  TestPair,
+} from "../../../tests/support/worlds/muon_v1.ts";
 
 /** Two that have said HELLO, of which the listener takes so many calls at a time. */
 async function met(maxStreams: number, dialler: Parameters<typeof wireOptions>[0] = {}): Promise<TestPair> {

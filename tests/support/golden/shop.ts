@@ -7,7 +7,7 @@
 import { z } from "zod";
 import { byVersion, type Context, type Input, Method, MuonError, Service, Subscribe } from "../../../mod.ts";
 import type { VirtualSystemOptions } from "../../../testing/virtual_platform.ts";
-import { VirtualCluster } from "../virtual_cluster.ts";
+import { VirtualCluster } from "../worlds/virtual_cluster.ts";
 
 const PlaceRequest = z.object({ user: z.string(), sku: z.string(), quantity: z.int().min(1).default(1) });
 const Order = z.object({ id: z.string(), total: z.number() });

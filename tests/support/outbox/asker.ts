@@ -1,7 +1,7 @@
 /** A node that calls `first` from each place where a program can. */
 import { type Context, createService, jsonLogger } from "../../../mod.ts";
 import { createVirtualSystem, inMemory, type VirtualClock } from "../../../testing.ts";
-import { shopWith } from "../shortcuts.ts";
+import { shopWith } from "../worlds/shortcuts.ts";
 import type { SqlDatabase } from "./storages.ts";
 
 /** The method for each topic of the node's queue. */

@@ -7,7 +7,7 @@ import { kv, router } from "../../../os/mod.ts";
 import { OS_PARTS } from "../../../os/services.ts";
 import { VirtualFiles } from "../../../testing.ts";
 import { eventually, serving } from "../../../testing/conformance/part.ts";
-import { VirtualCluster } from "../../../tests/support/virtual_cluster.ts";
+import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";
 
 const orders = kv("orders", z.number());
 

@@ -1,4 +1,4 @@
 // test: once
-import { testPrintedMysql } from "../../../tests/support/printed_sql.ts";
+import { testPrintedMysql } from "../../../tests/support/suites/printed_sql.ts";
 
 testPrintedMysql("mysql");

@@ -5,8 +5,13 @@ import { test } from "node:test";
 import postgres from "postgres";
 import { outbox } from "../../../os/mod.ts";
 import { runMuon } from "../../../tests/support/command.ts";
-import { assertWorks, DATA_PRIVILEGES, said, testPrintedMysql } from "../../../tests/support/printed_sql.ts";
 import { ownedDatabase } from "../../../tests/support/sql_databases.ts";
+import {
+  assertWorks,
+  DATA_PRIVILEGES,
+  said,
+  testPrintedMysql,
+} from "../../../tests/support/suites/printed_sql.ts";
 import { without } from "../../../tools/programs.ts";
 import { psql, psqlScript } from "../../../tools/servers/postgres.ts";
 

@@ -8,8 +8,8 @@ import { workflows } from "../../../os/mod.ts";
 import { UNLISTED } from "../../../runtime/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
-import { VirtualCluster } from "../../../tests/support/virtual_cluster.ts";
-import { MINUTE, shopWith } from "../../../tests/support/workflow_world.ts";
+import { VirtualCluster } from "../../../tests/support/worlds/virtual_cluster.ts";
+import { MINUTE, shopWith } from "../../../tests/support/worlds/workflow_world.ts";
 import { COMMAND_PATH } from "../proxy.ts";
 
 async function order(_, flow) {

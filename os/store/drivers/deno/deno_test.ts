@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENT } from "../../../../runtime/system/log.ts";
-import { BilledDenoKv } from "../../../../tests/support/billed_deno_kv.ts";
+import { BilledDenoKv } from "../../../../tests/support/fakes/billed_deno_kv.ts";
 import plugin from "./deno.ts";
 
 /** Opens the store on a database whose first attempts to open fail. Returns the store or the error. */

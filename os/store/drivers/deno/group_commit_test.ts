@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { text, utf8 } from "../../../../runtime/util/bytes.ts";
-import { BilledDenoKv } from "../../../../tests/support/billed_deno_kv.ts";
+import { BilledDenoKv } from "../../../../tests/support/fakes/billed_deno_kv.ts";
 import type { KvStep } from "../../kv.ts";
 
 const value = utf8("1");

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { seeded } from "../../../../runtime/system/random.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
-import { BilledDenoKv } from "../../../../tests/support/billed_deno_kv.ts";
+import { BilledDenoKv } from "../../../../tests/support/fakes/billed_deno_kv.ts";
 import type { Kv, KvWatchOptions } from "../../kv.ts";
 import { advanceHead, changedKeys, decodeHead, encodeHead } from "./head.ts";
 

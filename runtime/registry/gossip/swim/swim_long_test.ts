@@ -1,7 +1,12 @@
 /** The goals for large rings, in virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { healthyDeaths, measureRing, timeToJoin, timeToNotice } from "../../../../tests/support/swim_ring.ts";
+import {
+  healthyDeaths,
+  measureRing,
+  timeToJoin,
+  timeToNotice,
+} from "../../../../tests/support/worlds/swim_ring.ts";
 
 test("1,000 members know of a killed one within 4 s in the median, and 8 s at worst", async () => {
   const times = await measureRing({ size: 1_000, seeds: 20 }, (ring) => timeToNotice(ring, "kill"));

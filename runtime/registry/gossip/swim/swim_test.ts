@@ -11,7 +11,7 @@ import {
   timeToJoin,
   timeToNotice,
   timeUntil,
-} from "../../../../tests/support/swim_ring.ts";
+} from "../../../../tests/support/worlds/swim_ring.ts";
 import { EMPTY } from "../../../util/bytes.ts";
 import { MAX_MEMBERS } from "../wire/messages.ts";
 import type { Tuning } from "./tuning.ts";
