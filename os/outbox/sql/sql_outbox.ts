@@ -1,5 +1,5 @@
 /**
- * What the outboxes in SQLite, PostgreSQL and MySQL share, as their relays use them. `sql_rows.ts` describes the rows.
+ * What the outboxes in SQLite, PostgreSQL and MySQL share, as their relays use them. `rows.ts` describes the rows.
  *
  * @module
  */
