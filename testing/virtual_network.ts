@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../runtime/model/errors.ts";
+import { MuonError, withReason } from "../runtime/model/errors.ts";
 import { Http2Server, type Http2ServerOptions } from "../runtime/http2/server.ts";
 import type {
   ByteSocket,
@@ -89,8 +89,11 @@ export class VirtualNetwork {
     const close = this.#hosts.open(address, { listener: host, loop });
     if (close === undefined) {
       return Promise.reject(
-        new StartError(
-          `Cannot listen on ${address}: the address is in use; choose another with --server_address`,
+        withReason(
+          new StartError(
+            `Cannot listen on ${address}: the address is in use; choose another with --server_address`,
+          ),
+          "address_in_use",
         ),
       );
     }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { withReason } from "../../runtime/model/errors.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import { isOutOfFiles, RAISE_FILE_LIMIT } from "../../runtime/system/system_error.ts";
 
@@ -38,7 +39,8 @@ export function listenError(address: string, cause: unknown): StartError {
   const port = address.slice(address.lastIndexOf(":") + 1);
   const commands = commandsFor(port);
   let why = message ?? String(cause);
-  if (known(IN_USE) || /in use/i.test(why)) {
+  const isInUse = known(IN_USE) || /in use/i.test(why);
+  if (isInUse) {
     why = `the address is in use; see who has it with \`${commands.owner}\`, or choose another with ` +
       "--server_address";
   } else if (known(DENIED)) {
@@ -50,7 +52,8 @@ export function listenError(address: string, cause: unknown): StartError {
     why =
       `this machine has no such address; see those it has with \`${commands.addresses}\`, and choose one with --server_address`;
   } else if (isOutOfFiles(cause)) why += `; ${RAISE_FILE_LIMIT}`;
-  return new StartError(`Cannot listen on ${address}: ${why}`, { cause });
+  const error = new StartError(`Cannot listen on ${address}: ${why}`, { cause });
+  return withReason(error, isInUse ? "address_in_use" : undefined);
 }
 
 /** Returns this system's commands that show the owner of a port, and the addresses of the machine. */

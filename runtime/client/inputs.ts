@@ -5,7 +5,7 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
+import { messageOf, MuonError, withReason } from "../model/errors.ts";
 import type { ClientStream } from "../transport/transport.ts";
 import { giveBack } from "../util/message_buffer.ts";
 
@@ -35,11 +35,12 @@ function unwritable(
   { what, notProcessed }: { readonly what: string; readonly notProcessed: boolean },
 ): MuonError {
   const message = messageOf(cause);
-  return new MuonError("invalid_argument", `Cannot encode ${what}: ${message}`, {
+  const error = new MuonError("invalid_argument", `Cannot encode ${what}: ${message}`, {
     id: "muon.client",
     notProcessed,
     cause,
   });
+  return withReason(error, "unencodable");
 }
 
 /** Sends the items of an input stream, then ends the stream. If the source fails, the call is canceled. */

@@ -5,6 +5,7 @@
  */
 
 import type { OwnFlags } from "../model/custom_flags.ts";
+import { withReason } from "../model/errors.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { kindOf } from "./check_flags.ts";
 import type { Written } from "./choices.ts";
@@ -129,14 +130,14 @@ export function parseLine(
     const kind = kinds.get(name);
     if (!word.startsWith("--") || kind === undefined) {
       if (name.startsWith("no_") && kinds.get(name.slice(3)) === "boolean") {
-        throw new UsageError(`Unknown flag ${written}: write --${name.slice(3)}=false`);
+        throw unknownFlag(`${written}: write --${name.slice(3)}=false`);
       }
       const meant = didYouMean(`--${name}`, [...kinds.keys()].map((one) => `--${one}`));
       const [kind] = name.split("_");
       const owner = meant === "" && kinds.has(kind!) && CHOICE_KINDS.includes(kind as ChoiceKind)
         ? ` If it belongs to a ${kind}, name that, too: --${kind} NAME ${written}.`
         : "";
-      throw new UsageError(`Unknown flag ${written}${meant || "."}${owner} See --help`);
+      throw unknownFlag(`${written}${meant || "."}${owner} See --help`);
     }
     const values = valuesOf.get(name) ?? [];
     valuesOf.set(name, values);
@@ -187,4 +188,8 @@ function noValue(
     ? ""
     : `; a value that starts with "-" is written ${flag}=${next}`;
   return `${flag} has no value: ${what}${dash}`;
+}
+
+function unknownFlag(flagAndAdvice: string): UsageError {
+  return withReason(new UsageError(`Unknown flag ${flagAndAdvice}`), "unknown_flag");
 }

@@ -15,7 +15,7 @@ import {
 } from "../broker/broker.ts";
 import { HttpPublisher } from "../broker/http/publisher.ts";
 import type { Caller } from "../model/context.ts";
-import { MuonError } from "../model/errors.ts";
+import { errorReason, MuonError } from "../model/errors.ts";
 import { BROKER_SERVICE } from "../model/record/record.ts";
 import { definePlugin, type PluginContext } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -99,7 +99,9 @@ class SystemBroker implements Broker {
     };
     const result = await this.#call<Published>("Event.Publish", input, signal).catch((cause) => {
       const { status, detail } = MuonError.from(cause);
-      const isTooLarge = status === "resource_exhausted" && detail.includes("maxMessage");
+      const reason = errorReason(cause);
+      const isTooLarge = status === "resource_exhausted" &&
+        (reason === "input_too_large" || reason === "body_too_large");
       throw isTooLarge
         ? new RefusedMessage(`the message for "${topic}" is too large: ${detail}`, { cause })
         : cause;

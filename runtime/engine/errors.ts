@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isError, messageOf, MuonError, type Status } from "../model/errors.ts";
+import { isError, messageOf, MuonError, type Status, withReason } from "../model/errors.ts";
 
 /** Why an operation on a server failed. */
 export type Failure =
@@ -61,6 +61,7 @@ export class EngineError extends MuonError {
       cause,
     });
     this.failure = failure;
+    if (failure === "full") withReason(this, "engine_full");
   }
 }
 

@@ -4,6 +4,8 @@
  * @module
  */
 
+import type { ErrorReason } from "../model/error_reason.ts";
+import { withReason } from "../model/errors.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import { neverConnected } from "../system/fetch.ts";
 import { untilAborted } from "../util/async.ts";
@@ -56,6 +58,9 @@ export interface HttpResponse {
   readonly text: string;
 }
 
+/** Why a response is a failure. */
+export type Judgement = readonly [failure: Failure, text: string, reason?: ErrorReason | undefined];
+
 /** Options of {@link HttpCluster}. */
 export interface HttpClusterOptions {
   /** Name of the engine, for errors. */
@@ -70,7 +75,7 @@ export interface HttpClusterOptions {
    * Returns why a response is a failure, or `undefined` if it is none. `unreachable` promises that the member has done
    * nothing, so that a write goes to the next one. Without that promise, return `unknown`.
    */
-  readonly judge: (response: HttpResponse) => readonly [Failure, string] | undefined;
+  readonly judge: (response: HttpResponse) => Judgement | undefined;
   /** Sends the requests. */
   readonly fetch: typeof globalThis.fetch;
   /** Reads and writes at once; more wait. Each takes a connection, which then stays open. @default {64} */
@@ -305,9 +310,9 @@ export class HttpCluster {
   }
 
   #judge(response: HttpResponse, once: boolean): HttpResponse {
-    const [failure, reason = ""] = this.#options.judge(response) ?? [];
+    const [failure, text = "", reason] = this.#options.judge(response) ?? [];
     if (failure === undefined) return response;
-    throw this.error(failure === "unknown" && !once ? "unreachable" : failure, reason);
+    throw withReason(this.error(failure === "unknown" && !once ? "unreachable" : failure, text), reason);
   }
 
   /** The timeout includes `receive`, and begins again when that calls `received`. */

@@ -11,7 +11,7 @@ import type { Codecs } from "../codec/codecs.ts";
 import { InvalidJson } from "../codec/json.ts";
 import type { Topic } from "../model/context.ts";
 import type { RecordOptions } from "../model/event.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
+import { messageOf, MuonError, withReason } from "../model/errors.ts";
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
@@ -88,10 +88,11 @@ function encode(write: () => Uint8Array, topic: EventTopic): Uint8Array {
     return write().slice();
   } catch (cause) {
     const message = messageOf(cause);
-    throw new MuonError("invalid_argument", `Cannot encode the event for ${topic.name}: ${message}`, {
+    const error = new MuonError("invalid_argument", `Cannot encode the event for ${topic.name}: ${message}`, {
       id: "muon.client",
       cause,
     });
+    throw withReason(error, "unencodable");
   }
 }
 

@@ -5,7 +5,9 @@
  */
 
 import { declaredOf } from "./declared_detail.ts";
+import type { ErrorReason } from "./error_reason.ts";
 import { Metadata } from "./metadata.ts";
+import { reasonInOldText } from "./old_error_texts.ts";
 import { codeOf, type Status, STATUSES } from "./status.ts";
 
 export { codeOf, type Status, STATUSES, statusOf } from "./status.ts";
@@ -188,6 +190,7 @@ export class MuonError extends Error {
       cause: this.cause,
       ...(this.details === undefined ? {} : { details: this.details }),
     });
+    withReason(copy, givenReason(this));
     if (Object.hasOwn(this, "header")) setMetadata(copy, this);
     stackFrom(copy, () => this.stack?.replace(this.message, () => copy.message));
     return isOfCall(this) ? ofCall(copy) : copy;
@@ -264,6 +267,30 @@ export function isOfCall(thrown: unknown): thrown is MuonError {
   } catch {
     return false; // A revoked proxy, for example.
   }
+}
+
+/** A received reason may be passed on, also in a header. */
+const REASON_NAME = /^[a-z_]{1,64}$/;
+const REASON = Symbol.for("muon.reason");
+
+/** Gives a new error a reason, if there is one. Comparisons, JSON and logs of the error stay the same. */
+export function withReason<E extends Error>(error: E, reason: ErrorReason | undefined): E {
+  return reason === undefined ? error : Object.defineProperty(error, REASON, { value: reason });
+}
+
+/** Gives a new error the reason that a peer has sent. A later release may know more reasons: these match no decision. */
+export function withReceivedReason<E extends Error>(error: E, sent: unknown): E {
+  return typeof sent === "string" && REASON_NAME.test(sent) ? withReason(error, sent as ErrorReason) : error;
+}
+
+/** Returns the reason that a thrown value was given, to copy or to send it. */
+export function givenReason(thrown: unknown): ErrorReason | undefined {
+  return Object(thrown)[REASON];
+}
+
+/** Returns the reason to decide by. An error without a given reason may come from an earlier release. */
+export function errorReason(thrown: unknown): ErrorReason | undefined {
+  return givenReason(thrown) ?? reasonInOldText(Object(thrown));
 }
 
 /**

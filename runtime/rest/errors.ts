@@ -5,7 +5,7 @@
  */
 
 import { shortDetails } from "../model/declared_without_data.ts";
-import { MuonError, type Status } from "../model/errors.ts";
+import { errorReason, MuonError, type Status } from "../model/errors.ts";
 import { LIMITS } from "../model/policy.ts";
 import { redact } from "../system/redact.ts";
 import { httpStatusOf } from "../transport/http/errors.ts";
@@ -92,8 +92,9 @@ export function statusOf(error: MuonError): number {
 }
 
 /** Returns the status for a request whose headers or body are too large. 429 would tell the client to try again. */
-function tooLargeStatus({ id, status, detail, answered, notProcessed }: MuonError): 413 | 431 | undefined {
+function tooLargeStatus(error: MuonError): 413 | 431 | undefined {
+  const { id, status, answered, notProcessed } = error;
   if (status !== "resource_exhausted" || answered) return undefined;
-  if (notProcessed && detail.startsWith("the metadata has ")) return 431;
+  if (notProcessed && errorReason(error) === "metadata_too_large") return 431;
   return id === ID ? 413 : undefined;
 }

@@ -4,13 +4,10 @@
  * @module
  */
 
-import { declaredOf } from "../model/declared_detail.ts";
-import { MuonError, type Status } from "../model/errors.ts";
+import { errorReason, givenReason, MuonError, type Status, withReason } from "../model/errors.ts";
 import { redact } from "../system/redact.ts";
 import { refusal } from "./errors.ts";
-
-/** The text for a call that has failed because its handler could not reach another service. */
-export const DEPENDENCY_AWAY = "A service that this one depends on is unavailable";
+import { withoutAddresses } from "./without_addresses.ts";
 
 /** Texts instead of those that may name nodes, files or queries. */
 const PLAIN: Partial<Record<Status, string>> = {
@@ -56,23 +53,8 @@ export function errorForOutside(
     return redactedError(withoutAddresses(error, service));
   }
   const detail = isInternal ? "internal error" : `${service} ${PLAIN[status] ?? "cannot be called"}`;
-  return new MuonError(status, detail, { id: answered ? id : service, code, cause });
-}
-
-/**
- * Replaces the error of one of muon's parts, such as a store or a broker, whose text may have an address. Without `web`,
- * a public port and the edge take only this step of {@link errorForOutside}.
- */
-export function withoutAddresses(error: MuonError, service: string): MuonError {
-  const { id, status, code, detail } = error;
-  const hasFailed = status === "unavailable" || status === "failed_precondition" ||
-    status === "resource_exhausted" && detail.toLowerCase().startsWith(`${id.slice("muon.".length)} at `);
-  if (!hasFailed || !/^muon\.(?!service$|server$)/.test(id) || declaredOf(error) !== undefined) return error;
-  return new MuonError(status, "Something that this service depends on has failed", {
-    id: service,
-    code,
-    cause: error,
-  });
+  const replaced = new MuonError(status, detail, { id: answered ? id : service, code, cause });
+  return isInternal ? withReason(replaced, "hidden") : replaced;
 }
 
 /** Returns an error without the secrets that the log would hide, for those who may see the rest of its text. */
@@ -90,23 +72,25 @@ export function redactedError(thrown: unknown): MuonError {
     where: { ...where, ...attempts && { attempts } },
     ...details && { details },
   };
-  return Object.defineProperties(new MuonError(status, detail, options), {
+  return Object.defineProperties(withReason(new MuonError(status, detail, options), givenReason(error)), {
     header: { value: error.header },
     trailer: { value: error.trailer },
   });
 }
 
 /** Whether an output exceeds `maxMessage`. That is no fault of the client, and trying again does not help. */
-function isOutputTooLarge({ status, detail, answered }: MuonError): boolean {
-  return status === "resource_exhausted" && detail.endsWith("limit maxMessage)") &&
-    (detail.startsWith("the output has ") || !answered && detail.startsWith("a message has "));
+function isOutputTooLarge(error: MuonError): boolean {
+  const reason = errorReason(error);
+  return error.status === "resource_exhausted" &&
+    (reason === "output_too_large" || reason === "envelope_too_large" && !error.answered);
 }
 
 /** Returns the error for an input that this process could not pass on. Its text is only about what the client sent. */
-function refusedInput({ id, status, detail, answered, notProcessed }: MuonError): MuonError | undefined {
-  const isOwn = id === "muon.rest" || id === "muon.codec" ||
-    /^(?:Cannot encode |the input has \d+ bytes)/.test(detail) ||
-    notProcessed && detail.startsWith("the metadata has ");
+function refusedInput(error: MuonError): MuonError | undefined {
+  const { id, status, detail, answered, notProcessed } = error;
+  const reason = errorReason(error);
+  const isOwn = id === "muon.rest" || id === "muon.codec" || reason === "unencodable" ||
+    reason === "input_too_large" || notProcessed && reason === "metadata_too_large";
   const isWrong = status === "invalid_argument" || status === "resource_exhausted";
-  return !answered && isOwn && isWrong ? refusal(status, detail) : undefined;
+  return !answered && isOwn && isWrong ? withReason(refusal(status, detail), reason) : undefined;
 }

@@ -5,14 +5,13 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
+import { errorReason, MuonError } from "../model/errors.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
 import type { BareAnswer, BareRequest } from "../system/host.ts";
 import type { StreamFormat } from "../transport/http/stream_format.ts";
 import { SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { utf8 } from "../util/bytes.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
-import { DEPENDENCY_AWAY } from "./outside_error.ts";
 
 /** Server-sent events whose interruption lacks the id that marks the last event. */
 export const RECONNECTING_EVENTS: StreamFormat = {
@@ -44,7 +43,7 @@ function retryEvent(error: MuonError, seconds: number = 1): Uint8Array {
 
 function isInterruption(error: MuonError): boolean {
   // The browser may have a renewed cookie by now. If not, its next request gets 401, which is final.
-  if (error.id === "muon.permission" || error.detail === DEPENDENCY_AWAY) return true;
+  if (error.id === "muon.permission" || errorReason(error) === "dependency_unavailable") return true;
   // An error whose text was replaced for the caller has muon's error as its cause.
   return [429, 503].includes(statusOf(error)) &&
     [error, error.cause].some((one) => one instanceof MuonError && one.id.startsWith("muon."));

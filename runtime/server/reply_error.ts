@@ -7,16 +7,15 @@
 import { RefusedMessage } from "../broker/broker.ts";
 import { DECLARED, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
 import { declaredWithoutData, shortDetails } from "../model/declared_without_data.ts";
-import { isError, isOfCall, MuonError } from "../model/errors.ts";
+import { errorReason, givenReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
 import { declaredError, WITHOUT_METHOD } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
-import { DEPENDENCY_AWAY } from "../rest/outside_error.ts";
 
 /**
  * Error texts for the caller if a call that the handler made fails. The log says which call it was, and why it failed.
  */
 const INNER: Readonly<Record<"unavailable" | "deadline_exceeded" | "canceled" | "internal", string>> = {
-  unavailable: DEPENDENCY_AWAY,
+  unavailable: "A service that this one depends on is unavailable",
   deadline_exceeded: "The time for the call is over",
   canceled: "The call was canceled",
   internal: "A call to another service failed",
@@ -25,8 +24,9 @@ const INNER: Readonly<Record<"unavailable" | "deadline_exceeded" | "canceled" | 
 type Served = Pick<TableEntry, "service" | "definition">;
 
 /** Whether an error says only that a call that the handler made has failed. */
-export function isOfInnerCall({ detail }: MuonError): boolean {
-  return Object.values<string>(INNER).includes(detail);
+export function isOfInnerCall(error: MuonError): boolean {
+  const reason = errorReason(error);
+  return reason === "dependency_unavailable" || reason === "inner_call_failed";
 }
 
 /**
@@ -53,16 +53,20 @@ export function asReply(
   } catch {
     // The error throws when it is read. It is converted below, as far as possible.
   }
-  if (inner !== undefined) return new MuonError(inner, INNER[inner], { id: service, cause: thrown });
+  if (inner !== undefined) {
+    const reason = inner === "unavailable" ? "dependency_unavailable" : "inner_call_failed";
+    return withReason(new MuonError(inner, INNER[inner], { id: service, cause: thrown }), reason);
+  }
   const error = MuonError.from(thrown);
   if (error.id !== "muon" && !error.notProcessed) return error;
-  return new MuonError(error.status, error.detail, {
+  const reply = new MuonError(error.status, error.detail, {
     id: error.id === "muon" ? service : error.id,
     code: error.code,
     where: error.where,
     cause: error,
     ...(error.details === undefined ? {} : { details: error.details }),
   });
+  return withReason(reply, givenReason(error));
 }
 
 /** Returns the reply if the method declares the error, or its service passes the status on. */
@@ -97,7 +101,7 @@ function passedOn(
   if (!isReply || passOn?.includes(thrown.status) !== true) return undefined;
   const details = thrown.details?.filter(({ type }) => type !== DECLARED) ?? [];
   const options = { id: service, code: thrown.code, cause: thrown, ...details.length > 0 && { details } };
-  return new MuonError(thrown.status, thrown.detail, options);
+  return withReason(new MuonError(thrown.status, thrown.detail, options), givenReason(thrown));
 }
 
 /**

@@ -31,7 +31,7 @@ import { type Carrier, type Outgoing, ServerCall, type ServerCallHost } from "./
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
-import { withoutAddresses } from "../rest/outside_error.ts";
+import { withoutAddresses } from "../rest/without_addresses.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
 
 /** Options of {@link createServer}. */

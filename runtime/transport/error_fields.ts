@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ErrorReason } from "../model/error_reason.ts";
 import {
   codeOf,
   type ErrorDetail,
@@ -39,11 +40,19 @@ export function statusOfHttp(http: number): Status {
   return STATUS_OF_HTTP[http] ?? "unknown";
 }
 
-/** Returns the value of {@link MUON_ERROR}, a query string such as `id=greeter&code=404&notProcessed=true`. */
-export function writeErrorFields({ status, id, code, notProcessed }: MuonError): string {
+/**
+ * Returns the value of {@link MUON_ERROR}, a query string such as `id=greeter&code=404&notProcessed=true`.
+ *
+ * @param reason The reason of the error, if the caller is a client of muon.
+ */
+export function writeErrorFields(
+  { status, id, code, notProcessed }: MuonError,
+  reason?: ErrorReason,
+): string {
   const fields = new URLSearchParams({ id: id.slice(0, MAX_ID) });
   if (code !== codeOf(status)) fields.set("code", String(code));
   if (notProcessed) fields.set("notProcessed", "true");
+  if (reason !== undefined) fields.set("reason", reason);
   return fields.toString();
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
+import { MuonError, withReason } from "../model/errors.ts";
 import type { Metadata } from "../model/metadata.ts";
 import { isTrace, TRACEPARENT } from "../model/trace.ts";
 
@@ -26,11 +26,12 @@ export interface MetadataLimit {
 
 /** Returns the error for metadata that is larger than the other side accepts. */
 export function tooMuchMetadata(size: number, { limit, id, notProcessed = false }: MetadataLimit): MuonError {
-  return new MuonError(
+  const error = new MuonError(
     "resource_exhausted",
     `the metadata has ${size} bytes, and the peer takes ${limit} (its limit maxMetadata)`,
     { id, notProcessed },
   );
+  return withReason(error, "metadata_too_large");
 }
 
 /** Returns the error for metadata with too many entries. */
@@ -38,10 +39,11 @@ export function tooManyEntries(
   count: number,
   { limit, id, notProcessed = false }: MetadataLimit,
 ): MuonError {
-  return new MuonError("resource_exhausted", `the metadata has ${count} entries, more than ${limit}`, {
+  const error = new MuonError("resource_exhausted", `the metadata has ${count} entries, more than ${limit}`, {
     id,
     notProcessed,
   });
+  return withReason(error, "metadata_too_large");
 }
 
 /** Returns how many bytes of metadata count against its limit. The trace does not count. */

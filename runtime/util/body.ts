@@ -5,7 +5,7 @@
  */
 
 import { concat, EMPTY } from "./bytes.ts";
-import { MuonError } from "../model/errors.ts";
+import { MuonError, withReason } from "../model/errors.ts";
 
 interface Body {
   readonly body: ReadableStream<Uint8Array> | null;
@@ -83,9 +83,11 @@ async function readParts(body: ReadableStream<Uint8Array> | null, reading: Readi
 
 /** Returns the error for a message that is too large. */
 export function tooLarge(size: string | number, { what, limit, id }: Reading): MuonError {
-  return new MuonError(
+  const error = new MuonError(
     "resource_exhausted",
     `the ${what} has ${size} bytes: at most ${limit} are taken (limit maxMessage)`,
     { id, notProcessed: what === "input" },
   );
+  if (what === "output") return withReason(error, "output_too_large");
+  return withReason(error, what === "input" && Number(size) >= 0 ? "input_too_large" : "body_too_large");
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { errorReason } from "../../runtime/model/errors.ts";
 import { MuonError, pathOf, redact, StartError, UsageError } from "../process/command_line.ts";
 import type { Status } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
@@ -68,9 +69,10 @@ export function bugOf(thrown: unknown): Failure {
 }
 
 /** Returns the help page that lists the flag in a message. */
-function helpFor({ message }: Error, command: CommandFlags | undefined): string {
-  const flag = /--(\w+)/.exec(message)?.[1] ?? "";
-  const isOwn = command !== undefined && (command.flags.includes(flag) || message.startsWith("Unknown flag"));
+function helpFor(error: Error, command: CommandFlags | undefined): string {
+  const flag = /--(\w+)/.exec(error.message)?.[1] ?? "";
+  const isOwn = command !== undefined &&
+    (command.flags.includes(flag) || errorReason(error) === "unknown_flag");
   return `muon help ${isOwn ? command.name : "flags"}`;
 }
 

@@ -6,6 +6,7 @@
  */
 
 import { randomBytes } from "node:crypto";
+import { errorReason } from "../../runtime/model/errors.ts";
 import { type CommandLine, redact, type ServiceOverrides } from "../process/command_line.ts";
 import { errorForOutside, redactedError } from "../serving/outside_error.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
@@ -133,7 +134,7 @@ function shown(
   const error = outside && service !== undefined
     ? errorForOutside(failure.error, service)
     : redactedError(failure.error);
-  const isHidden = trace !== undefined && error.detail === "internal error";
+  const isHidden = trace !== undefined && errorReason(error) === "hidden";
   return { ...failure, error, detail: isHidden ? `internal error, trace ${trace}` : error.detail };
 }
 

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { givenReason, withReason } from "../../runtime/model/errors.ts";
 import {
   type CommandLine,
   isLoopback,
@@ -107,10 +108,11 @@ export async function serveGuarded(
     .catch(
       (cause) => {
         if (!(cause instanceof StartError)) throw cause;
-        throw new StartError(
+        const error = new StartError(
           cause.message.replaceAll("--server_address", addressFlag ?? `--${name}_address`),
           { cause },
         );
+        throw withReason(error, givenReason(cause));
       },
     );
   // A server without a flag for who calls, as those of `muon dev`, has none for TLS either.

@@ -7,8 +7,9 @@
 import { type AddressForm, hostAndPort, parseAddress, TEXT } from "../../../runtime/engine/address.ts";
 import { type EngineError, type Failure, failureOf } from "../../../runtime/engine/errors.ts";
 import { readNamedFile } from "../../../runtime/engine/files.ts";
-import { HttpCluster, type HttpResponse } from "../../../runtime/engine/http.ts";
+import { HttpCluster, type HttpResponse, type Judgement } from "../../../runtime/engine/http.ts";
 import { reloadingFetch, rotating, rotatingCertificates } from "../../../runtime/engine/rotation.ts";
+import { errorReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
@@ -23,6 +24,8 @@ const WATCH = 20_000;
 const REWATCH = 250;
 /** Time between two lists for an account that may not watch, in ms. */
 const RELIST = 1_000;
+/** The status of a watch whose version is too old. */
+const GONE = 410;
 
 const FORM: AddressForm = {
   engine: "Kubernetes",
@@ -252,6 +255,7 @@ export class KubernetesClient {
         signal: AbortSignal.any([signal, silent.signal]),
       };
       for await (const { type, object } of cluster.lines<Line<T>>(request)) {
+        if (type === "ERROR" && object.code === GONE) return undefined;
         if (type === "ERROR") throw this.error(...failureOfStatus(object.code, object.message));
         version = object.metadata.resourceVersion;
         if (type === "BOOKMARK") continue;
@@ -260,7 +264,7 @@ export class KubernetesClient {
         yield { objects: [...objects.values()], gaps };
       }
     } catch (error) {
-      if (failureOf(error) === "refused" && /: 410 /.test((error as EngineError).detail)) return undefined;
+      if (errorReason(error) === "version_too_old") return undefined;
       // The next request finds out whether the server is gone.
       if (!silent.signal.aborted) throw error;
     } finally {
@@ -292,12 +296,16 @@ function ownServer(platform: System["platform"]): string {
   );
 }
 
-function judge({ status, text }: HttpResponse): readonly [Failure, string] | undefined {
+function judge({ status, text }: HttpResponse): Judgement | undefined {
   if (status === 200) return undefined;
+  return [...failureOfStatus(status, messageIn(text)), status === GONE ? "version_too_old" : undefined];
+}
+
+function messageIn(body: string): string {
   try {
-    return failureOfStatus(status, String(JSON.parse(text).message));
+    return String(JSON.parse(body).message);
   } catch {
-    return failureOfStatus(status, text.trim());
+    return body.trim();
   }
 }
 

@@ -6,7 +6,7 @@
  */
 
 import type { MsgHdrs, NatsConnection, NodeConnectionOptions } from "@nats-io/transport-node";
-import { isError, messageOf, MuonError } from "../../../runtime/model/errors.ts";
+import { errorReason, isError, messageOf, MuonError, withReason } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform } from "../../../runtime/system/platform.ts";
@@ -415,9 +415,8 @@ async function open(
         continue;
       }
       const advice = adviceFor(cause);
-      throw new StartError(`Cannot connect to NATS at ${address.text}: ${messageOf(cause)}. ${advice}`, {
-        cause,
-      });
+      const message = `Cannot connect to NATS at ${address.text}: ${messageOf(cause)}. ${advice}`;
+      throw withReason(new StartError(message, { cause }), isRefused(cause) ? "server_down" : undefined);
     }
   }
 }
@@ -438,7 +437,7 @@ function adviceFor(error: unknown): string {
 
 /** Whether {@link connectNats} failed only because no server responded. */
 export function isNatsDown(error: unknown): error is StartError {
-  return error instanceof StartError && error.message.startsWith("Cannot connect") && isRefused(error.cause);
+  return errorReason(error) === "server_down";
 }
 
 /** Whether a server may only need more time. A wrong password stays wrong. */

@@ -7,7 +7,7 @@
 import type { Options, Replies } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { type Failure, failureOf } from "../../../runtime/engine/errors.ts";
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { givenReason, MuonError, withReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { codeOf, CODES, type RabbitMq } from "../client/rabbitmq.ts";
 import type { Outgoing } from "./message.ts";
@@ -110,5 +110,8 @@ function adviceFor(failure: Failure | undefined, queue: string): string | undefi
 }
 
 function withAdvice(error: MuonError, advice: string): MuonError {
-  return new MuonError(error.status, `${error.detail}. ${advice}`, { id: error.id, cause: error });
+  return withReason(
+    new MuonError(error.status, `${error.detail}. ${advice}`, { id: error.id, cause: error }),
+    givenReason(error),
+  );
 }

@@ -1,11 +1,13 @@
 /**
- * Reads the step and the error from the reason of a run, and says which errors count as the same. The heads of all releases
- * have only that text.
+ * Reads the step and the error from the head of a run, and says which errors count as the same.
  *
  * @module
  */
 
+import type { Status } from "../../../runtime/model/errors.ts";
+import { statusInOldText } from "../../../runtime/model/old_error_texts.ts";
 import { digest } from "../../responses/digest.ts";
+import { fieldsOf } from "../replay/explanation.ts";
 import type { StoredHead } from "../store/head.ts";
 import { publicId } from "../store/run_id.ts";
 
@@ -15,27 +17,30 @@ export interface Cause {
   readonly step: string | undefined;
   /** The error, with `…` for the id of the run. */
   readonly error: string;
+  /** The status of the error. @default {the run is blocked, or an earlier release has ended it} */
+  readonly status?: Status;
 }
 
-const TASK = String.raw`the (?:undo of|\w+) ("(?:[^"\\]|\\.)*")`;
-/** What comes before the error in a reason. */
-const LEAD = new RegExp(
-  `^(?:The run has failed(?: in ${TASK})?|(?:An|The last) attempt of ${TASK} has failed): `,
-);
 /** Texts in quotes, and words with a digit or an `@`: numbers, ids, times, and addresses of hosts and people. */
 const VARYING = /"[^"]*"|(?<!\w)'[^']*'|[^\s"'()[\]{},;]*[\d@](?:[^\s"'()[\]{},;]*[^\s"'()[\]{},;.:])?/g;
 /** The statuses with which a service gives an answer, such as "the card is declined". */
-const ANSWER =
-  /^\[(?:invalid_argument|not_found|already_exists|permission_denied|failed_precondition|aborted|out_of_range)\]/;
+const ANSWERS: ReadonlySet<unknown> = new Set<Status>([
+  "invalid_argument",
+  "not_found",
+  "already_exists",
+  "permission_denied",
+  "failed_precondition",
+  "aborted",
+  "out_of_range",
+]);
 /** The most characters of an error that tell groups apart. */
 const MOST_COMPARED = 200;
 
 /** Returns the cause in the reason of a run. */
-export function causeOf({ id, head: { reason = "" } }: StoredHead): Cause {
-  const [lead = "", failedIn, blockedIn] = LEAD.exec(reason) ?? [];
-  const step = failedIn ?? blockedIn;
-  const error = withoutId(reason.slice(lead.length).slice(0, MOST_COMPARED * 2), publicId(id));
-  return { step: step && nameIn(step), error };
+export function causeOf({ id, head }: StoredHead): Cause {
+  const { step, status, errorAt } = fieldsOf(head);
+  const error = withoutId((head.reason ?? "").slice(errorAt, errorAt + MOST_COMPARED * 2), publicId(id));
+  return { step, error, ...status && { status } };
 }
 
 /** Replaces what differs between the errors of one bug with `…`. */
@@ -60,8 +65,8 @@ export function groupOf({ step, error }: Cause): string {
 }
 
 /** Whether a cause is a bug or an outage. */
-export function isFault({ error }: Cause): boolean {
-  return !ANSWER.test(error);
+export function isFault({ error, status }: Cause): boolean {
+  return !ANSWERS.has(status ?? statusInOldText(error));
 }
 
 /** Replaces an id with `…` where it is not a part of a longer word. */
@@ -71,13 +76,4 @@ export function withoutId(text: string, id: string): string {
     id,
     (_, at: number) => isLetter(text[at - 1]) || isLetter(text[at + id.length]) ? id : "…",
   );
-}
-
-function nameIn(quoted: string): string {
-  try {
-    return JSON.parse(quoted);
-  } catch {
-    // The reason may be the bare error of a step, which only looks like muon's text.
-    return quoted;
-  }
 }

@@ -20,12 +20,18 @@ export function exportJournal(
   return {
     format: 1,
     ...run,
-    facts: facts.map((fact) => ({
+    facts: facts.map(withoutReasonFields).map((fact) => ({
       ...fact.kind === "start" ? { kind: fact.kind, time: fact.time } : fact,
       ..."child" in fact && { child: { workflow: fact.child!.workflow, id: fact.child!.id } },
       value: fact.value && toBase64(fact.value),
     })),
   };
+}
+
+function withoutReasonFields(fact: Fact): Fact {
+  if (!("reasonFields" in fact)) return fact;
+  const { reasonFields: _, ...rest } = fact;
+  return rest;
 }
 
 /**

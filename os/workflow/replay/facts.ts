@@ -10,6 +10,7 @@ import { isObject } from "../../../runtime/model/record/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
 import { redact, stringify } from "../../../runtime/system/redact.ts";
 import type { ChildRun, TaskType } from "../flow.ts";
+import type { Explanation } from "./explanation.ts";
 
 /** The first fact of a run, and the first after each restart. */
 export interface StartFact {
@@ -58,15 +59,13 @@ export interface TaskFact {
 }
 
 /** A fact about the whole run. */
-export interface RunFact {
+export interface RunFact extends Explanation {
   /** `undo` ends the method and begins the undos. `end` ends the run. */
   readonly kind: "undo" | "end";
   /** When it happened. */
   readonly time: number;
   /** The output or the error of the run. A canceled run has neither. */
   readonly value?: Uint8Array | undefined;
-  /** Why the run has failed, for people. */
-  readonly reason?: string | undefined;
 }
 
 /** Something that has happened in a run. Times are in ms since the epoch. */

@@ -7,10 +7,10 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { ChildRun } from "../flow.ts";
 import type { Sibling } from "../parts.ts";
+import { fieldsOf } from "../replay/explanation.ts";
 import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
 import { Replay } from "../replay/replay.ts";
 import { labelOf } from "../replay/tasks.ts";
-import { failedIn } from "../run/conclusion.ts";
 import { methodTurns } from "../run/method_turns.ts";
 import type { StoredHead } from "../store/head.ts";
 import { publicId, storedId } from "../store/run_id.ts";
@@ -58,11 +58,12 @@ export async function planOf(engine: RetryingEngine, stored: StoredHead, call: P
   const undone = tasksIn(late).find(({ type }) => type === "undo");
   if (undone !== undefined) throw refusal(id, `it has run ${labelOf(undone)}`);
 
-  const failure = undo?.facts[0]?.kind === "undo" ? undo.facts[0].reason : undefined;
+  const failure = undo?.facts[0]?.kind === "undo" ? undo.facts[0] : undefined;
   // The method has failed because of this entry, so nothing depends on its errors. Earlier retries leave empty entries.
-  const cause = failure === undefined ? undefined : before.findLast(({ facts }) => facts.length > 0);
+  const cause = failure?.reason === undefined ? undefined : before.findLast(({ facts }) => facts.length > 0);
   const repeated = new Set(errorsIn([...cause ? [cause] : [], ...late]));
-  const culprit = errorsIn(before).find((error) => failure?.startsWith(`${failedIn(error)}: `));
+  const step = failure && fieldsOf(failure).step;
+  const culprit = errorsIn(before).find(({ name }) => name === step);
   if (culprit !== undefined && !repeated.has(culprit)) {
     const goesOn = (errors: ReadonlySet<Fact>): Promise<boolean> =>
       wouldGoOn(engine, stored, [...before, ...late].flatMap((entry) => rewritten(entry, errors).facts));

@@ -9,7 +9,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { validate } from "../../../runtime/model/schema/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
 import { isFailure } from "../../responses/failures.ts";
-import type { OpenTask } from "../flow.ts";
+import { explained } from "../replay/explanation.ts";
 import { encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
 import type { NamedWorkflow, Outcome } from "../replay/replay.ts";
 import { labelOf } from "../replay/tasks.ts";
@@ -26,10 +26,16 @@ export async function concluded(
   if (outcome.as === "failed") {
     const definition = { name: member, member, idempotent: false, errors };
     const reply = asReply(outcome.error, { entry: { service, definition }, over: false });
-    const failed = failedIn(outcome.task);
+    const { task } = outcome;
+    const failed = `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
     // With a status such as `unavailable`, callers would ask again, and take the node that responds for broken.
     const error = isFailure(reply) ? new MuonError("aborted", failed, { id: service.name }) : reply;
-    return { as: "failed", value: encodeError(error), reason: `${failed}: ${reasonOf(outcome.error)}` };
+    const fields = { step: task?.name, status: outcome.error.status };
+    return {
+      as: "failed",
+      value: encodeError(error),
+      ...explained(`${failed}: `, reasonOf(outcome.error), fields),
+    };
   }
   try {
     const what = `output of ${member}`;
@@ -40,9 +46,4 @@ export async function concluded(
   } catch (error) {
     return { as: "bug", reason: reasonOf(error) };
   }
-}
-
-/** Returns how the reason of a failed run begins. Retries and operators find the task by this text, also in earlier releases. */
-export function failedIn(task: Pick<OpenTask, "type" | "name"> | undefined): string {
-  return `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
 }

@@ -7,6 +7,7 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
+import { explained } from "../replay/explanation.ts";
 import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
 import type { Replay } from "../replay/replay.ts";
 import { isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
@@ -45,8 +46,11 @@ export interface Situation {
   readonly now: number;
 }
 
+/** What the facts `undo` and `end` record. */
+type Ending = Omit<RunFact, "kind" | "time">;
+
 /** The end of a method: its encoded output or next input, the encoded error for its callers, or a bug. */
-export interface Conclusion extends Pick<RunFact, "value" | "reason"> {
+export interface Conclusion extends Ending {
   /** Which of these it is. */
   readonly as: "returned" | "restarted" | "failed" | "bug";
 }
@@ -87,7 +91,8 @@ export function decide(situation: Situation): Decision {
   // This fact comes before those of running steps, so that the method reaches no further step.
   const failure = failureOf(situation);
   if (failure !== undefined) {
-    return { facts: [{ kind: "undo", time: now, value: failure.value, reason: failure.reason }] };
+    const { value, reason, reasonFields } = failure;
+    return { facts: [{ kind: "undo", time: now, value, reason, ...reasonFields && { reasonFields } }] };
   }
   if (conclusion === undefined) {
     return blockForFault(situation) ?? blockForCall(situation) ?? proceed(situation, replay.tasks());
@@ -109,7 +114,7 @@ export function decide(situation: Situation): Decision {
 
 function failureOf(
   { head, conclusion, size, blocksWhenFull }: Situation,
-): Pick<RunFact, "value" | "reason"> | undefined {
+): Ending | undefined {
   if (head.canceled) return {};
   if (conclusion?.as === "failed") return conclusion;
   if (conclusion !== undefined || blocksWhenFull || shareOfLimit(size) < 1) return undefined;
@@ -118,7 +123,7 @@ function failureOf(
     FULL_JOURNAL,
     { id: ERROR_ID },
   );
-  return { value: encodeError(error), reason: reasonOf(error) };
+  return { value: encodeError(error), ...explained("", reasonOf(error), { status: error.status }) };
 }
 
 /**
@@ -139,8 +144,17 @@ function blockForFault({ replay, head, size, busy, finished, now }: Situation): 
   if (facts.length < faults.length) return { facts };
   return {
     facts,
-    leave: blockedHead(active, `An attempt of ${labelOf(fault)} has failed: ${fault.reason}`, now),
+    leave: blockedByAttempt(active, fault, { lead: `An attempt of ${labelOf(fault)} has failed: `, now }),
   };
+}
+
+function blockedByAttempt(
+  head: Head,
+  attempt: TaskFact,
+  { lead, now }: { readonly lead: string; readonly now: number },
+): Head {
+  const { reason, reasonFields } = explained(lead, attempt.reason!, { step: attempt.name });
+  return { ...blockedHead(head, reason!, now), reasonFields };
 }
 
 /** Blocks a run whose child cannot be started, found or canceled, after its running steps have been recorded. */
@@ -160,8 +174,8 @@ function undo(situation: Situation): Decision {
   if (
     first?.type === "undo" && (first.kind === "error" || (first.kind === "retry" && shareOfLimit(size) >= 2))
   ) {
-    const reason = `The last attempt of ${labelOf(first)} has failed: ${first.reason}`;
-    return { facts: [first], leave: { ...blockedHead(head, reason, now), due: undefined } };
+    const lead = `The last attempt of ${labelOf(first)} has failed: `;
+    return { facts: [first], leave: { ...blockedByAttempt(head, first, { lead, now }), due: undefined } };
   }
   const tasks = replay.tasks();
   if (busy.size > 0 && tasks[0]?.type !== "call") return { facts: batchOf(finished) };
@@ -241,11 +255,11 @@ function restart({ replay, head, size, version, now }: Situation, value: Uint8Ar
 function end(
   { head, size, retention, now }: Situation,
   state: RunState,
-  { value, reason }: Pick<RunFact, "value" | "reason">,
+  { value, reason, reasonFields }: Ending,
 ): Decision {
   return {
     facts: [{ kind: "end", time: now, value, reason }],
-    leave: endedHead(head, { state, reason, ended: now, lastEntry: size.entries, retention }),
+    leave: endedHead(head, { state, reason, reasonFields, ended: now, lastEntry: size.entries, retention }),
   };
 }
 

@@ -42,6 +42,7 @@ export function activeHead(head: Head, { undoing }: Replay, tasks: readonly Task
     ...head,
     state: undoing === undefined ? "running" : "undoing",
     reason: undoing?.reason,
+    reasonFields: undefined,
     open: tasks.slice(0, MOST_LISTED).map(describeTask),
   };
 }

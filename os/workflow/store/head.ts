@@ -5,6 +5,7 @@
  */
 
 import type { OpenTask, RunState, RunStatus } from "../flow.ts";
+import type { Explanation } from "../replay/explanation.ts";
 import { decode, encode } from "../replay/facts.ts";
 import { publicId } from "./run_id.ts";
 
@@ -53,7 +54,7 @@ export interface Notice {
 }
 
 /** The head of a run. Times are in ms since the epoch. */
-export interface Head {
+export interface Head extends Explanation {
   /** The state that callers see. */
   readonly state: RunState;
   /** The version of the workflow at the start, or at the last restart. */
@@ -98,8 +99,6 @@ export interface Head {
   readonly canceled?: true | undefined;
   /** Whether that caller was its parent. A retry of the parent then takes the cancellation back. */
   readonly byParent?: true | undefined;
-  /** Why the run is blocked, has failed, or waits for a limit. */
-  readonly reason?: string | undefined;
   /** The tasks that were open when the head was written. */
   readonly open?: readonly OpenTask[] | undefined;
   /** The gate at which the run has a place, or waits for a place. */
@@ -182,13 +181,14 @@ export function leaseOf({ takeovers = 0 }: Pick<Head, "takeovers">, configured: 
 export function endedHead(
   head: Head,
   { retention, ...end }:
-    & Pick<Head, "state" | "reason">
+    & Pick<Head, "state" | keyof Explanation>
     & Readonly<Record<"ended" | "lastEntry" | "retention", number>>,
 ): Head {
   const cleared = {
     owner: undefined,
     open: undefined,
     reason: undefined,
+    reasonFields: undefined,
     gate: undefined,
     queued: undefined,
     notices: undefined,

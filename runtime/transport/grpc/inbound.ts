@@ -6,7 +6,7 @@
 
 import { ErrorCode } from "../../http2/errors.ts";
 import { indexedField } from "../../http2/fields.ts";
-import { MuonError } from "../../model/errors.ts";
+import { givenReason, MuonError, withReason } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { callTraceparent, TRACEPARENT } from "../../model/trace.ts";
 import type { HeaderField, HttpStream, HttpStreamEvents, Peer } from "../../system/host.ts";
@@ -158,7 +158,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
 
   readFailed(error: MuonError): MuonError {
     // A new error without `notProcessed`, because the handler is running.
-    this.stop(new MuonError(error.status, error.detail, { id: ID }));
+    this.stop(withReason(new MuonError(error.status, error.detail, { id: ID }), givenReason(error)));
     return this.#aborted ?? error;
   }
 
@@ -204,7 +204,7 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     // Go Micro's client reads its own JSON from the message, and panics on details of other types.
     const status = client === "go-micro"
       ? statusFields(new MuonError(error.status, writeError(error)), 4 * MAX_ERROR)
-      : statusFields(error, MAX_ERROR);
+      : statusFields(error, MAX_ERROR, client === "muon" ? givenReason(error) : undefined);
     if (this.#header.size > 0) this.#sendHeaders(plain);
     const fields = appendPairs(this.#headersSent ? [] : [...plain], status);
     // A trailer that cannot be sent must not hide the error.

@@ -6,7 +6,8 @@
  */
 
 import { shortDetails } from "../../model/declared_without_data.ts";
-import { type ErrorDetail, MuonError, STATUSES, type Where } from "../../model/errors.ts";
+import type { ErrorReason } from "../../model/error_reason.ts";
+import { type ErrorDetail, MuonError, STATUSES, type Where, withReceivedReason } from "../../model/errors.ts";
 import { isKey, isValue, Metadata } from "../../model/metadata.ts";
 import {
   concat,
@@ -173,15 +174,20 @@ const DETAILS = "grpc-status-details-bin";
  * @param error The error; `undefined` if the call succeeded.
  * @param limit Most characters of message and details together. A message is cut at half of this. Details that do not
  * fit are left out, and the message says so.
+ * @param reason The reason of the error, if the caller is a client of muon.
  */
-export function statusFields(error: MuonError | undefined, limit: number): HeaderFields {
+export function statusFields(
+  error: MuonError | undefined,
+  limit: number,
+  reason?: ErrorReason,
+): HeaderFields {
   if (error === undefined) return OK;
   const code = STATUSES.indexOf(error.status) + 1;
   let message = error.detail;
   for (let keep = limit >> 1; keep > 0 && encodeMessage(message).length > limit / 2; keep >>= 1) {
     message = `${message.slice(0, keep - 1)}…`;
   }
-  const fields = ["grpc-status", String(code), MUON_ERROR, writeErrorFields(error)];
+  const fields = ["grpc-status", String(code), MUON_ERROR, writeErrorFields(error, reason)];
   if (error.details !== undefined && error.details.length > 0) {
     const details = toUnpaddedBase64(writeStatus(code, message, error.details));
     if (details.length + encodeMessage(message).length <= limit) fields.push(DETAILS, details);
@@ -212,13 +218,15 @@ export function readStatus(trailers: HeaderFields, where: Where): MuonError | un
   } catch {
     message += ` (its details were left out: ${DETAILS} is malformed)`;
   }
-  return new MuonError(STATUSES[Number(code) - 1] ?? "unknown", message, {
+  const fields = fieldValue(trailers, MUON_ERROR);
+  const error = new MuonError(STATUSES[Number(code) - 1] ?? "unknown", message, {
     id: ID,
     where,
     answered: true,
-    ...readErrorFields(fieldValue(trailers, MUON_ERROR)),
+    ...readErrorFields(fields),
     ...(details.length === 0 ? {} : { details }),
   });
+  return withReceivedReason(error, new URLSearchParams(fields).get("reason"));
 }
 
 // Keys of the fields of google.rpc.Status and google.protobuf.Any: number << 3 | wire type.

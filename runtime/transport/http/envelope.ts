@@ -8,7 +8,7 @@
 
 import { concat, fromBase64, looseText } from "../../util/bytes.ts";
 import { gunzip } from "../../util/compression.ts";
-import { MuonError } from "../../model/errors.ts";
+import { MuonError, withReason } from "../../model/errors.ts";
 
 /** Flag: the message is compressed. */
 export const COMPRESSED = 1;
@@ -144,11 +144,12 @@ export class EnvelopeReader {
         throw broken(`an envelope has the unknown flags ${flags}`, what);
       }
       if (length > maxMessage) {
-        throw new MuonError(
+        const error = new MuonError(
           "resource_exhausted",
           `a message has ${length} bytes: at most ${maxMessage} are taken (limit maxMessage)`,
           { id: "muon.http" },
         );
+        throw withReason(error, "envelope_too_large");
       }
       const body = (await this.#take(length, false))!;
       const end = (flags & endFlag) !== 0;

@@ -16,14 +16,17 @@ import {
   utf8,
   withoutBom,
 } from "../../util/bytes.ts";
+import type { ErrorReason } from "../../model/error_reason.ts";
 import {
   codeOf,
   type ErrorDetail,
+  givenReason,
   MuonError,
   type MuonErrorOptions,
   type Status,
   STATUSES,
   type Where,
+  withReceivedReason,
 } from "../../model/errors.ts";
 import { readJson, readRawJson } from "../../util/json.ts";
 import { detailJson, MAX_ID, MUON_ERROR, readErrorFields, statusOfHttp } from "../error_fields.ts";
@@ -135,14 +138,20 @@ export function errorJson(error: MuonError): string {
   return JSON.stringify(errorBody(error));
 }
 
+/** As {@link errorJsonWithFields}, with the reason of the error. */
+export function errorJsonForMuon(error: MuonError): string {
+  return errorJsonWithFields(error, givenReason(error));
+}
+
 /** As {@link errorJson}, with the fields of `muon-error` in the body, where earlier clients of muon read them. */
-export function errorJsonWithFields(error: MuonError): string {
+export function errorJsonWithFields(error: MuonError, muonReason?: ErrorReason): string {
   const { status, id, code, notProcessed } = error;
   return JSON.stringify({
     ...errorBody(error),
     id: id.slice(0, MAX_ID),
     ...(code === codeOf(status) ? {} : { number: code }),
     ...(notProcessed ? { notRun: true } : {}),
+    muonReason,
   });
 }
 
@@ -192,15 +201,16 @@ export function errorOfBody(
  * @param fallback The status if the code is missing or unknown.
  */
 export function errorOf(parsed: unknown, fallback: Status, options: MuonErrorOptions): MuonError | undefined {
-  const { code, message, details }: Record<string, unknown> = Object(parsed);
+  const { code, message, details, muonReason }: Record<string, unknown> = Object(parsed);
   if (!isStatus(code) && typeof message !== "string") return undefined;
   const read = Array.isArray(details) ? details.map(detailOf).filter((one) => one !== undefined) : [];
-  return new MuonError(isStatus(code) ? code : fallback, typeof message === "string" ? message : "", {
+  const error = new MuonError(isStatus(code) ? code : fallback, typeof message === "string" ? message : "", {
     id: "muon.http",
     answered: true,
     ...options,
     ...(read.length === 0 ? {} : { details: read }),
   });
+  return withReceivedReason(error, muonReason);
 }
 
 /** Reads Go Micro's format. muon's host uses it if it is stopping, or no protocol serves the path. */

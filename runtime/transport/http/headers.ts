@@ -5,7 +5,7 @@
  */
 
 import { decodeValue, encodeValue } from "../header_values.ts";
-import { MuonError, type ResponseMetadata } from "../../model/errors.ts";
+import { MuonError, type ResponseMetadata, withReason } from "../../model/errors.ts";
 import type { BareHeaders } from "../../system/host.ts";
 import { isReservedHeader, Metadata, NEXT_COOKIE, SET_COOKIE } from "../../model/metadata.ts";
 import { isTrace, TRACEPARENT } from "../../model/trace.ts";
@@ -162,11 +162,12 @@ export class CallHeaders {
     const metadata = Metadata.trusted(entries);
     // Encoded metadata is never smaller. If it is within the limit, there is no need to measure the decoded one.
     if (this.#size > limit && countedBytes(metadata) > limit) {
-      throw new MuonError(
+      const error = new MuonError(
         "resource_exhausted",
         `the metadata has ${countedBytes(metadata)} bytes: at most ${limit} are taken (limit maxMetadata)`,
         { id: "muon.http", notProcessed: true },
       );
+      throw withReason(error, "metadata_too_large");
     }
     return metadata;
   }

@@ -6,7 +6,7 @@
  */
 
 import { fromBase64Url, toBase64Url, utf8 } from "../../util/bytes.ts";
-import { MuonError } from "../../model/errors.ts";
+import { MuonError, withReason } from "../../model/errors.ts";
 import { codecName, contentTypeOfCodec } from "../header_values.ts";
 import { isGzip } from "./headers.ts";
 
@@ -55,11 +55,12 @@ export function inputOfQuery(
     throw wrong(`"message" is not base64`);
   }
   if (body.length > maxMessage) {
-    throw new MuonError(
+    const error = new MuonError(
       "resource_exhausted",
       `the input has ${body.length} bytes: at most ${maxMessage} are taken (limit maxMessage)`,
       { id: "muon.http", notProcessed: true },
     );
+    throw withReason(error, "input_too_large");
   }
   return { contentType: contentTypeOfCodec(query.get("encoding") ?? "json"), body, compressed };
 }

@@ -5,7 +5,7 @@
  */
 
 import type { MuonError } from "../../model/errors.ts";
-import { errorJson, errorJsonWithFields } from "./errors.ts";
+import { errorJson, errorJsonForMuon, errorJsonWithFields } from "./errors.ts";
 import { accepts, type CallHeaders } from "./headers.ts";
 import { envelopedType, type MediaType, mediaType, plainType } from "./media_type.ts";
 import { envelopeFormat, type StreamFormat } from "./stream_format.ts";
@@ -76,6 +76,6 @@ export function errorWriterFor(
   method: string,
   { version, accept }: CallHeaders,
 ): (error: MuonError) => string {
-  const isConnect = method === "GET" || (version !== null && !accept?.includes(", application/connect+"));
-  return isConnect ? errorJson : errorJsonWithFields;
+  if (version !== null && accept?.includes(", application/connect+")) return errorJsonForMuon;
+  return method === "GET" || version !== null ? errorJson : errorJsonWithFields;
 }

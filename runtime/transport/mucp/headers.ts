@@ -22,6 +22,8 @@ export const ID = "micro-id";
 export const STREAM = "micro-stream";
 /** The error of a call. */
 export const ERROR = "micro-error";
+/** The reason of an error. Only muon reads it. */
+export const REASON = "muon-reason";
 /** Topic of an event. Calls have none. */
 export const TOPIC = "micro-topic";
 /** Says that headers name the endpoint, whatever {@link TARGET} says. */

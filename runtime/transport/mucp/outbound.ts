@@ -5,7 +5,15 @@
  */
 
 import { readBody } from "../../util/body.ts";
-import { isError, MuonError, textOf, withMetadata } from "../../model/errors.ts";
+import {
+  givenReason,
+  isError,
+  MuonError,
+  textOf,
+  withMetadata,
+  withReason,
+  withReceivedReason,
+} from "../../model/errors.ts";
 import { neverConnected } from "../../system/fetch.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import { headersRefusal, headTooLong } from "../metadata_limit.ts";
@@ -22,6 +30,7 @@ import {
   ID,
   METHOD,
   readTrailer,
+  REASON,
   SERVICE,
   STREAM,
   TIMEOUT,
@@ -239,7 +248,7 @@ function errorOf(
   const { status, headers } = response;
   const options = { id: head.service, where };
   const said = headers.get(ERROR);
-  if (said) return saidError(fromHeader(said), { head, where });
+  if (said) return withReceivedReason(saidError(fromHeader(said), { head, where }), headers.get(REASON));
   const words = () => new TextDecoder().decode(answer.subarray(0, 2_000)).trim();
   if (status === 431) return headTooLong({ id: "muon.mucp" }).at(where);
   if (status !== 200) {
@@ -280,7 +289,10 @@ function saidError(
 }
 
 function notProcessed(error: MuonError): MuonError {
-  return new MuonError(error.status, error.detail, { id: error.id, notProcessed: true });
+  return withReason(
+    new MuonError(error.status, error.detail, { id: error.id, notProcessed: true }),
+    givenReason(error),
+  );
 }
 
 function reasonOf(thrown: unknown): string {

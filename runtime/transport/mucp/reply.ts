@@ -4,14 +4,14 @@
  * @module
  */
 
-import type { MuonError } from "../../model/errors.ts";
+import { givenReason, type MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { EMPTY, utf8 } from "../../util/bytes.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import { JSON_TYPE } from "./content_types.ts";
 import type { Envelope, EnvelopedCall } from "./envelope.ts";
 import { writeError } from "./errors.ts";
-import { ENDPOINT, ERROR, ID, METHOD, SERVICE, writeTrailer } from "./headers.ts";
+import { ENDPOINT, ERROR, ID, METHOD, REASON, SERVICE, writeTrailer } from "./headers.ts";
 
 const NOTHING = utf8("{}");
 
@@ -52,6 +52,8 @@ export class Reply {
     const written = writeError(error);
     headers[ERROR] = written;
     headers[`x-${ERROR}`] = written;
+    const reason = givenReason(error);
+    if (reason !== undefined) headers[REASON] = reason;
     const body = this.envelope?.writeFailure(this.call, written) ?? EMPTY;
     headers["content-length"] = String(body.length);
     return new Response(body.length === 0 ? null : body as Uint8Array<ArrayBuffer>, { headers });

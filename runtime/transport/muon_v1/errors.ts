@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError, type Status, type Where } from "../../model/errors.ts";
+import { givenReason, MuonError, type Status, type Where, withReason } from "../../model/errors.ts";
 
 /** Error text for callers of a stream that ends because the service stops. */
 export const STOPPED = "the service stopped before the stream had ended";
@@ -31,7 +31,8 @@ export function tooMany(limit: number): MuonError {
 
 /** A message is larger than the peer accepts. */
 export function tooLarge(what: "input" | "output", size: number, limit: number): MuonError {
-  return exhausted(`the ${what} has ${size} bytes, and the peer takes ${limit} (its limit maxMessage)`);
+  const detail = `the ${what} has ${size} bytes, and the peer takes ${limit} (its limit maxMessage)`;
+  return withReason(exhausted(detail), `${what}_too_large`);
 }
 
 /** Too many bytes wait to be sent. */
@@ -58,11 +59,12 @@ export function abortError(reason: unknown): MuonError {
 
 /** Returns the same error for a call that never ran (`notProcessed`). */
 export function unrun(error: MuonError, where?: Where): MuonError {
-  return new MuonError(error.status, error.detail, {
+  const copy = new MuonError(error.status, error.detail, {
     id: error.id,
     notProcessed: true,
     ...(where === undefined ? {} : { where }),
   });
+  return withReason(copy, givenReason(error));
 }
 
 function failure(status: Status, detail: string): MuonError {

@@ -58,6 +58,8 @@ export const TRACED = 8 << 4;
 export const TRAILER = 2 << 4;
 /** Flag of ERROR: the handler did not run. */
 export const NOT_RUN = 1 << 4;
+/** Flag of ERROR: the reason follows the trailer, where a peer that does not know the flag reads nothing. */
+export const REASON = 2 << 4;
 
 const VERSION = 1;
 /** Longest error detail that is sent, in UTF-16 units. The rest is cut off. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
+import { MuonError, withReceivedReason } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { readTrace, TRACE_BYTES, TRACEPARENT } from "../../model/trace.ts";
 import { tooMuchMetadata } from "../metadata_limit.ts";
@@ -164,6 +164,7 @@ export class Receiver {
     const where = call === undefined ? {} : call.where;
     const error = frames.readError(reader, (kind & frames.NOT_RUN) !== 0, where);
     const trailer = this.#metadata(reader);
+    if ((kind & frames.REASON) !== 0) withReceivedReason(error, reader.text(Infinity, "an error's reason"));
     call?.onError(error, trailer instanceof MuonError ? Metadata.EMPTY : trailer);
   }
 

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { MuonError } from "../../model/errors.ts";
+import { givenReason, type MuonError } from "../../model/errors.ts";
 import type { Metadata } from "../../model/metadata.ts";
 import { TRACE_BYTES, TRACEPARENT, writeTrace } from "../../model/trace.ts";
 import type { ReplySink, RequestHeader } from "../transport.ts";
@@ -28,6 +28,7 @@ import {
   NOT_RUN,
   PING,
   PONG,
+  REASON,
   REPLY,
   statusNumber,
   STREAM,
@@ -298,10 +299,12 @@ export class Sender {
   error(id: number, error: MuonError, trailer: Metadata): void {
     const writer = this.#writer;
     const texts = errorTexts(error, this.slice);
-    const kind = error.notProcessed ? ERROR | NOT_RUN : ERROR;
-    const frame = writer.begin(kind, id, errorRoom(texts) + metadataRoom(trailer));
+    const reason = givenReason(error);
+    const kind = ERROR | (error.notProcessed ? NOT_RUN : 0) | (reason === undefined ? 0 : REASON);
+    const frame = writer.begin(kind, id, errorRoom(texts) + metadataRoom(trailer) + textRoom(reason ?? ""));
     writeError(writer, error, texts);
     this.#write(trailer);
+    if (reason !== undefined) writer.text(reason);
     writer.finish(frame);
     this.#sent();
   }

@@ -5,7 +5,14 @@
  */
 
 import { shortDetails } from "../../model/declared_without_data.ts";
-import { MuonError, type Status, STATUSES, withMetadata } from "../../model/errors.ts";
+import {
+  givenReason,
+  MuonError,
+  type Status,
+  STATUSES,
+  withMetadata,
+  withReceivedReason,
+} from "../../model/errors.ts";
 import { Metadata, type MetadataInit } from "../../model/metadata.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { readJson, writeJson } from "../../util/json.ts";
@@ -36,6 +43,7 @@ export function stringifyError(thrown: unknown): string {
     code,
     ...(error.notProcessed ? { notProcessed: true } : {}),
     ...(header.size + trailer.size === 0 ? {} : { header, trailer }),
+    muonReason: givenReason(error),
   };
   if (details === undefined) return JSON.stringify(fields);
   let why = `they are longer than ${MAX_DETAILS} characters`;
@@ -78,6 +86,7 @@ export function parseError(text: string): MuonError {
     ...(Number.isSafeInteger(code) ? { code: code as number } : {}),
     ...(Array.isArray(details) ? { details: detailsFromJson(details) } : {}),
   });
+  withReceivedReason(error, fields.muonReason);
   return withMetadata(error, { header: metadataOf(fields.header), trailer: metadataOf(fields.trailer) });
 }
 

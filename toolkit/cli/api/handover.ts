@@ -4,6 +4,8 @@
  * @module
  */
 
+import { errorReason } from "../../../runtime/model/errors.ts";
+
 /** The variable that `muon dev` sets for its gateway. That gateway prints each {@link GatewayNews} as a line. */
 export const HANDOVER = "MUON_API_HANDOVER";
 
@@ -31,7 +33,7 @@ export async function whenPortIsFree<T>(listen: () => Promise<T>): Promise<T> {
     try {
       return await listen();
     } catch (error) {
-      if (waited >= PATIENCE || !/in use/.test(String(error))) throw error;
+      if (waited >= PATIENCE || errorReason(error) !== "address_in_use") throw error;
       await new Promise((resolve) => setTimeout(resolve, PAUSE));
     }
   }

@@ -5,6 +5,7 @@
  */
 
 import { resolve } from "node:path";
+import { errorReason } from "../../../runtime/model/errors.ts";
 import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
 import { Monitor } from "../../web/monitor.ts";
@@ -135,7 +136,7 @@ async function serveAt<T>(address: string, serve: (address: string) => Promise<T
   try {
     return await serve(address);
   } catch (error) {
-    if (!/in use/.test(String(error))) throw error;
+    if (errorReason(error) !== "address_in_use") throw error;
     return await serve("127.0.0.1:0");
   }
 }

@@ -1,0 +1,40 @@
+/**
+ * The reasons by which muon tells its own errors apart where their status is not enough. Code never decides by the text of
+ * such an error, but by `errorReason` of `errors.ts`.
+ *
+ * A reason belongs to a text: a copy of an error keeps the reason if it keeps the text. Users do not see a reason, and
+ * transports send it only within the mesh.
+ *
+ * @module
+ */
+
+/** Why muon has created an error. Other releases read these names from the wire, so they cannot change. */
+export type ErrorReason =
+  /** An input of a known size exceeds `maxMessage`. */
+  | "input_too_large"
+  /** An output exceeds `maxMessage`. */
+  | "output_too_large"
+  /** A message of a Connect stream, in either direction, exceeds `maxMessage`. */
+  | "envelope_too_large"
+  /** Another body exceeds `maxMessage`, or an input that was not read to its end. */
+  | "body_too_large"
+  /** Metadata has too many bytes or entries. */
+  | "metadata_too_large"
+  /** The codec cannot write an input or an event. */
+  | "unencodable"
+  /** The server of a store, broker or registry is full. The text has its address. */
+  | "engine_full"
+  /** A handler has failed because it could not reach another service. */
+  | "dependency_unavailable"
+  /** A handler has failed because a call that it made has failed in another way. */
+  | "inner_call_failed"
+  /** The text of an internal error was replaced for a caller from outside. */
+  | "hidden"
+  /** Another program listens on the address. */
+  | "address_in_use"
+  /** No server responded at the start. */
+  | "server_down"
+  /** A server no longer has the changes since the version that a watch asks for. */
+  | "version_too_old"
+  /** The command line has a flag that does not exist. */
+  | "unknown_flag";
