@@ -391,6 +391,7 @@ function clientClosed(): MuonError {
  */
 function mayWantTls({ status, detail }: MuonError): boolean {
   return status === "unavailable" &&
+    // deno-lint-ignore muon/texts
     /socket hang up|Connection ended|closed unexpectedly|closed before message|Parse Error|invalid HTTP version|Invalid response|Malformed_HTTP/
       .test(detail);
 }

@@ -112,6 +112,7 @@ export class Explainer {
           }`,
           ...details,
           ...this.#metadata(reader),
+          ...(kind & frames.REASON) === 0 ? [] : [`reason=${reader.text(Infinity, "a reason")}`],
         ];
       }
       case frames.CANCEL: {

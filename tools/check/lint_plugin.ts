@@ -6,6 +6,7 @@
  * - `muon/packages`: which packages a file may import ({@link strays});
  * - `muon/private`: `#name`, never TypeScript's `private`;
  * - `muon/realms`: no `instanceof` for promises and errors;
+ * - `muon/texts`: no decision by the `detail` of a `MuonError`;
  * - `muon/skips`: a test is skipped only under a condition;
  * - `muon/params`: exported functions take few positional parameters;
  * - `muon/documented`: exports have doc comments.
@@ -79,6 +80,7 @@ const plugin = {
     packages: { create: packages },
     private: { create: privates },
     realms: { create: realms },
+    texts: { create: texts },
     skips: { create: skips },
     params: { create: params },
     documented: { create: documented },
@@ -238,6 +240,42 @@ function realms(ctx: RuleContext): Visitor {
         node,
         message: `instanceof ${right.name} is false for one of another realm or library: use ${instead}`,
       });
+    },
+  };
+}
+
+const SEARCHES: ReadonlySet<unknown> = new Set([
+  "startsWith",
+  "endsWith",
+  "includes",
+  "match",
+  "test",
+  "exec",
+]);
+
+/** A `message` may be that of any library, but a `detail` is the text of a `MuonError`. */
+function texts(ctx: RuleContext): Visitor {
+  const file = pathOf(ctx);
+  if (!/^(runtime|os|toolkit)\/.*(?<!_test|old_error_texts)\.ts$/.test(file)) return {};
+  const isDetail = (part: unknown): boolean => {
+    const node = part as Syntax | undefined;
+    return (node?.type === "MemberExpression" ? node.property as Syntax : node)?.name === "detail";
+  };
+  const isText = (part: unknown): boolean =>
+    typeof (part as Syntax).value === "string" && (part as Syntax).value !== "";
+  const report = (node: Syntax): void =>
+    ctx.report({
+      node,
+      message: "Decide by the reason of an error, not by its text (runtime/model/error_reason.ts)",
+    });
+  return {
+    CallExpression(node) {
+      const { object, property } = node.callee as Syntax;
+      const isSearch = SEARCHES.has((property as Syntax | undefined)?.name);
+      if (isSearch && [object, ...node.arguments as Syntax[]].some(isDetail)) report(node);
+    },
+    BinaryExpression(node) {
+      if (/^[!=]==$/.test(node.operator as string) && isDetail(node.left) && isText(node.right)) report(node);
     },
   };
 }

@@ -255,6 +255,14 @@ import { Decoder } from "cbor-x/decode"; //! packages
 import { readFile } from "node:fs";
 console.log(Decoder, readFile);
 `,
+  "toolkit/cli/texts.ts": `
+const { detail, message } = globalThis.error;
+detail.startsWith("the input"); //! texts
+/too large/.test(globalThis.error.detail); //! texts
+["a", "b"].includes(detail); //! texts
+console.log(globalThis.error.detail === "internal error"); //! texts
+console.log(detail === "", typeof detail === "string", detail.slice(0, 9), /ECONNRESET/.test(message));
+`,
   "runtime/util/members.ts": `
 class Members {
   private constructor() {}

@@ -89,6 +89,7 @@ export function readOutcome(trailers: readonly HeaderField[]): Outcome {
   }
   const pairs = pairsOf(trailers);
   let error = readStatus(pairs, {});
+  // deno-lint-ignore muon/texts -- the text is Go Micro's
   if (error !== undefined && GO_MICRO_ERROR.test(error.detail) && headerOf(trailers, MUON_ERROR) === null) {
     error = readError(error.detail, { id: ID, answered: true });
   }
