@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { DECLARED } from "../model/declared_detail.ts";
 import { MuonError, withReason } from "../model/errors.ts";
 import { statusOf } from "./errors.ts";
 import { errorForOutside } from "./outside_error.ts";
@@ -87,4 +88,18 @@ test("an EventSource connects again if a dependency is unavailable, also if the 
   assert.ok(reconnects(away("A service that this one depends on is unavailable")));
   assert.ok(reconnects(withReason(away("Other words"), "dependency_unavailable")));
   assert.ok(reconnects(withReason(away("No redis://ann:secret@host"), "dependency_unavailable")));
+});
+
+test("the status alone hides the failure of one of muon's parts, unless a method declares the error", () => {
+  const isHidden = (status, id, more) =>
+    !shown(new MuonError(status, "No", { id, ...ANSWERED, ...more })).endsWith("…");
+  for (const status of ["unavailable", "failed_precondition"]) {
+    assert.ok(["muon.kv", "muon.services", "muon.servers"].every((id) => isHidden(status, id)));
+    assert.ok(!["muon.service", "muon.server", "my.muon.kv"].some((id) => isHidden(status, id)));
+    assert.ok(!isHidden(status, "muon.kv", { details: [{ type: DECLARED, value: { type: "Closed" } }] }));
+  }
+});
+
+test("the client learns what the codec has refused", () => {
+  assert.equal(shown(new MuonError("invalid_argument", "No", { id: "muon.codec" })), "400 …");
 });
