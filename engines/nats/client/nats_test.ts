@@ -5,7 +5,7 @@ import { system } from "../../../mod.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
-import { connectNats } from "./nats.ts";
+import { connectNats, isNatsDown } from "./nats.ts";
 
 const { clock } = await system();
 
@@ -60,5 +60,16 @@ describe("a connection to NATS", { skip: without("nats") }, () => {
     const connecting = connectNats({ address: `ann:sec%20ret@${server.address}`, clock, log: SILENT });
     await server.restart();
     await (await connecting)[Symbol.asyncDispose]();
+  });
+
+  test("counts as down only if no server responds, whatever the wording", async () => {
+    let now = 0;
+    const hasty = { ...clock, now: () => now += 3_600_000 };
+    const isDown = () =>
+      connectNats({ address: `ann:wrong@${server.address}`, clock: hasty, log: SILENT })
+        .catch((error) => isNatsDown(Object.assign(error, { message: "Other words" })));
+    assert.equal(await isDown(), false);
+    await server.stop();
+    assert.equal(await isDown(), true);
   });
 });
