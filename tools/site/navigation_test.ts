@@ -71,6 +71,19 @@ test("the sidebar shows a title's code as code, and its brackets as text", () =>
   });
 });
 
+test("the sidebar has a page only at its first place, and no group that is empty then", () => {
+  const [, guides] = sidebarOf(navigationOf(pages));
+  assert.deepEqual(guides.items.map(({ text, items }) => [text, items.map(({ link }) => link)]), [
+    ["Calls", ["/docs/guides/a.md", "/docs/b.md"]],
+  ]);
+});
+
+test("muon's own sidebar has no page twice", async () => {
+  const linksOf = ({ link, items }) => items?.flatMap(linksOf) ?? [link];
+  const links = sidebarOf(navigationOf(await readPages(ROOT))).flatMap(linksOf);
+  assert.deepEqual(links.filter((link, at) => links.indexOf(link) !== at), []);
+});
+
 test("a README is the index of its folder", () => {
   assert.deepEqual(["README.md", "../README.md#guides", "NOT_README.md"].map(sitePathOf), [
     "index.md",

@@ -21,9 +21,22 @@ export function sitePathOf(path: string): string {
   return path.replace(/(?<=^|\/)README\.md(?=$|#)/, "index.md");
 }
 
-/** Returns the sidebar of the manual. The first group is open, and so is each group that only holds others. */
+/**
+ * Returns the sidebar of the manual. A page is only in the first group that lists it. The first group is open, and so is
+ * each group that only holds others.
+ */
 export function sidebarOf(navigation: readonly Group[]): SidebarItem[] {
-  return navigation.map((group, at) => ({ ...itemOf(group), collapsed: at > 0 && group.entries.length > 0 }));
+  return withoutRepeats(navigation, new Set())
+    .map((group, at) => ({ ...itemOf(group), collapsed: at > 0 && group.entries.length > 0 }));
+}
+
+/** VitePress would mark both links to a page, and open both their groups. */
+function withoutRepeats(groups: readonly Group[], listed: Set<string>): Group[] {
+  return groups.map((group): Group => {
+    const entries = group.entries.filter(({ path }) => !listed.has(path));
+    for (const { path } of entries) listed.add(path);
+    return { ...group, entries, groups: withoutRepeats(group.groups, listed) };
+  }).filter(({ entries, groups }) => entries.length + groups.length > 0);
 }
 
 function itemOf({ title, entries, groups }: Group): SidebarItem {
