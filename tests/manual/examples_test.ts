@@ -163,4 +163,20 @@ describe("README's tour", () => {
   test(`prints it with the client on ${next}`, async () => {
     assert.equal(await play(folder, { runtime: next }), output);
   });
+
+  test("muon check prints what README shows for the renamed field", async () => {
+    const readme = await readFile(join(ROOT, "README.md"), "utf8");
+    const [, shown] = /`npx\smuon\scheck\smain\.ts`:\n\n```text\n([\s\S]*?)```/.exec(readme);
+    const env = { MICRO_REGISTRY_ADDRESS: join(folder, "registry") };
+    await using running = spawnOn(here, join(folder, "main.ts"), { env });
+    await running.ready(/^muon: greeter/m);
+    const code = await readFile(join(folder, "main.ts"), "utf8");
+    await writeFile(join(folder, "next.ts"), code.replaceAll("greeting", "text").replace("1.0.0", "1.1.0"));
+    await using check = spawnOn(here, join(ROOT, "toolkit", "cli", "muon.ts"), {
+      args: ["check", join(folder, "next.ts")],
+      env,
+    });
+    assert.equal(await check.exited, 1);
+    assert.equal(check.stdout + check.stderr, shown);
+  });
 });

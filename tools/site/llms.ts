@@ -19,7 +19,7 @@ export interface Excerpt {
 /** What an assistant must know to write a correct program, even if it opens no other page. */
 const ESSENTIALS: readonly Excerpt[] = [
   { page: "docs/start.md", heading: "1. Install" },
-  { page: "README.md", heading: "Write a service" },
+  { page: "README.md", heading: "Write a service and call it" },
   { page: "docs/guides/services.md", heading: "Write a service and call it" },
   { page: "docs/guides/services.md", heading: "Pass options to a call" },
   { page: "docs/guides/services.md", heading: "Use the context of a handler" },
