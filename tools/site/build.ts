@@ -10,6 +10,7 @@ import { pathsIn } from "../files.ts";
 import { binaryOf, ROOT } from "../runtimes.ts";
 import { step } from "../check/steps.ts";
 import { deadLinks } from "./dead_links.ts";
+import { firstPageOf } from "./first_page.ts";
 import { installTools } from "./install.ts";
 import { llmsText } from "./llms.ts";
 import { navigationOf } from "./navigation.ts";
@@ -53,7 +54,7 @@ export async function buildSite(base: string): Promise<void> {
 
 async function writeSource(source: string, pages: Pages, base: string): Promise<void> {
   for (const [path, markdown] of pages) {
-    await write(join(source, sitePathOf(path)), markdown);
+    await write(join(source, sitePathOf(path)), path === "README.md" ? firstPageOf(markdown) : markdown);
   }
   // The pages get optimized copies. The published Markdown needs the images at their own paths.
   for (const folder of [source, join(source, "public")]) {

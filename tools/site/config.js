@@ -6,20 +6,14 @@
 
 import { slug } from "github-slugger";
 import { sitePathOf } from "./sidebar.ts";
+import { MINI_SEARCH } from "./theme/search.js";
 
-/** VitePress sends the functions of `searchOptions` to the browser as text, so they can use nothing of this file. */
 const SEARCH = {
   detailedView: true,
   // Of an API page, only the name and the summary are found. Its members would double the size of the index.
   _render: (source, env, markdown) =>
     markdown.render(env.relativePath.startsWith("api/") ? source.split("\n## ")[0] : source, env),
-  miniSearch: {
-    searchOptions: {
-      // With a typing error allowed, "dead" would also find "read".
-      fuzzy: (term) => term.length > 5 ? 0.2 : false,
-      boostDocument: (id) => id.includes("/docs/guides/") ? 1.3 : id.includes("/docs/") ? 1 : 0.6,
-    },
-  },
+  miniSearch: MINI_SEARCH,
 };
 
 /**
@@ -40,11 +34,14 @@ export function configOf({ base, sidebar, api }) {
     ignoreDeadLinks: true,
     // Otherwise each page would contain all sidebars.
     metaChunk: true,
+    // Some parts of Mermaid are larger than Vite's limit of 500 kB, and so is the index of the search.
+    vite: { build: { chunkSizeWarningLimit: 2500 } },
     markdown: {
       html: false,
       attrs: { disable: true },
       anchor: { slugify: (heading) => slug(heading) },
-      config: (markdown) => markdown.use(renderAsGitHub).use(controlLineBreaks),
+      config: (markdown) =>
+        markdown.use(renderAsGitHub).use(controlLineBreaks).use(labelCells).use(drawDiagrams),
     },
     themeConfig: {
       nav: [
@@ -85,9 +82,35 @@ function controlLineBreaks({ renderer: { rules } }) {
     const render = rules[name];
     rules[name] = (tokens, at, ...rest) => {
       const token = tokens[at];
-      if (/^--?[\w-]{1,32}$/.test(token.content)) token.attrSet("class", "flag");
+      if (/^--?[\w-][\w=. -]{0,31}$/.test(token.content)) token.attrSet("class", "flag");
       const html = render(tokens, at, ...rest);
       return token.content.length > 20 ? html.replaceAll(/(?<=\w)\/(?=\w)/g, "/<wbr>") : html;
     };
   }
+}
+
+/** A phone shows the cells of a row one below the other, so each cell needs the name of its column. */
+function labelCells(markdown) {
+  markdown.core.ruler.push("label_cells", ({ tokens }) => {
+    let labels = [];
+    let column = 0;
+    for (const [at, token] of tokens.entries()) {
+      if (token.type === "table_open") labels = [];
+      if (token.type === "tr_open") column = 0;
+      if (token.type === "th_open") {
+        labels.push(tokens[at + 1].children.map(({ content }) => content).join(""));
+      }
+      if (token.type === "td_open") token.attrSet("data-label", labels[column++]);
+    }
+  });
+}
+
+/** Gives each block of Mermaid to the theme's component `Diagram`. */
+function drawDiagrams({ renderer: { rules }, utils }) {
+  const renderCode = rules.fence;
+  rules.fence = (tokens, at, ...rest) => {
+    const { info, content } = tokens[at];
+    if (info.trim() !== "mermaid") return renderCode(tokens, at, ...rest);
+    return `<Diagram source="${utils.escapeHtml(content)}" />`;
+  };
 }

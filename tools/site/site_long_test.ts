@@ -11,6 +11,7 @@ import { type Spawned, spawnOn } from "../../tests/support/processes.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { targetsOf } from "../../tests/support/links.ts";
 import { copySources } from "../../tests/support/package.ts";
+import { snippetsOf } from "../../tests/support/snippets.ts";
 import { without } from "../programs.ts";
 import { ROOT } from "../runtimes.ts";
 
@@ -24,6 +25,29 @@ const SAMPLES = [
   "api/muon/functions/run.html",
 ];
 const PATIENCE = 900_000;
+const DIAGRAM = `sequenceDiagram
+  Client->>Registry: find the greeter
+  Registry-->>Client: its addresses
+  Client->>Greeter: hello {{ name }} & "more"
+  Greeter-->>Client: Hello John`;
+/** For each query, a page that must be among the first four results. */
+const SEARCHES = {
+  retry: "guides/retries_and_timeouts",
+  retrying: "guides/retries_and_timeouts",
+  timeout: "guides/retries_and_timeouts",
+  workflow: "guides/workflows",
+  cache: "guides/caching",
+  caching: "guides/caching",
+  login: "guides/login",
+  deploy: "index",
+  test: "guides/testing",
+  kafka: "reference/brokers/kafka",
+  lock: "guides/locks",
+  "load balancer": "guides/load_balancing",
+  // An unfinished word, and one with a typing error.
+  kuberne: "guides/kubernetes",
+  workfows: "guides/workflows",
+};
 
 describe("the site", { skip: without("chromium") }, () => {
   let copy: string;
@@ -67,6 +91,8 @@ describe("the site", { skip: without("chromium") }, () => {
       join(copy, "docs", "start.md"),
       `\n## 9. A \`quokka\`, & more\n\n${TEXT}\n\n\`{{ code }}\`\n`,
     );
+    await writeFile(join(copy, "docs", "diagram.md"), `# Diagram\n\n\`\`\`mermaid\n${DIAGRAM}\n\`\`\`\n`);
+    await writeFile(join(copy, "docs", "wrong_diagram.md"), "# Wrong\n\n```mermaid\nno diagram\n```\n");
     task = runTask("--base=/muon", "--serve");
     site = (await task.ready(/http:\S+/, PATIENCE))[0];
     browser = await launchChromium();
@@ -108,7 +134,7 @@ describe("the site", { skip: without("chromium") }, () => {
     });
 
     test(`leads to a page through the sidebar on a ${device}`, async () => {
-      await using tab = await open("", viewport);
+      await using tab = await open("docs/", viewport);
       if (viewport === PHONE) {
         await tab.page.locator(".VPLocalNav .menu").click();
       }
@@ -118,6 +144,101 @@ describe("the site", { skip: without("chromium") }, () => {
       assert.equal(tab.page.url(), `${site}docs/start.html`);
     });
   }
+
+  test("shows the README's service and client on the first screen", async () => {
+    const snippets = snippetsOf(await readFile(join(copy, "README.md"), "utf8"));
+    const expected = ["main.ts", "client.ts"].map((name) =>
+      snippets.find(({ file }) => file === name).code.trim()
+    );
+    for (const viewport of [LAPTOP, PHONE]) {
+      await using tab = await open("", viewport);
+      const blocks = await tab.page.$$eval(".vp-doc pre", (all) =>
+        all.map((block) => ({
+          code: block.textContent,
+          top: block.getBoundingClientRect().top,
+          bottom: block.getBoundingClientRect().bottom,
+          scrolls: block.scrollWidth > block.clientWidth,
+        })));
+      // A phone is too small for all lines.
+      const visible = blocks.filter(({ top, bottom, scrolls }) =>
+        viewport === PHONE ? top < viewport.height - 50 : bottom <= viewport.height && !scrolls
+      );
+      assert.deepEqual(visible.slice(0, 2).map(({ code }) => code), expected);
+    }
+  });
+
+  test("finds a page by any form of a word", async () => {
+    const missed = [];
+    await using tab = await open("");
+    await tab.page.locator("#local-search button").click();
+    for (const [query, page] of Object.entries(SEARCHES)) {
+      await tab.page.locator("#localsearch-input").fill("zzzzzz");
+      await tab.page.waitForSelector(".no-results");
+      await tab.page.$eval("#localsearch-input", (input: HTMLInputElement, query) => {
+        input.value = query;
+        input.dispatchEvent(new Event("input"));
+      }, query);
+      await tab.page.waitForSelector("a.result");
+      const found = await tab.page.$$eval("a.result", (links) => links.map(({ pathname }) => pathname));
+      const path = `/muon/docs/${page}.html`.replace("index.html", "");
+      if (!found.slice(0, 4).includes(path)) missed.push(query);
+    }
+    assert.deepEqual(missed, []);
+  });
+
+  test("shows each cell of a table on a phone's screen, with the name of its column", async () => {
+    for (const path of ["", "docs/reference/workflows.html", "docs/project/performance.html", SAMPLES[3]]) {
+      await using tab = await open(path, PHONE);
+      const cells = await tab.page.$$eval(".vp-doc td:not(:empty)", (all) =>
+        all.map((cell) => ({
+          text: cell.textContent,
+          right: cell.getBoundingClientRect().left + cell.scrollWidth,
+          column: cell.closest("table").rows[0].cells[cell.cellIndex].textContent,
+          label: getComputedStyle(cell, "::before").content,
+        })));
+      assert.ok(cells.length > 0, path);
+      assert.equal(cells.find(({ right }) => right > PHONE.width), undefined, path);
+      assert.equal(cells.find(({ column, label }) => !label.includes(column)), undefined, path);
+    }
+  });
+
+  test("draws a Mermaid diagram in light and in dark colors", async () => {
+    await using tab = await open("docs/diagram.html");
+    const actor = await tab.page.waitForSelector("main svg rect.actor");
+    assert.match(await tab.page.$eval("main svg", (svg) => svg.textContent), /hello \{\{ name }} & "more"/);
+    assert.doesNotMatch(await textOf(tab.page), /sequenceDiagram/);
+    const light = await actor.evaluate((box) => getComputedStyle(box).fill);
+    await tab.page.locator(".VPNavBarAppearance button").click();
+    await tab.page.waitForFunction(
+      (light) => getComputedStyle(document.querySelector("main svg rect.actor")).fill !== light,
+      {},
+      light,
+    );
+  });
+
+  test("lets a wide diagram scroll on a phone, so that its text stays readable", async () => {
+    await using tab = await open("docs/diagram.html", PHONE);
+    const svg = await tab.page.waitForSelector("main svg");
+    assert.ok((await svg.boundingBox()).width > PHONE.width);
+    assert.equal(await tab.page.evaluate("document.documentElement.scrollWidth"), PHONE.width);
+  });
+
+  test("shows the source of a wrong diagram, and Mermaid's error", async () => {
+    await using tab = await open("docs/wrong_diagram.html");
+    await tab.page.waitForSelector("main [role=alert]");
+    assert.match(await textOf(tab.page), /No diagram type detected.*\n\nno diagram\n$/);
+  });
+
+  test("loads Mermaid only on a page with a diagram", async () => {
+    const loadsMermaid = async (path) => {
+      await using tab = await open(path);
+      return await tab.page.evaluate(() =>
+        performance.getEntriesByType("resource").some(({ name }) => /mermaid/i.test(name))
+      );
+    };
+    assert.equal(await loadsMermaid("docs/start.html"), false);
+    assert.equal(await loadsMermaid("docs/diagram.html"), true);
+  });
 
   test("serves the Markdown of each page that llms.txt links", async () => {
     const text = await (await fetch(`${site}llms.txt`)).text();
