@@ -42,6 +42,7 @@ import {
   withRoutes,
 } from "./runtime/edge/parts.ts";
 import { type HostWarmUp, WARM_UP, warmUp } from "./runtime/edge/warm_up.ts";
+import { checkAnswered } from "./runtime/server/edition_rows.ts";
 import { withShortcuts } from "./runtime/server/shortcuts.ts";
 import type { System } from "./runtime/system/platform.ts";
 
@@ -74,6 +75,7 @@ export {
   type Throws,
 } from "./runtime/model/declared_errors.ts";
 export type { ServiceDefinition } from "./runtime/model/definition.ts";
+export type { Edition } from "./runtime/model/edition.ts";
 export { type ErrorDetail, MuonError, type Status } from "./runtime/model/errors.ts";
 export type { ReadOptions, RecordOptions, StoredEvent } from "./runtime/model/event.ts";
 export { bytesOfText, textOfBytes } from "./runtime/util/binary_text.ts";
@@ -184,8 +186,12 @@ function createEdge(
   const all: readonly object[] = [services].flat();
   const scans = all.map(scanLater);
   const definitions = all.map(definitionOf);
-  // A cache that cannot work on the edge fails the deployment, and not its first request.
-  for (const definition of definitions) withShortcuts({ definition, implementation: {} }, { edge: true });
+  // A cache that cannot work on the edge, or an open question, fails the deployment, and not its first request.
+  checkAnswered(
+    definitions.map((definition) =>
+      withShortcuts({ definition, implementation: {} }, { edge: true }).definition
+    ),
+  );
   if (canWarmUp()) {
     const { [WARM_UP]: host } = Object(settings) as { readonly [WARM_UP]?: HostWarmUp };
     // Only speed depends on it. If a part is missing, the first request says so.

@@ -159,6 +159,7 @@ export {
   type SafeResult,
   type Throws,
 } from "./runtime/model/declared_errors.ts";
+export type { Edition } from "./runtime/model/edition.ts";
 export type { ServiceDefinition } from "./runtime/model/definition.ts";
 export { type ErrorDetail, MuonError, type Status } from "./runtime/model/errors.ts";
 export type { ReadOptions, RecordOptions, StoredEvent } from "./runtime/model/event.ts";

@@ -9,6 +9,7 @@ import type { RecordOptions } from "../runtime/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
 import type { AnySchema } from "../runtime/model/schema/schema.ts";
+import type { UnknownOption } from "../runtime/util/suggest.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
 // Bun and Node do not have `Symbol.metadata` yet. Compiled code reads it when a decorated class is evaluated, which is
@@ -18,8 +19,14 @@ const METADATA: symbol = (Symbol as { metadata?: symbol }).metadata ??= Symbol.f
 // A global symbol, so that a class decorated with one copy of muon works with another copy.
 const NOTES = Symbol.for("muon.notes.v1");
 
+/** A note of a decorator that tolerates unknown options, because programs may have their own. */
+export interface Tolerant {
+  /** These options. A note from an earlier copy of muon lacks the list. */
+  readonly unknown?: readonly UnknownOption[];
+}
+
 /** The arguments of `@Service`. */
-export interface ServiceNote extends ServiceOptions {
+export interface ServiceNote extends ServiceOptions, Tolerant {
   /** The service's name, not checked yet. */
   readonly name: string;
   /** The definition that the class implements, not checked yet. @default {its `@Method`s define the service} */
@@ -27,13 +34,13 @@ export interface ServiceNote extends ServiceOptions {
 }
 
 /** The arguments of one `@Method`. */
-export interface MethodNote extends MethodOptions {
+export interface MethodNote extends MethodOptions, Tolerant {
   /** Distinguishes it from a {@link SubscribeNote}. */
   readonly as: "method";
 }
 
 /** The arguments of one `@Subscribe`. */
-export interface SubscribeNote extends SubscribeTopicOptions, RecordOptions {
+export interface SubscribeNote extends SubscribeTopicOptions, RecordOptions, Tolerant {
   /** Distinguishes it from a {@link MethodNote}. */
   readonly as: "subscribe";
   /** The topic's name, not checked yet. */

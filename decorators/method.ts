@@ -7,10 +7,30 @@
 import type { ErrorDeclarations } from "../runtime/model/declared_errors.ts";
 import type { Kind } from "../runtime/model/endpoint.ts";
 import { errorsProblem } from "../runtime/model/error_options.ts";
+import { unknownOptionsOf } from "../runtime/util/suggest.ts";
 import { given, type MethodNote, noteMember } from "./bag.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./route_types.ts";
 import type { MaybeSchema, MethodDecoratorOf } from "./types.ts";
+
+const OPTIONS: Readonly<Record<keyof MethodOptions, true>> = {
+  input: true,
+  output: true,
+  errors: true,
+  name: true,
+  idempotent: true,
+  readOnly: true,
+  http: true,
+  body: true,
+  download: true,
+  httpStatus: true,
+  crossSite: true,
+  kind: true,
+  timeout: true,
+  description: true,
+  metadata: true,
+  interceptors: true,
+};
 
 /**
  * Makes a method an endpoint, `<Handler>.<Method>`. The compiler checks that the schemas match the signature. The rest
@@ -46,7 +66,7 @@ export function Method(options: MethodOptions = {}, ...rest: unknown[]): unknown
       note: "@Method lacks its parentheses: write @Method()",
     });
   }
-  // Other unknown options are ignored, as programs may have their own.
+  // This mistake also fails the start without an edition.
   if (errorsProblem({ errors: (options as { readonly error?: unknown }).error }) === undefined) {
     return (...args: unknown[]) =>
       noteMember(args, { decorator, note: 'there is no option "error": write "errors"' });
@@ -54,6 +74,7 @@ export function Method(options: MethodOptions = {}, ...rest: unknown[]): unknown
   const { name, idempotent, readOnly, http, body, download, kind, timeout, description, metadata } = options;
   const note: MethodNote = {
     as: "method",
+    unknown: unknownOptionsOf(options, Object.keys(OPTIONS)),
     name,
     idempotent,
     readOnly,

@@ -5,6 +5,7 @@
  */
 
 import type { ErrorDeclarations } from "../runtime/model/declared_errors.ts";
+import type { Edition } from "../runtime/model/edition.ts";
 import type { Kind } from "../runtime/model/endpoint.ts";
 import type { Status } from "../runtime/model/errors.ts";
 import type { ReadFrom } from "../runtime/model/event.ts";
@@ -17,6 +18,13 @@ import type { MaybeSchema } from "./types.ts";
 
 /** Options of `@Service`. */
 export interface ServiceOptions {
+  /**
+   * Turns on the safe defaults of that year, and fails the start where muon would have to guess. Set it in each new service.
+   * `muon check` lists what it would change for an existing one. A subclass also has the edition of its base class.
+   *
+   * @default {none}
+   */
+  readonly edition?: Edition;
   /** Version of the service. @default {"latest"} */
   readonly version?: string;
   /** Metadata in the records of the service and of its nodes. @default {none} */
@@ -98,11 +106,13 @@ export interface MethodOptions<
 export interface SubscribeTopicOptions {
   /** Group of subscribers; only one of them receives each event. @default {none: every node receives every event} */
   readonly queue?: string;
+  /** Says that every node receives every event. With the edition, a subscription needs this or a `queue`. @default {false} */
+  readonly everyNode?: boolean;
   /**
    * Requires a broker that keeps events while no subscriber of the queue is running; with another broker, the start
    * fails. `sqlite` keeps the events of every queue.
    *
-   * @default {false}
+   * @default {false; with the edition, true for a queue}
    */
   readonly durable?: boolean;
   /** Maximum number of events handled at the same time. @default {the broker's: 64} */

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { type Edition, editionProblem } from "../runtime/model/edition.ts";
 import { messageOf } from "../runtime/model/errors.ts";
 import { RESERVED_MEMBERS } from "../runtime/model/call.ts";
 import {
@@ -32,7 +33,14 @@ import { implementationProblems, implemented } from "./implemented.ts";
 import { type Class, descriptorOf, lineage, nameOf } from "./reflect.ts";
 import { readable } from "./readable.ts";
 import { schemaProblem } from "../runtime/model/schema/schema.ts";
-import { type MemberNote, type MethodNote, ownNotes, type ServiceNote, type SubscribeNote } from "./bag.ts";
+import {
+  type MemberNote,
+  type MethodNote,
+  ownNotes,
+  type ServiceNote,
+  type SubscribeNote,
+  type Tolerant,
+} from "./bag.ts";
 import type { ServiceOf } from "./types.ts";
 
 /** The result of {@link scan}. */
@@ -140,7 +148,12 @@ function read(cls: Class, target: object): ServiceDefinition {
   const members = new Map<string, Member>();
   const interceptors: Interceptor[] = [];
   const uses = new Set<AnyResource>();
+  const unknownOptions: NonNullable<ServiceDefinition["unknownOptions"]>[number][] = [];
+  const noteUnknown = ({ unknown = [] }: Tolerant, at: string): void => {
+    for (const option of unknown) unknownOptions.push({ ...option, at });
+  };
   let service: ServiceNote | undefined;
+  let edition: Edition | undefined;
   for (const owner of lineage(cls)) {
     const notes = ownNotes(owner);
     if (notes === undefined) continue;
@@ -148,7 +161,9 @@ function read(cls: Class, target: object): ServiceDefinition {
     const [note] = notes.services;
     service = note ?? service;
     if (note !== undefined) {
-      const problem = interceptorsProblem(note);
+      noteUnknown(note, `@Service("${note.name}")`);
+      edition = note.edition ?? edition;
+      const problem = editionProblem(note) ?? interceptorsProblem(note);
       if (problem !== undefined) problems.add(`@Service("${note.name}"): ${problem}`);
       else interceptors.push(...(note.interceptors ?? []).filter((one) => !interceptors.includes(one)));
       const misused = usesProblem(note);
@@ -171,6 +186,7 @@ function read(cls: Class, target: object): ServiceDefinition {
     const at = owner === cls ? `member "${member}"` : `member "${member}" of base class ${nameOf(owner)}`;
     const seen = checkMember(target, { member, at, notes, problems });
     for (const note of notes) {
+      if ("unknown" in note) noteUnknown(note, `${DECORATORS[note.as]} at ${at}`);
       if (note.as === "method") {
         endpoints.push(readMethod(note, { member, at, handler: head.handler, seen, problems }));
       } else if (note.as === "job") {
@@ -196,11 +212,13 @@ function read(cls: Class, target: object): ServiceDefinition {
   problems.throwAny(cls, service.name);
   const own = {
     ...head,
+    ...(edition === undefined ? {} : { edition }),
     endpoints,
     subscriptions,
     ...(jobs.length === 0 ? {} : { jobs: Object.freeze(jobs) }),
     ...(interceptors.length === 0 ? {} : { interceptors: Object.freeze(interceptors) }),
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
+    ...(unknownOptions.length === 0 ? {} : { unknownOptions }),
   };
   return readable(definition === undefined ? own : implemented(definition, own));
 }
@@ -375,7 +393,8 @@ function readMethod(
 }
 
 function readSubscription(note: SubscribeNote, at: At): SubscriptionDefinition {
-  const { topic, input, queue, timeout, durable, concurrency, retry, from, tombstones, raw } = note;
+  const { topic, input, queue, everyNode, timeout, durable, concurrency, retry, from, tombstones, raw } =
+    note;
   const { problems, member } = at;
   problems.try(() => checkTopicName(topic), `${at.at}: `);
   checkSchema(note, { ...at, field: "input" });
@@ -391,6 +410,7 @@ function readSubscription(note: SubscribeNote, at: At): SubscriptionDefinition {
     member,
     input,
     queue,
+    everyNode,
     timeout,
     durable,
     concurrency,

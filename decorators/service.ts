@@ -5,16 +5,29 @@
  */
 
 import type { ImplementedBy, ServiceDefinition } from "../runtime/model/definition.ts";
+import { namesEdition } from "../runtime/model/edition.ts";
+import { unknownOptionsOf } from "../runtime/util/suggest.ts";
 import { given, isStandard, notesOfClass, notesOfContext } from "./bag.ts";
 import type { ServiceOptions } from "./options.ts";
 import type { ServiceDecorator } from "./types.ts";
+
+const OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
+  edition: true,
+  version: true,
+  metadata: true,
+  handler: true,
+  forward: true,
+  passOn: true,
+  interceptors: true,
+  uses: true,
+};
 
 /**
  * Makes a class a service. Mistakes are reported together when the service starts.
  *
  * A subclass without `@Service` is the same service as its base class. A subclass with `@Service` is a service of its
  * own, with the endpoints of both classes. It inherits no options except `interceptors`, so that no authentication is
- * lost, and `uses`.
+ * lost, `uses` and `edition`.
  *
  * @param name Name under which the service is registered and called: `greeter`, `acme.user-ledger`.
  * @param options See {@link ServiceOptions}.
@@ -59,7 +72,10 @@ export function Service(service: string | ServiceDefinition, options: ServiceOpt
         `write @Service("name")`,
     );
   }
-  const { version, metadata, handler, forward } = options;
+  const { edition, version, metadata, handler, forward } = options;
+  const unknown = unknownOptionsOf(options, Object.keys(OPTIONS));
+  const hasEdition = namesEdition(options);
+  if (edition !== undefined && !hasEdition) unknown.push({ option: "edition", meant: "edition: 2027" });
   return (...args: unknown[]): void => {
     const [target, context] = args;
     const standard = isStandard(context);
@@ -73,6 +89,8 @@ export function Service(service: string | ServiceDefinition, options: ServiceOpt
     notes.services.push({
       name,
       definition,
+      edition: hasEdition ? edition : undefined,
+      unknown,
       version,
       metadata,
       handler,

@@ -7,9 +7,24 @@
 import type { Topic } from "../runtime/model/context.ts";
 import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/model/event.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
+import { unknownOptionsOf } from "../runtime/util/suggest.ts";
 import { given, isStandard, noteMember, type SubscribeNote } from "./bag.ts";
 import type { SubscribeNameOptions, SubscribeTopicOptions } from "./options.ts";
 import type { Parsed, SubscribeDecoratorOf } from "./types.ts";
+
+const OPTIONS: Readonly<Record<keyof (SubscribeNameOptions<AnySchema> & RecordOptions), true>> = {
+  queue: true,
+  everyNode: true,
+  durable: true,
+  concurrency: true,
+  input: true,
+  timeout: true,
+  retry: true,
+  from: true,
+  interceptors: true,
+  tombstones: true,
+  raw: true,
+};
 
 /**
  * Makes a method handle the events of a topic. With a topic made by `topic(name, schema)`, or a name and
@@ -58,9 +73,11 @@ function noteOf(
   topic: string | Topic | undefined,
   options: Partial<SubscribeNameOptions<AnySchema>> & RecordOptions,
 ): SubscribeNote | string {
-  const { queue, durable, concurrency, timeout } = options;
+  const { queue, everyNode, durable, concurrency, timeout } = options;
   const said = {
+    unknown: unknownOptionsOf(options, Object.keys(OPTIONS)),
     queue,
+    everyNode,
     durable,
     concurrency,
     timeout,

@@ -105,7 +105,7 @@ function addRecheck(admitted: Account | undefined, call: Invocation, authorize: 
   const { metadata } = call;
   recheck(call, async () => {
     const account = admitted &&
-      await call.use(authenticator).recheck(metadata.get("authorization")!, admitted);
+      await call.use(authenticator).recheck(metadata.get("authorization")!, admitted, call.service);
     await authorize(account, call, () => {});
   });
 }

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { serviceIn } from "../../runtime/mesh/own_parts.ts";
+import type { HasEdition } from "../../runtime/model/edition.ts";
 import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
@@ -69,8 +71,8 @@ const LOG_PAUSE = 10_000;
 export class Authenticator implements Auth, Disposable {
   /** The rules in the store. */
   readonly rules: RuleStore;
-  /** Whether an open stream ends when its token expires: `--auth_expired_streams end`. */
-  readonly endsExpiredStreams: boolean;
+  /** Whether an open stream ends when its token expires: `--auth_expired_streams end`. `undefined`: the edition decides. */
+  readonly endsExpiredStreams: boolean | undefined;
   readonly #context: ResourceContext;
   readonly #mirror: Mirror<Rule>;
   readonly #tokens: TokenCache;
@@ -138,9 +140,22 @@ export class Authenticator implements Auth, Disposable {
     return this.#tokens.authenticate(authorization);
   }
 
-  /** As {@link TokenCache.recheck}. */
-  recheck(authorization: string, admitted: Account): Promise<Account> {
-    return this.#tokens.recheck(authorization, admitted);
+  /**
+   * As {@link TokenCache.recheck}.
+   *
+   * @param service The service of this process that has the stream, so that its edition counts.
+   */
+  recheck(authorization: string, admitted: Account, service = ""): Promise<Account> {
+    const refusal = this.refusalByEdition(admitted, serviceIn(this.#context, service));
+    return refusal === undefined ? this.#tokens.recheck(authorization, admitted) : Promise.reject(refusal);
+  }
+
+  /** As {@link TokenCache.refusalByEdition}. */
+  refusalByEdition(
+    admitted: Pick<Account, "claims">,
+    service: HasEdition | undefined,
+  ): MuonError | undefined {
+    return this.#tokens.refusalByEdition(admitted, service);
   }
 
   async #verifyExpired(token: string): Promise<VerifiedToken | undefined> {
@@ -278,8 +293,9 @@ export class Authenticator implements Auth, Disposable {
   }
 }
 
-function endsExpiredStreams({ setting }: ResourceContext): boolean {
-  const chosen = setting("--auth_expired_streams", "keep");
+function endsExpiredStreams({ setting }: ResourceContext): boolean | undefined {
+  const chosen = setting("--auth_expired_streams", "");
+  if (chosen === "") return undefined;
   if (chosen === "end" || chosen === "keep") return chosen === "end";
   throw new TypeError(`The setting auth_expired_streams must be end or keep: current value is "${chosen}"`);
 }

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { applies, type HasEdition } from "../../runtime/model/edition.ts";
+import type { MuonError } from "../../runtime/model/errors.ts";
 import { tokenIn } from "../../runtime/model/token_scheme.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { deepFreeze } from "../freeze.ts";
@@ -28,8 +30,8 @@ export interface Verifier {
   verify(token: string): Promise<VerifiedToken>;
   /** Verifies all but the times of a token; `undefined` if the provider cannot. */
   verifyExpired(token: string): Promise<VerifiedToken | undefined>;
-  /** Whether an open stream ends when its token expires. */
-  readonly endsExpiredStreams: boolean;
+  /** Whether an open stream ends when its token expires. `undefined`: the edition of its service decides. */
+  readonly endsExpiredStreams: boolean | undefined;
   /** The scheme that tokens may have besides `Bearer`. */
   readonly scheme: string;
 }
@@ -62,9 +64,7 @@ export class TokenCache {
    * @throws {MuonError} `unauthenticated` if the stream must end.
    */
   async recheck(authorization: string, admitted: Account): Promise<Account> {
-    const expiry = admitted.claims?.exp;
-    const hasExpired = typeof expiry === "number" && expiry * 1_000 <= this.#clock.wall();
-    if (!hasExpired) return await this.authenticate(authorization);
+    if (!this.#hasExpired(admitted)) return await this.authenticate(authorization);
     if (this.#verifier.endsExpiredStreams) throw invalidToken("it has expired");
     const known = this.#tokens.get(authorization);
     if (known?.isCurrent?.() === true) return known.account;
@@ -73,6 +73,19 @@ export class TokenCache {
     // Whatever the provider says, this entry must admit no new call.
     this.#remember(authorization, { ...verified, expires: 0 });
     return deepFreeze(verified.account);
+  }
+
+  /** Returns the error that ends an open stream because of its service's edition, once its token has expired. */
+  refusalByEdition(
+    admitted: Pick<Account, "claims">,
+    service: HasEdition | undefined,
+  ): MuonError | undefined {
+    const ends = this.#verifier.endsExpiredStreams === undefined && applies("expiringStream", service);
+    return ends && this.#hasExpired(admitted) ? invalidToken("it has expired") : undefined;
+  }
+
+  #hasExpired({ claims }: Pick<Account, "claims">): boolean {
+    return typeof claims?.exp === "number" && claims.exp * 1_000 <= this.#clock.wall();
   }
 
   async #learn(authorization: string): Promise<Account> {

@@ -9,8 +9,10 @@
 import { counted } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
+import { serviceIn } from "../../runtime/mesh/own_parts.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
+import { applies, type LeavesRows } from "../../runtime/model/edition.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
@@ -126,7 +128,7 @@ export interface OutboxOptions {
    * which they were written. With `"service"`, each service has a lane that no other service's backlog delays, and only
    * events with the same key keep their order across services.
    *
-   * @default {"common"}
+   * @default {"service" for a service with the edition, else "common"}
    */
   readonly lane?: "common" | "service" | undefined;
 }
@@ -140,7 +142,7 @@ export interface OutboxOptions {
  *
  * @example
  * ```ts
- * const events = outbox(sql, { lane: "service" });
+ * const events = outbox(sql);
  *
  * await ctx.use(sql).begin(async (tx) => {
  *   await tx`INSERT INTO orders VALUES (${order.id})`;
@@ -176,8 +178,9 @@ export function outbox(
   options?: Partial<PostgresLayer<never>> & OutboxOptions,
 ): Resource<unknown> {
   const settings = settingsOf(options);
-  const resource: Resource<Events> = {
+  const resource: Resource<Events> & LeavesRows = {
     name: "outbox",
+    editionRows: settings.lane === undefined ? ["ownLane"] : [],
     open: (context) => openEvents(database, settings, context),
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
@@ -189,34 +192,37 @@ export function outbox(
 /** The checked second argument of {@link outbox}. */
 interface Settings {
   readonly layer: PostgresLayer<never> | undefined;
-  readonly hasLanes: boolean;
+  readonly lane: OutboxOptions["lane"];
 }
 
 function settingsOf(options: (Partial<PostgresLayer<never>> & OutboxOptions) | undefined): Settings {
-  if (options === undefined) return { layer: undefined, hasLanes: false };
+  if (options === undefined) return { layer: undefined, lane: undefined };
   const isLayer = typeof options?.run === "function";
   if (!isLayer && (options?.run !== undefined || !("lane" in Object(options)))) {
     throw new TypeError(
       'The second argument of outbox must be { run(on, sql, values) }, { lane: "service" }, or have both',
     );
   }
-  const { lane = "common" } = options;
-  if (lane !== "common" && lane !== "service") {
+  const { lane } = options;
+  if (lane !== undefined && lane !== "common" && lane !== "service") {
     throw new TypeError(
       `Option "lane" of outbox must be "common" or "service": current value is ${valueText(lane)}`,
     );
   }
-  return { layer: isLayer ? options as PostgresLayer<never> : undefined, hasLanes: lane === "service" };
+  return { layer: isLayer ? options as PostgresLayer<never> : undefined, lane };
 }
 
 function openEvents(
   resource: Resource<unknown>,
-  { layer, hasLanes }: Settings,
+  { layer, lane }: Settings,
   context: ResourceContext,
 ): Events {
   const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
   const codecs = createCodecs([], LIMITS);
   const relays = new Relays({ codecs, context });
+  const withLanes = servicesOf(context).filter((name) =>
+    lane === undefined ? applies("ownLane", serviceIn(context, name)) : lane === "service"
+  );
   const store = openOutbox(() => context.use(resource), {
     clock,
     log,
@@ -226,7 +232,7 @@ function openEvents(
     owner: uuid(entropy),
     brokerName,
     services: servicesOf(context),
-    hasLanes,
+    withLanes,
     startRelay: (lane) => relays.start(lane),
   });
   relays.start(store);
@@ -238,13 +244,14 @@ function openEvents(
     deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relays.wake()),
     reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
-  return new Events({ store, relays, hasLanes, listed, codecs, context });
+  return new Events({ store, relays, withLanes, listed, codecs, context });
 }
 
 interface Parts {
   readonly store: TransactionalOutbox;
   readonly relays: Relays;
-  readonly hasLanes: boolean;
+  /** The services that write to lanes of their own. */
+  readonly withLanes: readonly string[];
   readonly codecs: Codecs;
   readonly listed: Disposable;
   readonly context: ResourceContext;
@@ -330,7 +337,7 @@ class Events {
   #encode(event: EventToPublish): NewEvent {
     const how = { ...this.#parts, parent: this.#call };
     const waiting = withWriter(encodeWaiting(event, how), how);
-    const service = how.hasLanes ? waiting.header[WRITER_HEADER] : undefined;
+    const service = how.withLanes.find((name) => name === waiting.header[WRITER_HEADER]);
     return {
       ...waiting,
       lane: service === undefined ? undefined : laneOf(service),

@@ -96,7 +96,7 @@ export function cached(options: CacheOptions): Interceptor {
       uses: shelf,
       events: { topics, handle: (_, context) => context.use(shelf).clear(context) },
     };
-  });
+  }, { editionRows: by === undefined ? ["sharedBy"] : [] });
 }
 
 function inMemory({ endpoint }: Site, limits: ShelfLimits): Resource<Shelf> {

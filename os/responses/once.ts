@@ -145,7 +145,7 @@ export function once(options: OnceOptions = {}): Interceptor {
       uses: idempotencyKeys,
       metadata: { [IDEMPOTENCY_KEY]: required ? KEY_REQUIRED : "true" },
     };
-  });
+  }, { editionRows: (by ?? compare) === undefined ? ["repeatedBy"] : [] });
 }
 
 function keyOf({ metadata }: Context): string | undefined {

@@ -5,6 +5,7 @@
  */
 
 import type { Context } from "../../runtime/model/context.ts";
+import type { LeavesRows } from "../../runtime/model/edition.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
@@ -33,8 +34,13 @@ export interface Installed {
  * may be a guard, so none may come after it.
  *
  * @param install Throws {@link unfit} if the method is not suitable.
+ * @param unwritten The rows of the edition that ask for an option which the shortcut lacks.
  */
-export function shortcut(name: string, install: (site: Site) => Installed): Interceptor {
+export function shortcut(
+  name: string,
+  install: (site: Site) => Installed,
+  unwritten: LeavesRows = {},
+): Interceptor {
   const rule = "must be the last in the interceptors of a method, so that it bypasses no guard";
   const misplaced: Interceptor = () => {
     throw new TypeError(
@@ -60,7 +66,7 @@ export function shortcut(name: string, install: (site: Site) => Installed): Inte
       ...endpoint,
       interceptors: interceptors.with(
         -1,
-        Object.assign(working, { outermost: recordReads } satisfies WithOutermost),
+        Object.assign(working, { outermost: recordReads } satisfies WithOutermost, unwritten),
       ),
       metadata: { ...endpoint.metadata, ...metadata },
     };
@@ -71,7 +77,7 @@ export function shortcut(name: string, install: (site: Site) => Installed): Inte
         endpoints: definition.endpoints.map((one) => one === endpoint ? changed : one),
         subscriptions: [
           ...definition.subscriptions,
-          ...events?.topics.map((topic) => ({ topic, member })) ?? [],
+          ...events?.topics.map((topic) => ({ topic, member, everyNode: true })) ?? [],
         ],
         uses: [...definition.uses ?? [], uses],
       },

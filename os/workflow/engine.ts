@@ -4,6 +4,7 @@
  * @module
  */
 
+import { serviceIn } from "../../runtime/mesh/own_parts.ts";
 import type { ResourceContext } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Store } from "../kv/stores.ts";
@@ -31,13 +32,15 @@ export interface Engine {
 export function createEngine(
   workflow: NamedWorkflow,
   { store, findSibling }: Pick<EngineParts, "findSibling"> & { readonly store: Store },
-  { system, log }: ResourceContext,
+  context: ResourceContext,
 ): Engine {
+  const { system, log } = context;
   const { service, member } = workflow;
   const { clock, platform } = system;
   const runs = new RunStore(store, new Keys(service, member));
   const parts: EngineParts = {
     workflow,
+    edition: serviceIn(context, service)?.edition,
     runs,
     gates: new Gates(runs, workflow, clock),
     endings: new Endings(),

@@ -6,6 +6,7 @@
 
 import type { MaybeSchema, Parsed } from "../../decorators/types.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
+import type { LeavesRows, RowName } from "../../runtime/model/edition.ts";
 import { errorsProblem } from "../../runtime/model/error_options.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { type Interceptor, interceptorsProblem } from "../../runtime/model/interceptor.ts";
@@ -69,12 +70,13 @@ export interface WorkflowOptions<
    * `unimplemented` or `unauthenticated`, sends a value that a schema refuses, or returns an output that cannot be recorded; or
    * the journal is full. With `fail`, the step throws or the run fails. With `block`, the run is blocked, and nothing is undone.
    *
-   * @default {"fail", or for a child what its parent has}
+   * @default {for a child, what its parent has; else "block" with the edition, and "fail" without}
    */
   readonly onFault?: "block" | "fail";
   /**
    * Whether each run belongs to the account that has started it. Each account then has its own ids, and callers without an
-   * account are refused. Set it wherever users can reach the workflow.
+   * account are refused. Set it wherever users can reach the workflow. With the edition, a workflow with `http` or
+   * `expose` needs it.
    *
    * @default {false: all callers share the runs}
    */
@@ -86,7 +88,7 @@ export interface WorkflowOptions<
 type Numbers = Readonly<Record<"version" | "concurrency" | "lease" | "retention", number>>;
 
 /** The checked options of a workflow, with their defaults. */
-export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & Numbers & {
+export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & Numbers & LeavesRows & {
   readonly signals: Signals;
   readonly routes: { readonly [K in WorkflowOperation]?: string };
   /** All operations that are open to callers outside of the mesh. */
@@ -147,7 +149,13 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
       name === "start" || expose.includes(name) || routes[name] !== undefined
     ),
     limit: options.limit === undefined ? undefined : limitOf(options.limit),
+    editionRows: editionRowsOf(options),
   };
+}
+
+function editionRowsOf({ onFault, perAccount, http, expose }: WorkflowOptions): RowName[] {
+  const rows: RowName[] = onFault === undefined ? ["blockOnFault"] : [];
+  return perAccount === undefined && (http ?? expose) !== undefined ? [...rows, "runsOfAccounts"] : rows;
 }
 
 function signalsProblem(options: WorkflowOptions): string | undefined {

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { applies, type HasEdition } from "../../runtime/model/edition.ts";
 import type { WorkflowMethod } from "../../runtime/model/workflow.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
@@ -14,7 +15,7 @@ import type { Head } from "./store/head.ts";
 import type { Patience, RunStore } from "./store/run_store.ts";
 
 /** One workflow on one node. */
-export interface EngineParts {
+export interface EngineParts extends HasEdition {
   /** Its names and settings. */
   readonly workflow: NamedWorkflow;
   /** Its entries in the store. */
@@ -56,8 +57,9 @@ export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void
 
 /** Returns the option `onFault` of a run. A child without the option would otherwise fail a parent that has it. */
 export function onFaultOf(
-  { workflow: { settings } }: EngineParts,
+  parts: EngineParts,
   { parent }: Head,
 ): "block" | "fail" | undefined {
-  return settings.onFault ?? parent?.onFault;
+  return parts.workflow.settings.onFault ?? parent?.onFault ??
+    (applies("blockOnFault", parts) ? "block" : undefined);
 }

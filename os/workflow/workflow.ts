@@ -17,6 +17,7 @@ import type {
 import type { HostedJob } from "../../runtime/mesh/jobs.ts";
 import type { Context, Resource, ResourceContext } from "../../runtime/model/context.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
+import type { LeavesRows } from "../../runtime/model/edition.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { JobDefinition, Scheduler } from "../../runtime/model/job.ts";
 import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
@@ -88,7 +89,7 @@ export interface WorkflowDecorator<I, O, S extends Signals, E> {
  *
  * @example
  * ```ts
- * @Workflow({ input: z.string(), onFault: "block" })
+ * @Workflow({ input: z.string() })
  * async trial(user: string, flow: Flow) {
  *   await flow.sleep("trial", 14 * 86_400_000);
  *   await flow.step("charge", (ctx, { key }) => ctx.client<Payments>("payments").charge(user, { idempotencyKey: key }));
@@ -137,7 +138,7 @@ function schedulerOf(declared: Declared): Resource<WorkflowScheduler> {
 
 function partsOf(scheduler: Resource<WorkflowScheduler>, jobs: readonly JobDefinition[]): WorkflowParts {
   const { member, settings } = declarations.get(scheduler)!;
-  const { version, input, signals } = settings;
+  const { version, input, signals, editionRows } = settings;
   return {
     scheduler,
     methods: methodsOf(
@@ -149,6 +150,7 @@ function partsOf(scheduler: Resource<WorkflowScheduler>, jobs: readonly JobDefin
       version,
       input,
       signals,
+      ...{ editionRows } satisfies LeavesRows,
       inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
       replay: async (journal, how) =>
         (await import("./replay/exported.ts")).check(journal, { ...how, settings }),

@@ -6,6 +6,7 @@
 
 import type { Broker, LegacyBroker } from "../broker/broker.ts";
 import type { Codec, CodecName } from "../codec/codec.ts";
+import type { Edition } from "../model/edition.ts";
 import type { MuonError } from "../model/errors.ts";
 import type { Filter, Weight } from "../model/selection.ts";
 import type { Interceptor } from "../model/interceptor.ts";
@@ -215,6 +216,8 @@ export interface MeshOptions {
 export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptions {
   /** Service name for functions passed to `subscribe`, and for a service without a class. */
   readonly name?: string;
+  /** The edition of a service without a class, and of its functions. A class has its own, in `@Service`. @default {none} */
+  readonly edition?: Edition;
   /** Version of services that set none themselves. @default {"latest"} */
   readonly version?: string;
   /** Id of this process; the id of each of its nodes is `<service>-<id>`. @default {a UUID} */
@@ -396,6 +399,7 @@ export const MESH_OPTIONS: Readonly<Record<keyof MeshOptions, true>> = {
 export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   ...MESH_OPTIONS,
   name: true,
+  edition: true,
   version: true,
   id: true,
   metadata: true,

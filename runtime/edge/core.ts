@@ -7,6 +7,8 @@
 
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
+import type { HasEdition } from "../model/edition.ts";
+import { openRowsOf, warnOfMisspeltOptions } from "../server/edition_rows.ts";
 import { DESTINATIONS, ORIGINAL_PEER, type WatchedPeer } from "../server/shortcuts.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
@@ -30,7 +32,7 @@ import { Door, type EdgeRequest } from "./door.ts";
 import type { WatchedEnvironment } from "./environment.ts";
 import type { EdgeSubscription, EventParts } from "./events.ts";
 import { edgeLogger, untilReported } from "./log.ts";
-import type { EdgeEnvironment, HostedOptions } from "./options.ts";
+import { type EdgeEnvironment, type HostedOptions, publicOf } from "./options.ts";
 import { lacksPart, type Loaders } from "./parts.ts";
 import { advertisedPlace, type Place } from "./place.ts";
 import type { pushProblem } from "./push.ts";
@@ -79,6 +81,8 @@ export class EdgeCore {
   readonly #place: Place | undefined;
   readonly #key: EdgeKey | undefined;
   readonly #door: Door;
+  /** Whether strangers may call only the routes of at least one service. */
+  readonly #isGuarded: boolean;
   readonly #server: Server;
   readonly #uses: readonly AnyResource[];
   readonly #visits = new WeakMap<Peer, Visit>();
@@ -109,7 +113,11 @@ export class EdgeCore {
     this.#place = advertise === undefined ? undefined : advertisedPlace(advertise);
     const secret = this.settings.setting(EDGE_SECRET)?.value;
     const key = this.#key = secret === undefined ? undefined : new EdgeKey(secret, clock);
-    this.#door = new Door({ closed: options.public === "routes", key, address: this.#place?.address, log });
+    const isClosed = (service: HasEdition): boolean => publicOf(service, options) === "routes";
+    const partlyClosed = this.#isGuarded = options.public === "routes" ||
+      how.services.some(({ definition }) => isClosed(definition));
+    const closed = partlyClosed && how.services.every(({ definition }) => isClosed(definition));
+    this.#door = new Door({ closed, partlyClosed, key, address: this.#place?.address, log });
     const visitOf = ({ peer }: Context): Visit =>
       this.#visits.get((peer as WatchedPeer)[ORIGINAL_PEER] ?? peer)!;
     const debug = {
@@ -120,16 +128,30 @@ export class EdgeCore {
       failing: () => this.#inVisit(() => {}, (visit) => unready(this.#ops(visit))),
       deaf: () => this.#link?.registration?.deaf ?? {},
       registryAway: () => this.#link?.registry?.away ?? 0,
+      editionRows: (service: string) =>
+        openRowsOf(service, how.services, { ...options, editionRows: options.public ? [] : ["closedEdge"] }),
     };
     const interceptors = [holding(visitOf), ...options.interceptors ?? []];
     this.#server = createServerWith(
-      { clock, entropy, platform, codecs, log, recorder, debug, interceptors, outgoing: outgoingOf(visitOf) },
+      {
+        clock,
+        entropy,
+        platform,
+        codecs,
+        log,
+        recorder,
+        debug,
+        interceptors,
+        outgoing: outgoingOf(visitOf),
+        refusalOf: ({ peer }, service) => isClosed(service) ? this.#door.refusalOf(peer) : undefined,
+      },
       how.loaders.protobuf ?? (() => Promise.reject(lacksPart("This call needs protobuf", "withProtobuf"))),
     );
     const uses = [...options.uses ?? []];
     for (const { definition, implementation } of how.services) {
       this.#server.handle(definition, implementation);
       if (servesNothing(definition)) log.warn(NOTHING_SERVED, { service: definition.name });
+      warnOfMisspeltOptions(definition, log);
       uses.push(
         ...definition.uses ?? [],
         ...checkGuards(definition, { ...options, log }),
@@ -278,7 +300,10 @@ export class EdgeCore {
     const load = this.#how.loaders.routes ??
       (() => Promise.reject(lacksPart("A method has an http route", "withRoutes")));
     const web = this.#door.web = options.web?.[OPEN_DOOR](services, { ...how, log });
-    log.debug("serves", { paths: web?.paths ?? routesOf(services), public: options.public ?? "all" });
+    log.debug("serves", {
+      paths: web?.paths ?? routesOf(services),
+      public: this.#isGuarded ? "routes" : "all",
+    });
     const routes = web === undefined && declareRoutes(services)
       ? (await load()).serviceRoutes(services, { ...how, log, local: false })
       : undefined;
@@ -313,13 +338,13 @@ export class EdgeCore {
   }
 
   /**
-   * Fails the first request if a service cannot work here. A program that has neither the option `public` nor a platform
+   * Fails the first request if a service cannot work here. A program without the option `public`, an edition and a platform
    * may serve its other methods, so it only logs that.
    */
   async #check(deaf: string | undefined, waitUntil: WaitUntil): Promise<void> {
     const { options, host } = this.settings;
     const problems = [this.#link?.problem ?? [], deaf ?? []].flat();
-    if (host === undefined && options.public === undefined) {
+    if (host === undefined && options.public === undefined && !this.#isGuarded) {
       for (const problem of problems) this.parts.log.error("a part of this service cannot work", { problem });
       return;
     }

@@ -40,6 +40,8 @@ export type Access = "open" | "inner" | "proved";
 export interface DoorOptions {
   /** Whether `inner` protocols need a proof. */
   readonly closed: boolean;
+  /** Whether some services need a proof, although the door is not `closed`. @default {false} */
+  readonly partlyClosed?: boolean;
   /** Checks proofs. `undefined`: none holds. */
   readonly key: EdgeKey | undefined;
   /** The `host:port` that proofs are for. @default {that of each request} */
@@ -55,6 +57,8 @@ export class Door {
   readonly #options: DoorOptions;
   readonly #router: ProtocolRouter;
   readonly #access = new Map<Protocol, Access>();
+  /** What is wrong with the proof of each peer that a partly closed door has let through to an `inner` protocol. */
+  readonly #strangers = new WeakMap<Peer, string>();
 
   constructor(options: DoorOptions) {
     this.#options = options;
@@ -93,9 +97,11 @@ export class Door {
       return web?.respond(request, asked) ?? toResponse(this.#router.notFound(head));
     }
     const access = this.#access.get(protocol);
-    if (!asked.trusted && access !== "open" && (access !== "inner" || this.#options.closed)) {
+    const needsProof = access !== "inner" || this.#options.closed;
+    if (!asked.trusted && access !== "open" && (needsProof || this.#options.partlyClosed)) {
       const problem = await this.#problemOf(asked);
-      if (problem !== undefined) return refusal(problem);
+      if (problem !== undefined && needsProof) return refusal(problem);
+      if (problem !== undefined) this.#strangers.set(peer, problem);
     }
     try {
       if (socket === undefined) return await protocol.fetch!(request, peer);
@@ -105,6 +111,12 @@ export class Door {
       this.#options.log.error("protocol failed", { protocol: protocol.name, path: head.path, error });
       return toResponse(failed(head, protocol));
     }
+  }
+
+  /** Returns why a peer may not call a service that needs a proof, at a door that is partly closed. */
+  refusalOf(peer: Peer): MuonError | undefined {
+    const problem = this.#strangers.get(peer);
+    return problem === undefined ? undefined : notPublic(problem);
   }
 
   async #problemOf({ request, head }: EdgeRequest): Promise<string | undefined> {
@@ -117,8 +129,12 @@ export class Door {
   }
 }
 
+function notPublic(problem: string): MuonError {
+  return new MuonError("permission_denied", `This path is not public: ${problem}`);
+}
+
 /** In the form of Connect's errors, which muon's clients read. */
 function refusal(problem: string): Response {
-  const { status, detail } = new MuonError("permission_denied", `This path is not public: ${problem}`);
+  const { status, detail } = notPublic(problem);
   return Response.json({ code: status, message: detail }, { status: 403 });
 }

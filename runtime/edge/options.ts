@@ -7,6 +7,7 @@
 import type { Broker, LegacyBroker } from "../broker/broker.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { ServiceOptions } from "../config/options.ts";
+import { applies, type HasEdition } from "../model/edition.ts";
 import type { ConfiguredPlugin, PluginDefinition } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Strategy } from "../selector/selector.ts";
@@ -43,7 +44,7 @@ export interface EdgeOptions extends
    * What anybody may call. With `"routes"`, only the `http` routes of methods are open. All else needs a service binding,
    * or the proof of a process that has the same `MUON_EDGE_SECRET`.
    *
-   * @default {"all"; with `web`, "routes"}
+   * @default {"routes" with `web`, and for a service with the edition; else "all"}
    */
   readonly public?: "routes" | "all";
   /**
@@ -172,3 +173,8 @@ export const HOST: unique symbol = Symbol.for("muon.edge.host");
 
 /** Options as the entry of a platform passes them on. */
 export type HostedOptions = EdgeOptions & { readonly [HOST]?: EdgeHost };
+
+/** Returns what anybody may call of a service. */
+export function publicOf(service: HasEdition, options: Pick<EdgeOptions, "public">): "routes" | "all" {
+  return options.public ?? (applies("closedEdge", service) ? "routes" : "all");
+}

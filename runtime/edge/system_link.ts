@@ -18,6 +18,7 @@ import type { Protocol } from "../system/host.ts";
 import type { CallHandler } from "../transport/transport.ts";
 import type { EdgeSubscription } from "./events.ts";
 import { Meshes, type MeshesOptions } from "./meshes.ts";
+import { publicOf } from "./options.ts";
 import { EVENT_SERVICE } from "./os_link.ts";
 import type { Place } from "./place.ts";
 import { announce, subscriptionName } from "./push_wire.ts";
@@ -192,10 +193,13 @@ export class SystemLink {
       transport: "http",
       muon: protocols.join(","),
       secure: String(secure),
-      [EDGE_NODE]: options.public ?? "all",
     };
     return services.map((definition) =>
-      recordOf({ ...definition, subscriptions: [] }, { id, address, metadata })
+      recordOf({ ...definition, subscriptions: [] }, {
+        id,
+        address,
+        metadata: { ...metadata, [EDGE_NODE]: publicOf(definition, options) },
+      })
     );
   }
 

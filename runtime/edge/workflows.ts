@@ -7,11 +7,11 @@
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MESH_ONLY } from "../model/workflow.ts";
 import { StartError } from "../system/start_error.ts";
-import type { EdgeHost, EdgeOptions } from "./options.ts";
+import { type EdgeHost, type EdgeOptions, publicOf } from "./options.ts";
 
 /** @throws {StartError} If nothing would wake the runs of a workflow, or strangers could steer them. */
 export function checkWorkflows(
-  { name, jobs = [], endpoints }: ServiceDefinition,
+  { name, edition, jobs = [], endpoints }: ServiceDefinition,
   options: Pick<EdgeOptions, "public">,
   host: EdgeHost | undefined,
 ): void {
@@ -22,7 +22,7 @@ export function checkWorkflows(
     );
   }
   const inner = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");
-  if (inner !== undefined && options.public !== "routes") {
+  if (inner !== undefined && publicOf({ edition }, options) !== "routes") {
     throw new StartError(
       `Anybody could call ${inner.name}. Set the option public: "routes", or list each operation in expose of the workflow`,
     );

@@ -12,6 +12,7 @@ import {
 } from "../broker/broker.ts";
 import { uniqueIdOf } from "../broker/event_identity.ts";
 import type { SubscriptionDefinition } from "../model/definition.ts";
+import { applies, type HasEdition } from "../model/edition.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Handled } from "../server/served.ts";
 
@@ -106,10 +107,22 @@ function pick(
   return a === undefined || b === undefined ? a ?? b : best(a, b);
 }
 
+/** Returns a subscription with the defaults of its service's edition. */
+export function withDefaults(
+  subscription: SubscriptionDefinition,
+  service: HasEdition,
+): SubscriptionDefinition {
+  const isOpen = subscription.queue !== undefined && subscription.durable === undefined;
+  return isOpen && applies("durableQueue", service) ? { ...subscription, durable: true } : subscription;
+}
+
 /** Returns the methods of each subscription at the broker: those of a service with the same topic and queue share one. */
 export function membersOf(handled: readonly Handled[]): Iterable<readonly Method[]> {
   const methods = handled.flatMap((one) =>
-    one.definition.subscriptions.map((subscription) => ({ ...one, subscription }))
+    one.definition.subscriptions.map((written) => ({
+      ...one,
+      subscription: withDefaults(written, one.definition),
+    }))
   );
   return Map.groupBy(
     methods,

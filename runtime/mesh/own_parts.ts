@@ -27,3 +27,8 @@ export type OwnParts = Pick<Components, "broker" | "recorder" | "os"> & {
 export function partsOf(context: Partial<ResourceContext>): Partial<OwnParts> {
   return (context as { readonly [OWN_PARTS]?: OwnParts })[OWN_PARTS] ?? {};
 }
+
+/** Returns a service of the mesh that opens a resource, by its name. */
+export function serviceIn(context: Partial<ResourceContext>, name: string): ServiceDefinition | undefined {
+  return partsOf(context).services?.find((service) => service.name === name);
+}

@@ -5,6 +5,8 @@
  * @module
  */
 
+import type { UnknownOption } from "../util/suggest.ts";
+import { type Edition, editionProblem, namesEdition } from "./edition.ts";
 import type { RecordOptions } from "./event.ts";
 import type { Context } from "./context.ts";
 import type { Endpoint, Kind, ServiceContract } from "./endpoint.ts";
@@ -39,7 +41,9 @@ export interface SubscriptionDefinition extends RecordOptions {
    * Name of a queue: only one of its subscribers receives each event. Without a queue, every node receives each event.
    */
   readonly queue?: string | undefined;
-  /** Whether events are kept while no subscriber of the queue runs. @default {false} */
+  /** Says that the subscription has no queue on purpose. @default {false} */
+  readonly everyNode?: boolean | undefined;
+  /** Whether events are kept while no subscriber of the queue runs. @default {false; with the edition, true for a queue} */
   readonly durable?: boolean | undefined;
   /** Maximum number of events that are handled at the same time. @default {the broker's} */
   readonly concurrency?: number | undefined;
@@ -68,6 +72,8 @@ export interface SubscriptionDefinition extends RecordOptions {
 export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   /** Version of the service. */
   readonly version: string;
+  /** The edition whose defaults it has. @default {none} */
+  readonly edition?: Edition | undefined;
   /** First part of its endpoints' names: `Greeter`. */
   readonly handler: string;
   /** Full name of the service in its `.proto` file: `acme.shop.v1.Shop`. @default {it has no such file} */
@@ -90,6 +96,8 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   readonly interceptors?: readonly Interceptor[];
   /** Resources that are opened before the service listens. */
   readonly uses?: readonly AnyResource[];
+  /** The options of its decorators that muon does not know, each with its decorator and member. @default {none} */
+  readonly unknownOptions?: readonly (UnknownOption & { readonly at: string })[];
 }
 
 /** A definition whose implementation has the type `I`. For a `.proto` file, that differs from what clients see. */
@@ -162,7 +170,8 @@ export function checkDefinition(definition: ServiceDefinition): void {
       throw wrong(`"${list}", an array that is empty if there are none`, definition[list]);
     }
   }
-  const problem = usesProblem(definition);
+  const problem = usesProblem(definition) ??
+    (namesEdition(definition) ? editionProblem(definition) : undefined);
   if (problem !== undefined) throw new TypeError(`The definition of service "${name}": ${problem}`);
   const parts = { endpoints: ["name", "member"], subscriptions: ["topic", "member"] } as const;
   for (const [list, texts] of Object.entries(parts)) {
@@ -250,14 +259,15 @@ export function timeoutProblem(timeout: unknown): string | undefined {
 
 /** Returns what is wrong with the options of a subscription for the broker, or `undefined` if they are valid. */
 export function deliveryProblem(
-  { durable, concurrency, retry, from, tombstones, raw }: RecordOptions & {
+  { everyNode, durable, concurrency, retry, from, tombstones, raw }: RecordOptions & {
+    readonly everyNode?: unknown;
     readonly durable?: unknown;
     readonly concurrency?: unknown;
     readonly retry?: unknown;
     readonly from?: unknown;
   },
 ): string | undefined {
-  for (const [name, value] of Object.entries({ durable, tombstones, raw })) {
+  for (const [name, value] of Object.entries({ everyNode, durable, tombstones, raw })) {
     if (value === undefined || typeof value === "boolean") continue;
     return `${name} must be true or false: current value is ${textOf(value)}`;
   }

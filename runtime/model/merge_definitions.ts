@@ -27,6 +27,7 @@ function conflictOf(one: ServiceDefinition, other: ServiceDefinition): string | 
     return "; a second version needs a process of its own";
   }
   const both = `: ${other.handler} and ${one.handler}`;
+  if (one.edition !== other.edition) return `${both} have different editions. Give both the same`;
   for (const [key, value] of Object.entries(one.metadata)) {
     if ((other.metadata[key] ?? value) !== value) {
       return `${both} have different values for the metadata "${key}"`;
@@ -52,12 +53,13 @@ export function mergeDefinitions(definitions: readonly ServiceDefinition[]): Ser
 
 function merge(parts: readonly ServiceDefinition[]): ServiceDefinition {
   if (parts.length === 1) return parts[0]!;
-  const { name, version, handler } = parts[0]!;
+  const { name, version, edition, handler } = parts[0]!;
   const byMember = Map.groupBy(parts.flatMap(({ endpoints }) => endpoints), ({ member }) => member);
   const uses = [...new Set(parts.flatMap((part) => part.uses ?? []))];
   return {
     name,
     version,
+    ...(edition === undefined ? {} : { edition }),
     handler,
     metadata: Object.fromEntries(parts.flatMap(({ metadata }) => Object.entries(metadata))),
     forward: [],

@@ -6,6 +6,7 @@
  * @module
  */
 
+import { namesEdition } from "../model/edition.ts";
 import {
   type BucketDescription,
   type DeclaredBucket,
@@ -25,6 +26,7 @@ import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import type { WorkflowDescription } from "../model/workflow.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
+import type { Concern } from "./edition_rows.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
 import { ignoresToken } from "./guards.ts";
 
@@ -60,6 +62,8 @@ export interface DebugInfo {
   registryAway(): number;
   /** Counts the calls and events of the process. @default {there are none} */
   traffic?(): Traffic;
+  /** Returns {@link Description.editionRows} of a service. @default {none} */
+  editionRows?(service: string): readonly Concern[];
   /** Returns the routes of `service.app`, as `GET /path`. @default {there are none} */
   routes?(): readonly string[];
   /** What only some callers may see. @default {nothing is recorded} */
@@ -215,6 +219,10 @@ export interface Description {
   readonly name: string;
   /** Its version. */
   readonly version: string;
+  /** Its edition. @default {none} */
+  readonly edition?: number;
+  /** The rows of the edition that it has yet to settle, each with the part that it concerns. @default {none} */
+  readonly editionRows?: readonly { readonly row: string; readonly at: string }[];
   /** Id of the node that responds, as in its record. */
   readonly node: string;
   /** Its endpoints. */
@@ -254,7 +262,10 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Ready: async () => ({ failing: { ...await info.failing?.(), ...info.warnings?.(), ...info.deaf?.() } }),
     Work: () => ({ work: info.work?.(service.definition.name) ?? [] }),
     Stats: () => stats(service, info),
-    Describe: () => ({ ...describeService(service.definition, buckets), node: nodeId(service, info) }),
+    Describe: () => ({
+      ...describeService(service.definition, buckets, info.editionRows?.(service.definition.name)),
+      node: nodeId(service, info),
+    }),
     Recent: async (input, context) => {
       const records = await recordsFor(context, { service, info });
       return records.recent(recentRequest(input), AbortSignal.any([context.signal, context.stopping]));
@@ -409,11 +420,14 @@ function trafficOf(service: string, { traffic }: DebugInfo): Traffic {
 export function describeService(
   definition: ServiceDefinition,
   buckets: readonly DeclaredBucket[] = declaredBuckets(definition.uses),
+  editionRows: readonly Concern[] = [],
 ): Omit<Description, "node"> {
   const workflows = describeWorkflows(definition);
   return {
     name: definition.name,
     version: definition.version,
+    ...namesEdition(definition) && { edition: definition.edition },
+    ...editionRows.length > 0 && { editionRows },
     endpoints: definition.endpoints.map((endpoint) => ({
       ...describeEndpoint(endpoint),
       ...[definition, endpoint].some(ignoresToken) && { ignoresToken: true },

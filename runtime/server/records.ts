@@ -6,6 +6,7 @@
 
 import { IGNORES_TOKEN } from "../model/authorization.ts";
 import { type EndpointDefinition, pascalCase, type ServiceDefinition } from "../model/definition.ts";
+import { EDITION, namesEdition } from "../model/edition.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record/record.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../model/record/value_record.ts";
 import { describeEndpoint, schemaHash } from "../model/schema/description.ts";
@@ -110,5 +111,6 @@ export function endpointMetadata(
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),
     ...(timeout === undefined ? {} : { timeout: String(timeout) }),
     ...([service, endpoint].some(ignoresToken) ? { [IGNORES_TOKEN]: "true" } : {}),
+    ...(namesEdition(service) ? { [EDITION]: String(service.edition) } : {}),
   };
 }

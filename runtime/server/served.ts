@@ -13,6 +13,7 @@ import {
 } from "../model/definition.ts";
 import type { ServiceOptions } from "../config/options.ts";
 import type { Origins } from "../config/setting_source.ts";
+import { editionProblem } from "../model/edition.ts";
 
 /** A definition and the object that implements it. */
 export interface Handled {
@@ -54,11 +55,12 @@ export function servesNothing({ endpoints, subscriptions, jobs = [] }: ServiceDe
  * @param given The arguments of `handle` and `subscribe`.
  * @param options `name` and `version` are for services that set none themselves. `named` is the value of
  * `--server_name`, which overrides the name of a class. `origins` says which flag or variable set it.
- * @throws {TypeError} If there is nothing to serve, or `named` is set and there are several services.
+ * @throws {TypeError} If there is nothing to serve, `named` is set and there are several services, or `edition` is invalid or
+ * would have no effect.
  */
 export function servedBy(
   given: { readonly handled: readonly Handled[]; readonly subscribed: readonly Subscribed[] },
-  options: Pick<ServiceOptions, "name" | "version"> & {
+  options: Pick<ServiceOptions, "name" | "edition" | "version"> & {
     readonly named: string | undefined;
     readonly origins: Origins;
   },
@@ -82,8 +84,13 @@ export function servedBy(
     }
     for (const one of handled) one.definition = { ...one.definition, name: named };
   }
+  const problem = editionProblem(options);
+  if (problem !== undefined) throw new TypeError(`The option ${problem}`);
   if (given.subscribed.length === 0) {
-    if (handled.length > 0) return handled;
+    if (handled.length > 0) {
+      for (const { definition } of handled) checkSameEdition(definition, options);
+      return handled;
+    }
     if (options.name === undefined) {
       throw new TypeError(
         "The service has nothing to serve: give it a name, or call handle with a decorated class",
@@ -93,10 +100,21 @@ export function servedBy(
   return withSubscriptions(handled, given.subscribed, options);
 }
 
+/** The option `edition` does not reach into a class, so a program must not believe that it does. */
+function checkSameEdition(
+  { name, edition }: ServiceDefinition,
+  options: Pick<ServiceOptions, "edition">,
+): void {
+  if (options.edition === undefined || options.edition === edition) return;
+  throw new TypeError(
+    `The option edition is only for a service without a class: write @Service("${name}", { edition: ${options.edition} })`,
+  );
+}
+
 function withSubscriptions(
   handled: readonly Handled[],
   subscribed: readonly Subscribed[],
-  options: Pick<ServiceOptions, "name" | "version">,
+  options: Pick<ServiceOptions, "name" | "edition" | "version">,
 ): readonly Handled[] {
   const [first] = handled;
   if (options.name === undefined && first === undefined) {
@@ -120,6 +138,7 @@ function withSubscriptions(
       definition: {
         name,
         version: options.version ?? DEFAULT_VERSION,
+        ...(options.edition === undefined ? {} : { edition: options.edition }),
         handler: handlerOf(name),
         metadata: {},
         forward: [],
@@ -129,6 +148,7 @@ function withSubscriptions(
       implementation: members,
     }];
   }
+  checkSameEdition(owner.definition, options);
   // A class has this name already: its record gets these subscriptions, too.
   return handled.map((one) =>
     one === owner

@@ -52,6 +52,10 @@ export interface ServerOptions {
   readonly inScope?: RunInContext | undefined;
   /** Maximum number of concurrent calls over all transports. Further calls are refused. @default {Infinity} */
   readonly maxConcurrentCalls?: number;
+  /** Returns why a call may reach no endpoint of its service, not even one of `Debug`. @default {all calls may} */
+  readonly refusalOf?:
+    | ((call: IncomingCall, service: ServiceDefinition) => MuonError | undefined)
+    | undefined;
   /** Holds calls while the thread is busy. @default {each call starts when it arrives} */
   readonly queue?: Pick<CallQueue, "submit" | "ended"> | undefined;
   /** What the `Debug` endpoints report about the process. */
@@ -139,7 +143,9 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       endpoints.loadProtobuf().then(() => accept(call), (error) => refuse(call, MuonError.from(error)));
       return;
     }
-    const { internal, stats } = found.entry;
+    const { internal, stats, service } = found.entry;
+    const barred = options.refusalOf?.(call, service);
+    if (barred !== undefined) return refuse(call, barred);
     if (queue === undefined || internal) return begin(call, found);
     queue.submit(
       call,

@@ -7,6 +7,7 @@
 import { brokersThat } from "../broker/abilities.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import { postponeRefusal } from "../broker/delivery_policy.ts";
+import { withDefaults } from "../events/queue_handlers.ts";
 import { isPattern, patternRefusal, type ServiceDefinition } from "../model/definition.ts";
 import type { Origins } from "../config/setting_source.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
@@ -19,7 +20,7 @@ import { type Intercepted, postponesEvents } from "../server/interceptor_needs.t
  * @throws {TypeError} If the broker lacks an ability. The message names the subscription and the brokers that have it.
  */
 export function checkAbilities(
-  { name, subscriptions }: ServiceDefinition,
+  definition: ServiceDefinition,
   using: {
     readonly broker: Broker;
     readonly plugins: readonly PluginDefinition[];
@@ -27,21 +28,26 @@ export function checkAbilities(
     readonly process: Intercepted;
   },
 ): void {
+  const { name, subscriptions } = definition;
   const { broker, plugins, origins } = using;
   const refuse = (why: string, ability: keyof BrokerAbilities) => {
     const able = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
     const instead = brokersThat(ability, able.map((plugin) => plugin.name));
     throw origins.wrong(["broker"], `Cannot subscribe "${name}": ${why}${instead}`);
   };
-  for (const { topic, durable, retry, from, interceptors } of subscriptions) {
+  for (const written of subscriptions) {
+    const { topic, durable, retry, from, interceptors } = withDefaults(written, definition);
     // A broker in plain JavaScript may lack `can`. That is fine here: it throws itself, and no event is lost.
     if (isPattern(topic) && broker.can?.wildcard === false) {
       refuse(patternRefusal(topic, broker.name), "wildcard");
     }
     if (durable === true && broker.can?.durable !== true && !broker.can?.simulatesDurable) {
+      const [cause, otherwise] = written.durable
+        ? ["has durable: true", "leave it out"]
+        : ["has a queue, which the edition makes durable", "write durable: false"];
       refuse(
-        `"${topic}" has durable: true, and the ${broker.name} broker does not keep events for subscribers that are not running. ` +
-          "Choose a broker that does, or leave it out",
+        `"${topic}" ${cause}, and the ${broker.name} broker does not keep events for subscribers that are not running. ` +
+          `Choose a broker that does, or ${otherwise}`,
         "durable",
       );
     }

@@ -22,6 +22,7 @@ import type { SubscribeToOptions } from "./service.ts";
 
 const SUBSCRIBE_OPTIONS: Readonly<Record<keyof (SubscribeToOptions & RecordOptions), true>> = {
   queue: true,
+  everyNode: true,
   durable: true,
   concurrency: true,
   input: true,
@@ -91,8 +92,9 @@ export function subscribedOf(
     interceptorsProblem(options) ??
     (typeof topic === "string" ? schemaProblem(options, "input") : schemaProblem(topic, "schema"));
   if (problem !== undefined) throw new TypeError(`subscribe to "${name}": ${problem}`);
-  const { queue, timeout, durable, concurrency, retry, from, tombstones, raw, interceptors = [] } = options;
+  const { queue, everyNode, timeout, durable, concurrency, retry, from, tombstones, raw, interceptors = [] } =
+    options;
   const input = typeof topic === "string" ? options.input : topic.schema;
-  const delivery = { queue, timeout, durable, concurrency, retry, from };
+  const delivery = { queue, everyNode, timeout, durable, concurrency, retry, from };
   return { topic: name, handler, input, ...delivery, tombstones, raw, interceptors };
 }

@@ -21,6 +21,7 @@ import type { Context, Topic } from "../model/context.ts";
 import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
+import { openRowsOf } from "../server/edition_rows.ts";
 import { loggerFor } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -226,7 +227,9 @@ export class ServiceCore implements Service {
         { ...this.#options, named: undefined, origins: new Origins() },
       );
       const services = mergeDefinitions(served.map(({ definition }) => definition))
-        .map((definition) => describeService(definition));
+        .map((definition) =>
+          describeService(definition, undefined, openRowsOf(definition.name, served, this.#options))
+        );
       platform.write(`${JSON.stringify(services)}\n`);
       return platform.exit(0);
     }

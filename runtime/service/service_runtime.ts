@@ -4,6 +4,7 @@
  * @module
  */
 
+import { openRowsOf } from "../server/edition_rows.ts";
 import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
 import type { AnyResource } from "../model/resource.ts";
@@ -146,6 +147,7 @@ export class ServiceRuntime {
         unready: () => this.readiness.failing,
         work: (service) => this.#workOf(service),
         routes: () => this.#ports.appRoutes,
+        editionRows: (service) => openRowsOf(service, handled, options),
         deaf: () => this.#subscriptions.deaf,
         warnings: () => this.#subscriptions.warnings,
         stalled: () => this.#backlog.stalled,

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { checkAnswered } from "../server/edition_rows.ts";
 import { type HostPort, parseAddress } from "../system/host_port.ts";
 import { type Settings, withSettings } from "../config/flags.ts";
 import type { ServiceOptions, ServiceTls } from "../config/options.ts";
@@ -88,6 +89,7 @@ export function startOptions(
   checkTimes(options, origins);
   const warnings = checkTls(system, { tls: options.tls, origins });
   const handled = servedBy(declared, { ...options, named: settings.options.name, origins });
+  checkAnswered(handled.map(({ definition }) => definition));
   checkOthers(options, { services: handled.map(({ definition }) => definition.name), origins });
   return {
     parts: {

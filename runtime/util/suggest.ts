@@ -45,6 +45,23 @@ export function didYouMean(word: string, words: readonly string[]): string {
   return found === undefined ? "" : `; did you mean ${JSON.stringify(found)}?`;
 }
 
+/** The warning for an unknown option that is close to a known one. */
+export const MISSPELT_OPTION = "an unknown option has no effect, and is probably misspelt";
+
+/** An option that muon does not know. */
+export interface UnknownOption {
+  /** Its name. */
+  readonly option: string;
+  /** The known name that is close to it. @default {none is close} */
+  readonly meant?: string | undefined;
+}
+
+/** Returns the unknown names in an object. */
+export function unknownOptionsOf(given: object, names: readonly string[]): UnknownOption[] {
+  return Object.keys(given).filter((key) => !names.includes(key))
+    .map((option) => ({ option, meant: nearest(option, names) }));
+}
+
 /**
  * Describes the first unknown name in an object, for an error message; `undefined` if all names are known.
  *
@@ -58,7 +75,7 @@ export function unknownName(
   given: object,
   { names, of }: { readonly names: readonly string[]; readonly of?: string },
 ): string | undefined {
-  const name = Object.keys(given).find((key) => !names.includes(key));
+  const name = unknownOptionsOf(given, names)[0]?.option;
   if (name === undefined) return undefined;
   return `${JSON.stringify(name)}${of === undefined ? "" : ` of ${of}`}; there are ${names.join(", ")}${
     didYouMean(name, names)

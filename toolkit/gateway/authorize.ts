@@ -10,6 +10,7 @@ import { invalidToken } from "../../os/auth/auth.ts";
 import { parseIssuerAddress } from "../../os/auth/issuer_address.ts";
 import { reasonOf } from "../../os/auth/rules.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { editionIn } from "../../runtime/model/edition.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
 import { parseScheme, tokenIn } from "../../runtime/model/token_scheme.ts";
 import { endpointOf } from "../process/command_line.ts";
@@ -260,7 +261,12 @@ function byCredentials({ scheme, findKey, verify, optional }: {
           claims: admitted.claims,
         });
       if (!isMetadataValue(name)) throw invalidToken("its subject (sub) has a control character");
-      return limitedBy(key, { name, scopes, claims, secrets });
+      const caller = limitedBy(key, { name, scopes, claims, secrets });
+      return admitted === undefined ? caller : {
+        ...caller,
+        refusal: (called) =>
+          verify.refusalByEdition({ claims }, editionIn(called.method.metadata)) ?? caller.refusal(called),
+      };
     }
     if (key !== undefined) return limitedBy(key, { name: key.name, scopes: key.scopes, secrets });
     if (optional) return unlimited(ANONYMOUS);

@@ -36,7 +36,7 @@ export interface TokenOptions {
 }
 
 /** Finds the account for a value of `authorization`. */
-export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck">;
+export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck" | "refusalByEdition">;
 
 /** Returns the tokens and rules of `allow`. The events that wait in their store are left to the services. */
 export function authOf(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator.open> {

@@ -5,6 +5,7 @@
  */
 
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { EDITION } from "../../runtime/model/edition.ts";
 import { hasProtocol, UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 import { HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
 import { schemaHash } from "../../runtime/model/schema/description.ts";
@@ -32,13 +33,19 @@ export function withMethods<T extends ServiceRecord>(
   description: Description | null | undefined,
 ): T {
   if (!description || !isUnlisted(record)) return record;
+  const edition = typeof description.edition === "number" && { [EDITION]: String(description.edition) };
   const endpoints = description.endpoints.filter((one) => typeof one?.name === "string").map((one) => {
     const method = one.name.slice(one.name.indexOf(".") + 1);
     return {
       name: one.name,
       request: valueRecordOf(`${method}Request`, one.input ?? {}, VALUE_LEVELS),
       response: valueRecordOf(`${method}Response`, one.output ?? {}, VALUE_LEVELS),
-      metadata: { ...metadataOf(one), idempotent: String(one.idempotent), schema: schemaHash(one) },
+      metadata: {
+        ...metadataOf(one),
+        ...edition,
+        idempotent: String(one.idempotent),
+        schema: schemaHash(one),
+      },
     };
   });
   return { ...record, endpoints };

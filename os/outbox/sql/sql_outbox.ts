@@ -63,8 +63,8 @@ export interface SqlOutboxOptions {
   readonly brokerName: () => string;
   /** The names of the process's services. */
   readonly services: readonly string[];
-  /** Whether each of these services writes to a lane of its own. */
-  readonly hasLanes: boolean;
+  /** Those of these services that write to a lane of their own. @default {none} */
+  readonly withLanes?: readonly string[];
   /** Starts a relay for the lane of a service. The relay runs until the outbox closes. */
   readonly startRelay: (lane: RelaySource) => void;
 }
@@ -107,7 +107,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
     this.sql = expressions;
     this.losses = new LossDetector(new SqlSamples(this), options);
     this.#options = options;
-    this.#ownLanes = options.hasLanes ? options.services.map(laneOf) : [];
+    this.#ownLanes = options.withLanes?.map(laneOf) ?? [];
     this.#finder = new LaneFinder(this, {
       clock,
       own: this.#ownLanes,

@@ -1,0 +1,141 @@
+/**
+ * Editions, and the table of all that they change. A better default that would break a correct program is a row of this table.
+ * Other code asks {@link applies}, and never compares years.
+ *
+ * An edition is frozen once it is released. No row may move stored data, and an option that a program has written wins over a
+ * row.
+ *
+ * @module
+ */
+
+import { valueText } from "./errors.ts";
+
+/** A set of safe defaults that a service chooses with one option. */
+export type Edition = 2027;
+
+const EDITIONS: readonly unknown[] = [2027] satisfies Edition[];
+
+/** In the metadata of an endpoint's record: the edition of its service. */
+export const EDITION = "muon_edition";
+
+/** One difference that an edition makes. */
+export interface Row {
+  /** The first edition that has it. */
+  readonly since: Edition;
+  /** Whether the start fails until the program has answered. Otherwise the edition fills in a default. */
+  readonly asks: boolean;
+  /** What changes, or what is open. */
+  readonly what: string;
+  /** What to write: the answer, or what keeps the behaviour without the edition. */
+  readonly write: string;
+}
+
+/** All differences. */
+export const ROWS = {
+  blockOnFault: {
+    since: 2027,
+    asks: false,
+    what:
+      "A fault, such as a long outage, blocks a run and undoes nothing. This includes the runs that exist.",
+    write: 'To let such runs fail, write onFault: "fail".',
+  },
+  ownLane: {
+    since: 2027,
+    asks: false,
+    what: "The service gets a lane of its own. Across lanes, only events with the same key keep their order.",
+    write: 'To keep one order for all events, write outbox(…, { lane: "common" }).',
+  },
+  durableQueue: {
+    since: 2027,
+    asks: false,
+    what: "The queue is durable, so the start fails with a broker that does not keep events.",
+    write: "To accept such a broker, write durable: false.",
+  },
+  expiringStream: {
+    since: 2027,
+    asks: false,
+    what: "The stream ends when its token expires.",
+    write: "To keep it open, start the service and its gateways with --auth_expired_streams keep.",
+  },
+  closedEdge: {
+    since: 2027,
+    asks: false,
+    what: "Only the routes are public. Other calls need a service binding or MUON_EDGE_SECRET.",
+    write: 'To let anybody call all methods, write public: "all".',
+  },
+  knownOptions: {
+    since: 2027,
+    asks: true,
+    what: "muon does not know this option.",
+    write: "Correct its name, or remove it.",
+  },
+  sharedBy: {
+    since: 2027,
+    asks: true,
+    what: "cached does not say who shares a response.",
+    write:
+      'Write by: () => "everyone", or by: (ctx) => accountOf(ctx)?.id ?? "anonymous". The cache then starts empty.',
+  },
+  repeatedBy: {
+    since: 2027,
+    asks: true,
+    what: "once does not say who may repeat a call.",
+    write:
+      'Write compare: (ctx) => accountOf(ctx)?.id ?? "anonymous", and add the tenant if you have one. compare keeps the ' +
+      "stored keys. With by, a call that is retried across the deployment runs again.",
+  },
+  runsOfAccounts: {
+    since: 2027,
+    asks: true,
+    what: "Users can reach the workflow, and it does not say whose runs they may read and cancel.",
+    write:
+      "Write perAccount: true, or perAccount: false if all callers share the runs. With true, an existing run belongs to " +
+      "the account that has started it, and only operators reach a run without an account.",
+  },
+  receivers: {
+    since: 2027,
+    asks: true,
+    what: "The subscription does not say whether one node or every node gets an event.",
+    write:
+      'Write either queue: "NAME" or everyNode: true. A new queue begins with the events after its start.',
+  },
+} as const satisfies Record<string, Row>;
+
+/** The name of a row. */
+export type RowName = keyof typeof ROWS;
+
+/** A service, or whatever else may name an edition. A description from a later release may name a later edition. */
+export interface HasEdition {
+  /** Its edition. @default {none} */
+  readonly edition?: number | undefined;
+}
+
+/** An interceptor, a resource, a workflow or a process that has left options unwritten. */
+export interface LeavesRows {
+  /** The rows that decide about these options. @default {none} */
+  readonly editionRows?: readonly RowName[] | undefined;
+}
+
+/** Whether a row holds for a service. */
+export function applies(row: RowName, service: HasEdition | undefined): boolean {
+  return (service?.edition ?? 0) >= ROWS[row].since;
+}
+
+/** Returns the edition of the service that has an endpoint, from the endpoint's record. */
+export function editionIn(metadata: Readonly<Record<string, string>>): HasEdition {
+  return { edition: Number(metadata[EDITION]) || undefined };
+}
+
+/**
+ * Whether the option `edition` of a class or a definition is meant for muon. Programs may have an option of their own with this
+ * name, such as `edition: "community"`.
+ */
+export function namesEdition({ edition }: { readonly edition?: unknown }): boolean {
+  return typeof edition === "number" || typeof edition === "string" && /^\d+$/.test(edition);
+}
+
+/** Returns what is wrong with the option `edition`, or `undefined` if it is valid. */
+export function editionProblem({ edition }: { readonly edition?: unknown }): string | undefined {
+  if (edition === undefined || EDITIONS.includes(edition)) return undefined;
+  return `edition must be the number ${EDITIONS.join(" or ")}: current value is ${valueText(edition)}`;
+}

@@ -1,0 +1,100 @@
+/**
+ * Finds the rows of the edition that concern a service. With the edition, its open questions fail the start. Without it,
+ * `muon check` lists what the edition would change.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../model/definition.ts";
+import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
+import type { Guard } from "../model/interceptor.ts";
+import type { Logger } from "../system/log.ts";
+import { MISSPELT_OPTION } from "../util/suggest.ts";
+import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
+import type { Handled } from "./served.ts";
+
+/** A row, and the part of a service that it concerns. */
+export interface Concern {
+  /** The row. */
+  readonly row: RowName;
+  /** The part, such as `member "rate"`. */
+  readonly at: string;
+}
+
+/** The options of a process or of an edge, as far as rows depend on them. */
+export interface ProcessOptions extends Intercepted, LeavesRows {
+  /** The resources of the whole process. */
+  readonly uses?: readonly object[] | undefined;
+  /** The settings in code. */
+  readonly settings?: Readonly<Record<string, string>> | undefined;
+}
+
+/**
+ * Returns the rows that a service has yet to settle: all that concern a class without the edition, and the open questions of a
+ * class with it.
+ */
+export function openRowsOf(service: string, served: readonly Handled[], process: ProcessOptions): Concern[] {
+  return served.filter(({ definition }) => definition.name === service).flatMap(({ definition }) =>
+    concernsOf(definition, process).filter(({ row }) => ROWS[row].asks || !applies(row, definition))
+  );
+}
+
+/**
+ * Checks that services have answered the questions of their editions.
+ *
+ * @throws {TypeError} With all open questions, and the line to add for each.
+ */
+export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
+  const questions = definitions.flatMap((definition) =>
+    concernsOf(definition, {}).filter(({ row }) => ROWS[row].asks && applies(row, definition))
+      .map(({ row, at }) => `\n  - ${definition.name}, ${at}: ${ROWS[row].what} ${ROWS[row].write}`)
+  );
+  if (questions.length > 0) throw new TypeError(`With an edition, muon does not guess:${questions.join("")}`);
+}
+
+/** Logs the unknown options of a service that are close to known ones. The others may be the program's own. */
+export function warnOfMisspeltOptions({ name, unknownOptions = [] }: ServiceDefinition, log: Logger): void {
+  for (const { at, option, meant } of unknownOptions) {
+    if (meant !== undefined) log.warn(MISSPELT_OPTION, { service: name, at, option, meant });
+  }
+}
+
+function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Concern[] {
+  const { endpoints, subscriptions, jobs = [], uses = [], unknownOptions = [] } = definition;
+  const concerns: Concern[] = [];
+  const add = (at: string, rows: readonly RowName[] = []): void => {
+    for (const row of rows) concerns.push({ row, at });
+  };
+  const rowsOf = (part: object | undefined): readonly RowName[] | undefined =>
+    (part as LeavesRows)?.editionRows;
+
+  for (const { at, option, meant } of unknownOptions) {
+    add(`option "${option}" of ${at}${meant === undefined ? "" : ` (did you mean "${meant}"?)`}`, [
+      "knownOptions",
+    ]);
+  }
+  for (const endpoint of endpoints) {
+    const at = `member "${endpoint.member}"`;
+    for (const interceptor of interceptorsOf(endpoint)) add(at, rowsOf(interceptor));
+    const isStream = (endpoint.kind ?? "unary") !== "unary";
+    const takesTokens = endpoint.http !== undefined || [process, definition, endpoint].some(hasGuard);
+    if (isStream && takesTokens && process.settings?.auth_expired_streams === undefined) {
+      add(at, ["expiringStream"]);
+    }
+  }
+  for (const { topic, queue, everyNode = false, durable } of subscriptions) {
+    const at = `subscription to "${topic}"`;
+    if ((queue !== undefined) === everyNode) add(at, ["receivers"]);
+    if (queue !== undefined && durable === undefined) add(at, ["durableQueue"]);
+  }
+  for (const { member, workflow } of jobs) add(`member "${member}"`, rowsOf(workflow));
+  for (const resource of new Set([...uses, ...process.uses ?? []])) add("outbox", rowsOf(resource));
+  if (endpoints.length > 0) add("edge", process.editionRows);
+  return concerns;
+}
+
+function hasGuard(holder: Intercepted): boolean {
+  return interceptorsOf(holder).some((interceptor) =>
+    (interceptor as Partial<Guard>).checksWith !== undefined
+  );
+}

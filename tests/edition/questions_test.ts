@@ -1,0 +1,225 @@
+/** The option `edition`, and the questions with which it fails a start. */
+import assert from "node:assert/strict";
+import { DatabaseSync } from "node:sqlite";
+import { describe, test } from "node:test";
+import * as z from "zod";
+import { edge } from "../../edge.ts";
+import { createService, definitionOf, Method, Service, Subscribe } from "../../mod.ts";
+import { allow, cached, once, outbox, Workflow } from "../../os/mod.ts";
+import { lineLogger } from "../../runtime/system/log.ts";
+import { inMemory } from "../../testing.ts";
+
+const edition = 2027;
+
+function process(options = {}) {
+  const lines = [];
+  const log = lineLogger((line) => lines.push(line), { time: false, level: "warn" });
+  return Object.assign(createService({ ...inMemory({ isolated: true }), log, ...options }), { lines });
+}
+
+/** Returns a class that leaves each question open. */
+function undecided(options, name = "shop") {
+  @Service(name, { ...options, interceptor: [] })
+  class Shop {
+    @Method({ interceptors: [cached({ ttl: 1_000 })], colour: "red" })
+    rate() {}
+
+    @Method({ interceptors: [once()] })
+    pay() {}
+
+    @Workflow({ http: "POST /orders/:id" })
+    order() {}
+
+    @Workflow({ expose: ["cancel"] })
+    trial() {}
+
+    @Subscribe("placed", { group: "mail" })
+    mail() {}
+
+    @Subscribe("paid", { queue: "bills", everyNode: true })
+    bill() {}
+  }
+  return Shop;
+}
+
+/** Returns the rows that a running service has yet to settle. */
+async function rowsOf(service, name = "shop") {
+  const { editionRows = [] } = await service.call(name, "Debug.Describe", {});
+  return editionRows.map(({ row, at }) => `${row}: ${at}`);
+}
+
+describe("with the edition", () => {
+  test("a start fails with all open questions of all classes, each with what to write", async () => {
+    const service = process().handle(undecided({ edition })).handle(undecided({ edition }, "bank"));
+    const { message } = await service.start().then(assert.fail, (error) => error);
+    const expected = [
+      /option "interceptor" of @Service\("\w+"\) \(did you mean "interceptors"\?\): .* Correct its name/,
+      /option "colour" of @Method at member "rate": /,
+      /option "group" of @Subscribe at member "mail": /,
+      /member "rate": cached .* by: \(\) => "everyone"/,
+      /member "pay": once .* compare: /,
+      /subscription to "placed": .* queue: "NAME" or everyNode: true/,
+      /subscription to "paid": /,
+      /member "order": .* perAccount: true/,
+      /member "trial": .* perAccount: true/,
+    ];
+    for (const name of ["shop", "bank"]) {
+      const lines = message.split("\n").filter((line) => line.startsWith(`  - ${name}, `));
+      assert.equal(lines.length, expected.length, message);
+      lines.forEach((line, at) => assert.match(line, expected[at]));
+    }
+  });
+
+  test("the edge refuses the same questions when its module loads", () => {
+    assert.throws(() => edge(undecided({ edition })), /member "rate": cached.*member "pay": once/s);
+  });
+
+  test("each kind of answer lets the service start", async () => {
+    @Service("shop", { edition })
+    class Shop {
+      @Method({ interceptors: [cached({ ttl: 1_000, by: () => "everyone", invalidatedBy: ["changed"] })] })
+      rate() {}
+
+      @Method({ interceptors: [once({ by: () => "ada" })] })
+      pay() {}
+
+      @Method({ interceptors: [once({ compare: () => "ada" })] })
+      refund() {}
+
+      @Workflow({ http: "POST /orders/:id", perAccount: false })
+      order() {}
+
+      @Workflow({ expose: ["cancel"], perAccount: true })
+      trial() {}
+
+      @Workflow()
+      inner() {}
+
+      @Subscribe("placed", { queue: "mail" })
+      mail() {}
+
+      @Subscribe("paid", { everyNode: true })
+      forget() {}
+    }
+    await using service = process().handle(Shop);
+    await service.start();
+    assert.deepEqual(await rowsOf(service), []);
+    assert.equal((await service.call("shop", "Debug.Describe", {})).edition, edition);
+  });
+});
+
+describe("without the edition", () => {
+  test("the same class starts, with a warning for the option that is close to a known one", async () => {
+    await using service = process().handle(undecided());
+    await service.start();
+    const warnings = service.lines.filter((line) => line.includes("unknown option"));
+    assert.equal(warnings.length, 1, warnings.join("\n"));
+    assert.match(warnings[0], /shop.*option=interceptor meant=interceptors/);
+  });
+
+  test("the edge gives that warning, too", async () => {
+    @Service("shop")
+    class Shop {
+      @Method({ inptu: z.string() })
+      get() {}
+    }
+    const lines = [];
+    const app = edge(Shop, { log: lineLogger((line) => lines.push(line)) });
+    await app.fetch(new Request("https://shop.example/healthz"));
+    assert.match(lines.join(), /option=inptu meant=input/);
+  });
+
+  test("the description has the rows that concern a class, and none whose option is written", async () => {
+    const database = { name: "sql", open: () => new DatabaseSync(":memory:") };
+    const shopWith = ({ lane, onFault, durable }) => {
+      @Service("shop", { uses: [outbox(database, { lane })] })
+      class Shop {
+        @Method({ interceptors: [allow("*")] })
+        async *watch() {}
+
+        @Method()
+        async *count() {}
+
+        @Workflow({ onFault })
+        order() {}
+
+        @Subscribe("placed", { queue: "mail", durable })
+        mail() {}
+      }
+      return Shop;
+    };
+    await using open = process().handle(shopWith({}));
+    await open.start();
+    assert.deepEqual(await rowsOf(open), [
+      'expiringStream: member "watch"',
+      'durableQueue: subscription to "placed"',
+      'blockOnFault: member "order"',
+      "ownLane: outbox",
+    ]);
+    await using written = process({ settings: { kv: "memory:", auth_expired_streams: "keep" } })
+      .handle(shopWith({ lane: "common", onFault: "fail", durable: false }));
+    await written.start();
+    assert.deepEqual(await rowsOf(written), []);
+  });
+});
+
+describe("the option edition", () => {
+  const classWith = (options, base = Object) => {
+    @Service("shop", options)
+    class Shop extends base {}
+    return Shop;
+  };
+
+  test("must be known", async () => {
+    for (const unknown of [2026, 2028, "2027", NaN]) {
+      const message = /edition must be the number 2027: current value is/;
+      assert.throws(() => definitionOf(classWith({ edition: unknown })), message);
+      assert.throws(
+        () => process().handle({ ...definitionOf(classWith({})), edition: unknown }, {}),
+        message,
+      );
+      await assert.rejects(process({ name: "shop", edition: unknown }).start(), message);
+    }
+  });
+
+  test("may be a program's own option if it is no number, which gets a warning", async () => {
+    await using service = process().handle(classWith({ edition: "community" }));
+    await service.start();
+    assert.equal((await service.call("shop", "Debug.Describe", {})).edition, undefined);
+    assert.match(service.lines.join(), /option=edition meant="edition: 2027"/);
+  });
+
+  test("passes to a subclass, so that its base class keeps the defaults that it relies on", () => {
+    assert.equal(definitionOf(classWith({}, classWith({ edition }))).edition, edition);
+    assert.equal(definitionOf(classWith({})).edition, undefined);
+  });
+
+  test("must be the same in all classes of one service", () => {
+    const service = process().handle(classWith({ edition }));
+    assert.throws(() => service.handle(classWith({ handler: "Cart" })), /different editions/);
+  });
+
+  test("of createService is for functions, and never seems to hold for a class", async () => {
+    const question = /shop(\.events)?, subscription to "placed"/;
+    await assert.rejects(process({ name: "shop", edition }).subscribe("placed", () => {}).start(), question);
+    await assert.rejects(
+      process({ edition }).handle(classWith({})).subscribe("placed", () => {}).start(),
+      question,
+    );
+    await assert.rejects(
+      process({ name: "shop" }).handle(classWith({ edition })).subscribe("placed", () => {}).start(),
+      question,
+    );
+    const advice = /write @Service\("shop", \{ edition: 2027 \}\)/;
+    await assert.rejects(process({ edition }).handle(classWith({})).start(), advice);
+    await assert.rejects(
+      process({ name: "shop", edition }).handle(classWith({})).subscribe("placed", () => {}).start(),
+      advice,
+    );
+    await using service = process({ name: "shop", edition }).subscribe("placed", () => {}, {
+      everyNode: true,
+    });
+    await service.start();
+    assert.equal((await service.call("shop", "Debug.Describe", {})).edition, edition);
+  });
+});
