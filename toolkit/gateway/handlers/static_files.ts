@@ -76,7 +76,7 @@ export function staticFiles(
   );
 }
 
-/** For `/about`, tries `about`, `about/index.html` and `about.html`. */
+/** For `/about`, tries `about` and `about/index.html`, and with `web` also `about.html`. */
 async function fileAt(files: Folder, asked: Unrouted): Promise<BareAnswer | undefined> {
   const { request, path } = asked;
   const names = namesIn(path);
@@ -88,7 +88,8 @@ async function fileAt(files: Folder, asked: Unrouted): Promise<BareAnswer | unde
   if (index !== undefined) {
     return { ...emptyAnswer(index, 302), headers: { location: withSlash(request, path) } };
   }
-  return await files(names.with(-1, `${names.at(-1)}.html`), asked);
+  // Without `web`, a handler or a proxy may guard the page by its one path.
+  return asked.isWeb ? await files(names.with(-1, `${names.at(-1)}.html`), asked) : undefined;
 }
 
 /** Returns the decoded names in the path of a URL; `undefined` if one of them is malformed or is not served. */

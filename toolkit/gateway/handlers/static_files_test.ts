@@ -6,9 +6,12 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { seeded } from "../../../runtime/system/random.ts";
+import { connect, SILENT } from "../../../mod.ts";
 import { inMemory } from "../../../testing.ts";
 import { runMuon, startMuon } from "../../../tests/support/command.ts";
+import { createGateway } from "../gateway.ts";
 import type { Unrouted } from "../handler.ts";
+import { defineWeb } from "../site/mod.ts";
 import { staticFiles } from "./static_files.ts";
 import { imitate, NEEDS_POSIX } from "../../../tests/support/systems.ts";
 
@@ -43,6 +46,16 @@ function answerTo(path: string, headers = {}) {
   );
 }
 
+test("only web serves a page without its extension, so that other doors pass no guard of its path", async () => {
+  await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
+  const handlers = [staticFiles(folder, { fallback: "index.html" })];
+  for (const [options, expected] of [[{ handlers }, "home"], [{ web: defineWeb({ handlers }) }, "about"]]) {
+    await using gateway = await createGateway({ mesh, ...options });
+    const request = new Request("http://localhost/about", { headers: { accept: "text/html" } });
+    assert.equal(await (await gateway.fetch(request)).text(), expected);
+  }
+});
+
 test("muon api serves a folder, with 304, ranges and a fallback for pages", async () => {
   await using api = startMuon(
     `api --api_address 127.0.0.1:0 --api_static ${folder} --api_static_fallback index.html`,
@@ -62,7 +75,7 @@ test("muon api serves a folder, with 304, ranges and a fallback for pages", asyn
   const served = {
     "/": "home",
     "/help/": "help",
-    "/about": "about",
+    "/about.html": "about",
     "/empty.txt": "",
     "/large": LARGE,
     "/.well-known/a.txt": "known",
