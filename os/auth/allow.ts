@@ -113,7 +113,8 @@ function addRecheck(admitted: Account | undefined, call: Invocation, authorize: 
 function byToken(call: Invocation): Account | Promise<Account> | undefined {
   const carried = call.kind === "event" ? call.values.get(CARRIED) : undefined;
   if (carried !== undefined) return call.use(authenticator).carried(carried.account);
-  const authorization = call.metadata.get("authorization");
+  // For `cached`, a read of `bare` only passes the token on. The account then stands for it.
+  const authorization = call.metadata.bare.get("authorization");
   return hasToken(authorization) ? call.use(authenticator).authenticate(authorization) : undefined;
 }
 

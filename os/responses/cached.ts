@@ -19,7 +19,7 @@ import { CallerFields, FOR_CACHE } from "./caller.ts";
 import { digest, exactDigest } from "./digest.ts";
 import { isOver, Loads, type Shared } from "./loads.ts";
 import { Misses } from "./misses.ts";
-import { Reads } from "./reads.ts";
+import { type Field, Reads } from "./reads.ts";
 import { decode, encode, replay, type Response, watchMetadata } from "./response.ts";
 import {
   BUCKET,
@@ -49,7 +49,7 @@ export interface CacheOptions {
   /**
    * Returns whose call it is. Calls with the same result share responses: `() => "everyone"`.
    *
-   * @default {calls with the same account, metadata and values that the handler reads, also if it returns `undefined`}
+   * @default {calls with the same account that agree in all that the guards and the handler read, also if it returns `undefined`}
    */
   readonly by?: By;
 }
@@ -145,6 +145,8 @@ interface Lookup {
   readonly request: string;
   /** `undefined` if the option `by` has said whose call it is. */
   readonly caller: CallerFields | undefined;
+  /** What the first key has of that caller. */
+  readonly identity: ReadonlyMap<Field, unknown> | undefined;
 }
 
 const UNREADABLE = "the cache cannot be read, so calls run the handler";
@@ -165,11 +167,12 @@ class Cache {
   readonly #shelf: Resource<Shelf>;
   readonly #by: By | undefined;
   readonly #missesEvents: boolean;
+  readonly #mounted: boolean;
   readonly #state: Resource<State>;
 
   /** @param options `missesEvents`: whether invalidations are lost until a node subscribes. The edge's wait in a queue. */
   constructor(
-    { definition, endpoint, edge }: Site,
+    { definition, endpoint, edge, web = false }: Site,
     { shelf, by, ttl, missesEvents }: {
       shelf: Resource<Shelf>;
       by: By | undefined;
@@ -178,6 +181,7 @@ class Cache {
     },
   ) {
     this.#missesEvents = missesEvents;
+    this.#mounted = edge || web;
     this.#version = definition.version;
     this.#shelf = shelf;
     this.#by = by;
@@ -203,9 +207,10 @@ class Cache {
     const chosen = await resultOf("by", this.#by?.(context));
     const caller = chosen === undefined ? new CallerFields(context, FOR_CACHE) : undefined;
     const request = exactDigest(FORMAT, this.#version, chosen, caller?.accountId, call.input);
-    let key = caller === undefined ? request : exactDigest(request, caller.identity());
+    const identity = caller?.identity({ mounted: this.#mounted });
+    let key = identity === undefined ? request : exactDigest(request, identity);
     for (let lookups = 0; lookups < MAX_LOOKUPS; lookups++) {
-      const result = await this.#findOrLoad(key, { call, handler, request, caller });
+      const result = await this.#findOrLoad(key, { call, handler, request, caller, identity });
       if ("output" in result) return result.output;
       if (result.varies !== undefined && caller?.differenceFrom(result.varies) !== undefined) {
         key = digest(key, caller.digestFor(result.varies));
@@ -264,7 +269,7 @@ class Cache {
   async #keep(
     loaded: Response,
     { key, generation }: Found & { key: string },
-    { call, request, caller }: Lookup,
+    { call, request, caller, identity }: Lookup,
   ): Promise<Shared> {
     const context = call.context!;
     if (isOver(context) || isForOneRequest(loaded)) return {};
@@ -274,7 +279,8 @@ class Cache {
       shared = { response: encode(loaded), ...caller && { varies: caller.varies() } };
       return context.use(this.#shelf).set(key, { generation, response: encode(shared) }, context);
     });
-    const fields = caller && context.use(this.#state).misses.missed(request, { caller, generation });
+    const fields = caller && identity &&
+      context.use(this.#state).misses.missed(request, { caller, identity, generation });
     if (fields !== undefined) {
       context.log.warn(KEEPS_MISSING, { method: context.endpoint, fields: fields.join(", ") });
     }

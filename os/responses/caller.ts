@@ -34,13 +34,15 @@ export interface Varies {
   readonly allMetadata: boolean;
 }
 
-/** Which read makes a field count: any, also that of a guard; only that of the handler, by name; or none. */
-type CountedRead = "any" | "handler" | "none";
+/** Which read makes a field count: any, also one that passes it on; one by name; only that of the handler; or none. */
+type CountedRead = "any" | "named" | "handler" | "none";
 
 /** How closely callers are compared. */
 export interface Comparison {
-  /** For fields that differ in each attempt: traces, request ids, the connection, and the token's text, times and id. */
+  /** For fields that differ in each attempt: traces, request ids and the connection. */
   readonly attempt: CountedRead;
+  /** For what a renewal changes in a verified token: its text, times and id. */
+  readonly token: CountedRead;
   /** For fields that may differ in a retry: the client's address and program. */
   readonly client: CountedRead;
   /** Whether the order of fields in a value counts. */
@@ -54,6 +56,7 @@ export interface Comparison {
 /** For `cached`, where a needless difference costs only a miss. */
 export const FOR_CACHE: Comparison = {
   attempt: "handler",
+  token: "named",
   client: "any",
   exact: true,
   isIdentityInKey: true,
@@ -61,7 +64,14 @@ export const FOR_CACHE: Comparison = {
 
 /** For `once` and an idempotency key, where a needless difference refuses a retry. */
 export function forRetries(key: string): Comparison {
-  return { attempt: "none", client: "handler", exact: false, isIdentityInKey: false, salt: key };
+  return {
+    attempt: "none",
+    token: "none",
+    client: "handler",
+    exact: false,
+    isIdentityInKey: false,
+    salt: key,
+  };
 }
 
 /** The caller of one call, as the handler gets to see it. Create it after the guards and before the handler. */
@@ -97,17 +107,22 @@ export class CallerFields {
   }
 
   /**
-   * Returns all that may say who calls, for a key. That includes the host, and metadata which nobody was seen to read, because a
-   * middleware in front of muon may have read it.
+   * Returns all that may say who calls, for a key.
+   *
+   * @param options `mounted`: whether a middleware may get a request first, and share its async context. muon cannot see
+   * what that reads, so the host, the certificate and unread metadata count.
    */
-  identity(): ReadonlyMap<Field, unknown> {
-    const { sent, peer } = this.#reads;
-    const fields = [...this.#identifying, "certificate" as const].sort();
+  identity({ mounted }: { readonly mounted: boolean } = { mounted: true }): ReadonlyMap<Field, unknown> {
+    const { sent, peer, extracted } = this.#reads;
+    const fields = [...this.#identifying, ...mounted ? ["certificate" as const] : []].sort();
     const identity = new Map(fields.map((field) => [field, this.#valueOf(field)]));
     for (
       const key of Object.keys({ ...unlistedMetadata(sent), ...unlistedMetadata(this.#metadata) }).sort()
     ) {
-      identity.set(`metadata ${key}`, [sent.get(key), this.#metadata.get(key)]);
+      const field: Field = `metadata ${key}`;
+      if (mounted) identity.set(field, [sent.get(key), this.#metadata.get(key)]);
+      // `baggage` always counts as read, also if it is missing.
+      else if (extracted.includes(key) && key !== "baggage") identity.set(field, this.#valueOf(field));
     }
     const destination = DESTINATIONS.get(peer);
     if (destination !== undefined) identity.set("host", [new URL(destination.url).host, destination.host]);
@@ -163,22 +178,22 @@ export class CallerFields {
 
   #counts(field: Field, byHandler: boolean): boolean {
     const counted = this.#countedRead(field);
+    if (counted === "named") return this.#reads.named.has(field);
     return counted === "any" || (counted === "handler" && byHandler);
   }
 
   #countedRead(field: Field): CountedRead {
-    const { attempt, client } = this.#comparison;
+    const { attempt, token, client } = this.#comparison;
     const [kind, name] = partsOf(field);
     switch (kind) {
       case "metadata":
         // muon reads these two in the handler's name: for its log, and for its stores.
         if (name === TRACEPARENT || name === FENCE) return "none";
-        if (ATTEMPT_METADATA.test(name) || (name === "authorization" && this.#isTokenVerified)) {
-          return attempt;
-        }
+        if (name === "authorization" && this.#isTokenVerified) return token;
+        if (ATTEMPT_METADATA.test(name)) return attempt;
         return CLIENT_METADATA.test(name) ? client : "any";
       case "claim":
-        return TOKEN_CLAIMS.test(name) ? attempt : "any";
+        return TOKEN_CLAIMS.test(name) ? token : "any";
       case "address":
         return attempt;
       case "value":

@@ -67,8 +67,7 @@ const CHANGES = {
 };
 
 /** Returns the call again, with the changes that an interceptor must ignore. */
-function retryOf(call, readers, interceptor) {
-  if (interceptor === "cached") return withHeaders({ "request-id": "2" })(call);
+function retryOf(call, readers) {
   const readsAll = readers.includes("all") || readers.includes("passedOn");
   return withHeaders({
     "request-id": "2",
@@ -142,10 +141,8 @@ for (const [name, create] of Object.entries({ once, cached })) {
       } else assert.equal(got, right, where);
 
       const runs = w.runs.length;
-      assert.equal(await send("Shop.Run", retryOf(first, readers, name)), stored, where);
-      if (name === "cached") {
-        assert.equal(await send("Shop.Run", retryOf(second, readers, name)), right, where);
-      }
+      assert.equal(await send("Shop.Run", retryOf(first, readers)), stored, where);
+      if (name === "cached") assert.equal(await send("Shop.Run", retryOf(second, readers)), right, where);
       assert.equal(w.runs.length, runs, where);
     }
     assert.deepEqual(changes.filter((change) => !mattered.has(change)), name === "once" ? ["order"] : []);
@@ -192,7 +189,7 @@ for (
       if (name !== "cached" && got.refusal) assert.match(got.refusal, /differs from it in .* compare/, where);
       else assert.equal(got.user, right, where);
 
-      const retry = retryOf(first, [], name);
+      const retry = name === "cached" ? withHeaders({ "request-id": "2" })(first) : retryOf(first, []);
       // Sentry's members would change what this middleware takes for the user.
       const { baggage } = (read.includes("baggage") ? first : retry).headers;
       assert.deepEqual(await send(withHeaders({ baggage })(retry)), stored, where);

@@ -7,6 +7,7 @@ import { Values } from "../../runtime/model/context.ts";
 import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import { bearer } from "../../tests/support/worlds/auth_world.ts";
 import { guardReading, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
+import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
 import { accountOf, allow, auth, cached, once } from "../mod.ts";
 import { CallerFields, FOR_CACHE } from "./caller.ts";
 import { Reads, recordReads } from "./reads.ts";
@@ -49,8 +50,8 @@ cyclic.self = cyclic;
  * second call for. `cached` misses if there is such a field, or with `misses`.
  */
 const PAIRS = {
-  "a header that nobody reads": { metadata: differing("x-vercel-id"), misses: true },
-  "a cookie that nobody reads": { metadata: differing("cookie"), misses: true },
+  "a header that nobody reads": { metadata: differing("x-vercel-id") },
+  "a cookie that nobody reads": { metadata: differing("cookie") },
   "a request id that a guard reads": {
     metadata: differing("x-request-id"),
     guards: [guardReading("x-request-id")],
@@ -89,7 +90,6 @@ const PAIRS = {
   "a header that a guard removes unread": {
     metadata: differing("a"),
     guards: [(next) => (call) => next(Object.assign(call, { metadata: call.metadata.without("a") }))],
-    misses: true,
   },
   "a header in the pairs": {
     metadata: differing("a"),
@@ -111,12 +111,8 @@ const PAIRS = {
   "a key that nobody reads": { metadata: differing("x-api-key"), field: "credential x-api-key" },
   "a token for the account that the gateway names": {
     metadata: differing("authorization", { "muon-account": "ada" }),
-    misses: true,
   },
-  "a renewed token that nobody reads": {
-    metadata: [jwt({ sub: "7", exp: 1 }), jwt({ sub: "7", exp: 2 })],
-    misses: true,
-  },
+  "a renewed token that nobody reads": { metadata: [jwt({ sub: "7", exp: 1 }), jwt({ sub: "7", exp: 2 })] },
   "an issuer in a token that nobody reads": {
     metadata: [jwt({ sub: "7", iss: "a" }), jwt({ sub: "7", iss: "b" })],
     field: "credential authorization",
@@ -127,11 +123,27 @@ const PAIRS = {
     field: "metadata authorization",
   },
   "a claim that nobody reads": { accounts: [{}, { claims: { tenant: "b" } }], field: "claim tenant" },
-  "a new login": { accounts: SESSIONS, read: (ctx) => accountOf(ctx).id, misses: true },
+  "a new login": { accounts: SESSIONS, read: (ctx) => accountOf(ctx).id },
   "a login that the output contains": { accounts: SESSIONS, read: accountOf, field: "claim sid" },
   "a token's id that the handler reads": {
     accounts: [{}, {}],
     read: (ctx) => accountOf(ctx).claims.jti,
+    misses: true,
+  },
+  "a verified token that a guard reads": {
+    accounts: [{}, { scopes: ["a"] }],
+    guards: [guardReading("authorization")],
+    misses: true,
+  },
+  "a verified token that a guard lists": {
+    accounts: [{}, {}],
+    guards: [(next) => (call) => (call.metadata.toJSON(), next(call))],
+    misses: true,
+  },
+  "a verified token that the handler only lists": { accounts: [{}, {}], read: (ctx) => ctx.metadata.size },
+  "a token's id that a guard reads": {
+    accounts: [{}, {}],
+    guards: [guardSetting((call) => void accountOf(call).claims.jti)],
     misses: true,
   },
   "scopes in a token that the handler takes": {
@@ -195,11 +207,7 @@ const PAIRS = {
     guards: [guardSetting((call) => void accountOf(call).claims.sid)],
     field: "claim sid",
   },
-  "a new login of an account that is a value": {
-    accounts: SESSIONS,
-    guards: [guardSetting(accountOf)],
-    misses: true,
-  },
+  "a new login of an account that is a value": { accounts: SESSIONS, guards: [guardSetting(accountOf)] },
   "a login that is read through a value": {
     accounts: SESSIONS,
     guards: [guardSetting(accountOf)],
@@ -271,16 +279,26 @@ test("cached lets no call wait for a handler that has already read another tenan
   assert.equal(await slow, "slow");
 });
 
+test("cached keeps visitors apart by an unread cookie only where a middleware may have read it", async () => {
+  for (const [process, runs] of [[{}, 1], [{ web: defineWeb({}), publicAddress: "127.0.0.1:0" }, 3]]) {
+    await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000 })] }, () => 1, {
+      nodes: 1,
+      process,
+    });
+    for (const cookie of ["a", "b", "c"]) await w.shop.run(1, { metadata: { cookie } });
+    assert.equal(w.runs.length, runs);
+  }
+});
+
 test("cached runs the handler for a call that differs from eight responses in a row", async () => {
-  // Headers of tracers count only if they are read, so all these calls begin at the same key.
-  const keys = [..."abcdefghi"].map((letter) => `x-b3-${letter}`);
+  const keys = [..."abcdefghi"];
   const handler = (_, ctx) => keys.find((key) => ctx.metadata.has(key));
   await using w = await twoNodes({ interceptors: [cached({ ttl: 60_000, in: "store" })] }, handler);
   for (const key of [...keys, ...keys]) assert.equal(await w.shop.run(1, { metadata: { [key]: "1" } }), key);
   assert.equal(w.runs.length, keys.length + 1);
 });
 
-test("for cached, the certificate counts beside a verified account", () => {
+test("for cached behind a middleware, the certificate counts beside a verified account", () => {
   const identityWith = (identity) => {
     const call = {
       metadata: Metadata.EMPTY,

@@ -46,12 +46,16 @@ export class Misses {
   /** Notes that a call has run the handler. Returns the fields that keep causing misses, but only the first time. */
   missed(
     request: string,
-    { caller, generation }: { readonly caller: CallerFields; readonly generation: string },
+    { caller, identity, generation }: {
+      readonly caller: CallerFields;
+      readonly identity: ReadonlyMap<Field, unknown>;
+      readonly generation: string;
+    },
   ): readonly Field[] | undefined {
     if (this.#hasReported) return undefined;
     const now = this.#clock.now();
     const digests = new Map(caller.varies().fields);
-    for (const [field, value] of caller.identity()) digests.set(field, exactDigest(value));
+    for (const [field, value] of identity) digests.set(field, exactDigest(value));
     const last = this.#last.get(request);
     const couldHaveHit = last?.generation === generation && now < last.expires;
     const changed = couldHaveHit ? differingFields(last.digests, digests) : [];

@@ -9,10 +9,15 @@ const LOADER = valueKey("loader", undefined);
 const TTL = 1_000;
 const signed = ({ shop }, n) => shop.run(1, { metadata: { "x-signature": `secret-${n}`, "x-tenant": "a" } });
 
+function handler(_, ctx) {
+  ctx.values.get(LOADER);
+  for (const key of ["x-signature", "x-tenant", "cookie"]) ctx.metadata.get(key);
+}
+
 /** Returns the warnings after some rounds. */
 async function warningsOf(round, { guards = [], rounds = 3 * MISSES_IN_A_ROW } = {}) {
   const interceptors = [...guards, cached({ ttl: TTL, invalidatedBy: ["changed"] })];
-  await using w = await twoNodes({ interceptors }, (_, ctx) => void ctx.values.get(LOADER), { nodes: 1 });
+  await using w = await twoNodes({ interceptors }, handler, { nodes: 1 });
   for (let n = 0; n < rounds; n++) await round(w, n);
   assert.deepEqual(w.world.logged(/secret-/), []);
   return w.world.logged(/keeps missing.*option by/).map((line) => {

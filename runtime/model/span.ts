@@ -95,6 +95,8 @@ export interface OpenSpan {
   readonly traceparent: string;
   /** What else a call or event must carry to continue the trace, such as B3's headers. @default {nothing} */
   readonly propagated?: Readonly<Record<string, string>> | undefined;
+  /** The keys of the call's metadata that a tracer has read, and whose values it may give to the handler. @default {none} */
+  readonly extracted?: readonly string[];
   /**
    * Runs a handler within the span, so that other instrumentation adds its spans below. @default {nothing else records
    * spans}

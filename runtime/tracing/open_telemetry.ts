@@ -20,7 +20,10 @@ interface Api {
     with<T>(context: object, work: () => T): T;
   };
   readonly propagation: {
-    extract(context: object, carrier: object): object;
+    extract(context: object, carrier: object, getter: {
+      keys(carrier: object): string[];
+      get(carrier: object, key: string): string | undefined;
+    }): object;
     inject(context: object, carrier: object): void;
   };
   readonly trace: {
@@ -56,6 +59,8 @@ export interface TelemetrySpan {
   readonly parent: string | undefined;
   /** What the registered propagator adds to a call or event, besides the `traceparent`; `undefined`: nothing. */
   readonly propagated: Readonly<Record<string, string>> | undefined;
+  /** The keys of the metadata that the propagator has read. */
+  readonly extracted: readonly string[];
   /** Runs a handler within the span, so that other instrumentation adds its spans below. */
   within<T>(work: () => T): T;
   /** Ends it. */
@@ -138,7 +143,8 @@ export class OpenTelemetry {
     const startIn = (parent: object): ApiSpan =>
       trace.getTracer("muon").startSpan(name, { kind: KINDS[begun.kind], attributes }, parent);
     const arrives = begun.kind === "server" || begun.kind === "consumer";
-    const from = this.#parentOf(carried, { arrives, startIn });
+    const extracted: string[] = [];
+    const from = this.#parentOf(carried, { arrives, startIn, read: extracted });
     const span = startIn(from);
     const inner = trace.setSpan(from, span);
     const { traceId, spanId, traceFlags } = span.spanContext();
@@ -146,6 +152,7 @@ export class OpenTelemetry {
       traceparent: `00-${traceId}-${spanId}-0${traceFlags & 3}`,
       parent: trace.getSpanContext(from)?.spanId,
       propagated: arrives || begun.store ? undefined : this.#inject(inner),
+      extracted,
       within: (work) => context.with(inner, work),
       end: (how) => {
         const { attributes, error } = this.#conventions.end(begun, how);
@@ -180,10 +187,14 @@ export class OpenTelemetry {
     };
   }
 
-  /** Returns the context in which a span starts. */
+  /** Returns the context in which a span starts. `read` gets the keys that the propagator asks for. */
   #parentOf(
     { traceparent, metadata = Metadata.EMPTY }: Carried,
-    { arrives, startIn }: { readonly arrives: boolean; readonly startIn: (parent: object) => ApiSpan },
+    { arrives, startIn, read }: {
+      readonly arrives: boolean;
+      readonly startIn: (parent: object) => ApiSpan;
+      readonly read?: string[];
+    },
   ): object {
     const { context, propagation, trace, ROOT_CONTEXT } = this.#api;
     let active = context.active();
@@ -192,7 +203,10 @@ export class OpenTelemetry {
     const decided = traceparent !== undefined && !isInvented(traceparent);
     const headers = metadata.bare.without(TRACEPARENT).toJSON();
     if (decided) headers[TRACEPARENT] = traceparent;
-    const extracted = propagation.extract(active, headers);
+    const extracted = propagation.extract(active, headers, {
+      keys: Object.keys,
+      get: (_, key) => (read?.push(key), headers[key]),
+    });
     if (traceparent === undefined || trace.getSpanContext(extracted) !== undefined) return extracted;
     const ids = idsOf(traceparent);
     // The trace keeps its id, which is in the callers' logs already. But the sampler must decide as for a new trace, and

@@ -119,7 +119,7 @@ export class Recorder implements SpanRecorder {
 
   /** Records what OpenTelemetry samples, and keeps other calls if they fail or are slow. */
   #alongside(telemetry: TelemetrySpan, begun: SpanStart): OpenSpan {
-    const { traceparent, propagated, within } = telemetry;
+    const { traceparent, propagated, extracted, within } = telemetry;
     const { clock } = this.#system;
     const recorded = isSampled(traceparent) ? this.#recording(begun, telemetry) : undefined;
     const at = recorded === undefined ? clock.now() : 0;
@@ -127,6 +127,7 @@ export class Recorder implements SpanRecorder {
     return {
       traceparent,
       propagated,
+      extracted,
       within,
       child: (start) => this.open(start, traceparent),
       end: (how = {}) => {
