@@ -114,11 +114,22 @@ test("the gateway reads the scheme for muon's tokens, for an issuer's, and for a
   }
 });
 
-test("a scheme that is no word, or that browsers send, fails the start", async () => {
-  for (const auth_scheme of ["Token abc", "Token,JWT", "basic"]) {
-    await using world = new AuthWorld();
-    const add = (service) => service.handle(shopWith({ interceptors: [allow("*")] }), { run() {} });
-    await assert.rejects(world.serve(add, { settings: { auth_scheme } }), /auth_scheme must be one word/);
+test("a program's own setting auth_scheme that is no scheme of tokens gets a warning, and Bearer works", async () => {
+  const own = { name: "partner", open: ({ setting }) => setting("auth_scheme") };
+  for (const auth_scheme of ["Token secret", "Token,JWT", "Basic"]) {
+    const process = { settings: { auth_scheme } };
+    await using w = await twoNodes({ interceptors: [allowAnyone] }, whoCalls, { nodes: 1, process });
+    assert.equal(w.services[0].use(own), auth_scheme);
+    assert.equal(w.world.logged(/"warn".*auth_scheme/).length, 1);
+    assert.deepEqual(w.world.logged(/secret/), []);
+    const token = await w.mesh.use(auth).issue({ id: "ada" });
+    assert.equal(await w.shop.run(1, bearer(token)), "ada");
+    assert.equal(await w.shop.run(1, sent(token, "Basic")), "nobody");
+
+    const options = { mesh: w.mesh, system: new Issuers(w.clock).system(), log: SILENT };
+    const authorize = await authorizeBy("auth:", { ...options, setting: (name) => process.settings[name] });
+    const { metadata } = bearer(token);
+    assert.equal((await authorize({ header: (name) => metadata[name] ?? null }, {})).name, "ada");
   }
 });
 

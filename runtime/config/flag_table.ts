@@ -56,6 +56,11 @@ export interface Flag {
    * released programs may use the name. @default {false}
    */
   readonly yields?: boolean;
+  /**
+   * Whether a wrong value in its variables is ignored, because a released program may read them as its own setting. Each
+   * new flag needs it, unless ignoring the value is unsafe. @default {false}
+   */
+  readonly sharesVariables?: boolean;
   /** Whether 0 means that it is not set, as in Go Micro. @default {false} */
   readonly zeroIsDefault?: boolean;
   /** Another variable that sets it: the spelling in the help text of early versions of Go Micro. */
@@ -110,6 +115,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   public_reuse_port: {
     sets: "publicReusePort",
     yields: true,
+    sharesVariables: true,
     kind: "boolean",
     help: "Share that port with the next version",
     initial: "false",
@@ -149,6 +155,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   check_timeout: {
     sets: "checkTimeout",
     yields: true,
+    sharesVariables: true,
     kind: "duration",
     help: "How long a readiness check may take",
     initial: seconds(SERVICE_DEFAULTS.checkTimeout),
@@ -368,7 +375,8 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   auth_scheme: {
     sets: "authScheme",
     yields: true,
-    kind: "text",
+    sharesVariables: true,
+    kind: "scheme",
     mesh: true,
     help: "Scheme that tokens may have besides Bearer, as Token",
   },

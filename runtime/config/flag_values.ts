@@ -5,6 +5,7 @@
  */
 
 import { parseOrigin } from "../system/cors.ts";
+import { isTokenScheme, SCHEME_RULE } from "../model/authorization.ts";
 import { checkServiceName } from "../model/definition.ts";
 import { isHostPort } from "../system/host_port.ts";
 import { ejectionOf, type EjectionPolicy } from "../selector/ejection.ts";
@@ -22,6 +23,7 @@ export type FlagKind =
   | "name"
   | "names"
   | "namespace"
+  | "scheme"
   | "address"
   | "place"
   | "boolean"
@@ -86,6 +88,10 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
       // `--namespace=` overrides the namespace of a variable, a file or the code.
       if (value === "") return undefined;
       if (!isNamespace(value)) throw wrong(from, NAMESPACE_RULE, value);
+      return value;
+    case "scheme":
+      // The value is not shown, as it may be a whole header with its token.
+      if (!isTokenScheme(value)) throw new UsageError(`${from} must be ${SCHEME_RULE}`);
       return value;
     case "address":
       return checked(() => void parseAddress(value, from), { value, from });

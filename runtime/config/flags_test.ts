@@ -169,6 +169,25 @@ describe("each flag", () => {
     }
   });
 
+  test("a variable that may be a program's own setting fails no start, but a wrong flag does", async () => {
+    for (
+      const [name, value] of [["auth_scheme", "Basic"], ["check_timeout", "soon"], [
+        "public_reuse_port",
+        "81",
+      ]]
+    ) {
+      for (const variable of ["MUON_", "MICRO_"].map((prefix) => prefix + name.toUpperCase())) {
+        const { options, notes, resources } = await read({ env: { [variable]: value } });
+        assert.deepEqual([options, resources.setting(name).value], [{}, value]);
+        assert.match(notes.join(), new RegExp(`^${variable} does not set --${name}`));
+      }
+      await refused([`--${name}=${value}`], new RegExp(`^--${name} must be`));
+      const content = { "a.json": JSON.stringify({ [name]: value }) };
+      await assert.rejects(read({ args: ["--config_file=/etc/a.json"], content }), /must be/);
+    }
+    await assert.rejects(read({ env: { MUON_NAMESPACE: "A.b" } }), /MUON_NAMESPACE must be/);
+  });
+
   test("flags for calls change the policy, also one that is set in code", async () => {
     const settings = await line("--client_request_timeout=500ms", "--client_retries", "0");
     assert.deepEqual(settings.policy, { timeout: 500, retries: 0 });

@@ -97,6 +97,7 @@ const PLACEHOLDERS: Readonly<Record<Exclude<FlagKind, readonly string[]> | "stri
   name: "TEXT",
   names: "NAME",
   namespace: "NAME",
+  scheme: "TEXT",
   address: "HOST:PORT",
   place: "HOST:PORT",
   boolean: "",

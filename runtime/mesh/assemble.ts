@@ -22,7 +22,6 @@ import type { Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
 import { PartFactory, type PartOptions } from "./part_factory.ts";
 import { closeAll } from "./phases.ts";
-import { parsePlainValue } from "../config/flag_values.ts";
 import { TRACE_PAYLOADS } from "../model/span.ts";
 import { Payloads } from "../tracing/payloads.ts";
 import { Recorder } from "../tracing/recorder.ts";
@@ -40,11 +39,8 @@ export async function assemble(
   context: PartOptions & { readonly builtIn: BuiltIn },
 ): Promise<Components> {
   const { system, builtIn, withScope } = context;
-  const hasPayloads = parsePlainValue(
-    "boolean",
-    [system.platform.env(TRACE_PAYLOADS) || "false"],
-    TRACE_PAYLOADS,
-  );
+  // Any other value is no error, as a program may have a setting of that name.
+  const hasPayloads = /^(?:true|1)$/i.test(system.platform.env(TRACE_PAYLOADS) ?? "");
   const recorder = new Recorder(system, hasPayloads ? new Payloads() : undefined);
   const parts = new PartFactory(options, { ...context, record: (line) => recorder.line(line) });
   const { log, limits } = parts;

@@ -17,3 +17,11 @@ const BROWSER_SCHEME = /^(?:Basic|Digest|Negotiate|NTLM) /i;
 export function hasToken(authorization: string | null | undefined): authorization is string {
   return typeof authorization === "string" && !BROWSER_SCHEME.test(authorization);
 }
+
+/** What {@link isTokenScheme} asks of a value, for messages. */
+export const SCHEME_RULE = "one word, such as Token, and not Basic, Digest, Negotiate or NTLM";
+
+/** Whether a word can stand before tokens in `authorization`. */
+export function isTokenScheme(word: string): boolean {
+  return /^[\w.-]+$/.test(word) && hasToken(`${word} `);
+}

@@ -12,9 +12,9 @@ import { reasonOf } from "../../os/auth/rules.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { editionIn } from "../../runtime/model/edition.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
-import { parseScheme, tokenIn } from "../../runtime/model/token_scheme.ts";
+import { schemeOf, tokenIn } from "../../runtime/model/token_scheme.ts";
 import { endpointOf } from "../process/command_line.ts";
-import { checkedOption, OptionError } from "../process/option_error.ts";
+import { OptionError } from "../process/option_error.ts";
 import type { Exposure } from "../inspect/exposure.ts";
 import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";
 import { rememberHeaders } from "./sent_headers.ts";
@@ -146,7 +146,7 @@ export async function authorizeBy(text: string, options: AuthorizeByOptions): Pr
     return identify && (async (request, called) => admit(await identify(request), called));
   }
   checkTokenFlags(undefined, options);
-  const ask = byService(text, await schemeOf(options), options);
+  const ask = byService(text, schemeOf(options.setting("auth_scheme"), options.log), options);
   const narrow = await rulesOf(options);
   return async (request, called) => admit(await narrow(unlimited(await ask(request, called))), called);
 }
@@ -182,7 +182,7 @@ export async function identifyBy(text: string, options: AuthorizeByOptions): Pro
   checkTokenFlags(source, options);
   if (text === "none" && options.rules !== true) return undefined;
   const identify = byCredentials({
-    scheme: await schemeOf(options),
+    scheme: schemeOf(options.setting("auth_scheme"), log),
     findKey: files[0] === undefined ? undefined : await openKeys(files[0].slice(5), { clock, log }),
     verify: source === undefined
       ? undefined
@@ -201,10 +201,6 @@ export function credentialKinds(server: AuthorizeByOptions["server"]): string {
 /** Whether a value of `--api_auth` is the name of a service that decides. */
 export function namesService(text: string): boolean {
   return text !== "none" && SERVICE.test(text) && !isFile(text);
-}
-
-function schemeOf({ setting }: AuthorizeByOptions): Promise<string> {
-  return checkedOption(() => parseScheme(setting("auth_scheme")), "--auth_scheme Token");
 }
 
 function isFile(text: string): boolean {

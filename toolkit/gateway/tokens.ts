@@ -14,7 +14,7 @@ import { TokenCache } from "../../os/auth/token_cache.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { type Logger, type Mesh, MuonError } from "../../mod.ts";
 import type { System } from "../../plugin.ts";
-import { parseScheme } from "../../runtime/model/token_scheme.ts";
+import { schemeOf } from "../../runtime/model/token_scheme.ts";
 import { checkedOption, OptionError } from "../process/option_error.ts";
 
 /** Which tokens a server accepts. */
@@ -107,6 +107,6 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
     verify: (token) => provider.verify(token).catch(refuse),
     verifyExpired: (token) => provider.verifyExpired(token).catch(refuse),
     endsExpiredStreams: auth.endsExpiredStreams,
-    scheme: parseScheme(setting("auth_scheme")),
+    scheme: schemeOf(setting("auth_scheme"), log),
   }, system.clock);
 }
