@@ -58,6 +58,8 @@ export interface Arrival {
   readonly booked?: number | undefined;
   /** Work whose turn is after this time returns earlier, for a recheck. @default {Infinity} */
   readonly horizon?: number;
+  /** Whether it only asks. If it may pass, it takes nothing, but its turn is booked for now. @default {false} */
+  readonly onlyAsks?: boolean;
 }
 
 /** Why an arrival may not pass. */
@@ -100,7 +102,7 @@ export function idleAt({ restedAt, bookedUntil, leases, lastReturn }: Gate): num
   return Math.max(restedAt, bookedUntil, lastReturn, ...Object.values(leases));
 }
 
-/** Changes a gate for an arrival. Returns `undefined` if the arrival has passed. */
+/** Changes a gate for an arrival. Returns `undefined` if the arrival has passed, or may pass if it only asks. */
 export function admit(
   gate: Gate,
   arrival: Arrival,
@@ -109,8 +111,10 @@ export function admit(
   const turn = pace && findTurn(gate, arrival, { pace, now });
   if (turn !== undefined && "until" in turn) return turn;
   const refusal = concurrency === undefined ? undefined : takeLease(gate, arrival, { concurrency, now });
-  if (refusal === undefined) turn?.take();
-  return refusal;
+  if (refusal !== undefined) return refusal;
+  if (!arrival.onlyAsks) turn?.take();
+  turn?.book?.();
+  return undefined;
 }
 
 /** Gives back the turn of an event that has passed, but whose handler has not run. */
@@ -138,7 +142,7 @@ function findTurn(
   gate: Gate,
   { waits, booked, horizon = Infinity }: Arrival,
   { pace, now }: RateNow,
-): { take(): void } | Refusal {
+): { take(): void; book?(): void } | Refusal {
   const restedAt = restedAtFor(gate, { pace, now });
   const isDue = booked !== undefined && booked <= now;
   if (isDue) {
@@ -160,10 +164,8 @@ function findTurn(
   const { at, restedAt: bookedUntil } = nextTurn(Math.max(restedAt, gate.bookedUntil), pace, now);
   if (at <= now) {
     return {
-      take(): void {
-        takeTurn(gate, nextTurn(restedAt, pace, now).restedAt, { pace, now });
-        Object.assign(gate, { bookedUntil, rate: pace.rate, unused: undefined });
-      },
+      take: () => takeTurn(gate, nextTurn(restedAt, pace, now).restedAt, { pace, now }),
+      book: () => void Object.assign(gate, { bookedUntil, rate: pace.rate, unused: undefined }),
     };
   }
   if (booked !== undefined && !isDue && booked <= at) return { by: "rate", until: booked };
@@ -184,7 +186,7 @@ function forgetIdleBookings(gate: Gate, restedAt: number, { pace, now }: RateNow
 /** Gives the arrival a lease if one is free. Otherwise an event gets the next time to return. */
 function takeLease(
   gate: Gate,
-  { id, waits, horizon = Infinity }: Arrival,
+  { id, waits, horizon = Infinity, onlyAsks }: Arrival,
   { concurrency, now }: { readonly concurrency: number; readonly now: number },
 ): Refusal | undefined {
   gate.leases = Object.fromEntries(Object.entries(gate.leases).filter(([, end]) => end > now));
@@ -197,6 +199,7 @@ function takeLease(
     if (waits) gate.lastReturn = until;
     return { by: "concurrency", until: Math.max(Math.ceil(until), now + LEAST_WAIT) };
   }
+  if (onlyAsks) return undefined;
   gate.leases[id] = now + LEASE;
   gate.freeSince ??= now;
   // The events that should have returned meanwhile are gone, or were spread out for slower handlers.

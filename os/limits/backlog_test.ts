@@ -116,7 +116,8 @@ for (const limits of [{ rate: 2, burst: 1 }, { concurrency: 1 }]) {
       await world.clock.advance(3_000);
       await fill(world, node, 10, "b");
       const seconds = await secondsUntil(world, left + 10);
-      assert.ok(seconds <= 5 + 1.25 * (left + 10) / 2, `${seconds} s`);
+      // An interceptor sees an event only at its turn, which is then lost.
+      assert.ok(seconds <= 5 + 1.4 * (left + 10) / 2, `${seconds} s`);
     });
   }
 }

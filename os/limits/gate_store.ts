@@ -1,10 +1,11 @@
 /**
  * The entries of shared limits.
  *
- * | key                      | holds                                       |
- * | ------------------------ | ------------------------------------------- |
- * | `muon.limits/GATE`       | the gate of one key, as JSON                |
- * | `muon.limits/GATE/EVENT` | the time of the turn that the event booked  |
+ * | key                         | holds                                                |
+ * | --------------------------- | ---------------------------------------------------- |
+ * | `muon.limits/GATE`          | the gate of one key, as JSON                         |
+ * | `muon.limits/GATE/EVENT`    | the time of the turn that the event booked           |
+ * | `muon.limits/waiting/EVENT` | where an event waits that comes back early, as JSON  |
  *
  * @module
  */
@@ -20,10 +21,20 @@ import { type Gate, idleAt, newGate } from "./admission.ts";
 
 const BUCKET = "muon.limits";
 /** How long entries outlast their times, in ms. Events come late, and the clocks of nodes differ. */
-const KEPT = { gate: 10_000, booking: 600_000 } as const;
+export const KEPT = { gate: 10_000, booking: 600_000 } as const;
 
-/** The bookings to write with a gate: the time of each turn by its name, or `undefined` to delete it. */
-type Bookings = Map<string, number | undefined>;
+/** Where an event waits that comes back for rechecks. */
+export interface Wait {
+  /** Identifies the limit within the subscription. */
+  readonly limit: string;
+  /** The name of the gate, which only the program's `by` could find again. */
+  readonly gate: string;
+  /** Until when the event is expected to wait, in ms since the epoch. */
+  readonly until: number;
+}
+
+/** The entries to write with a gate, by their names: the time of a turn, a wait, or `undefined` to delete one. */
+type Bookings = Map<string, number | Wait | undefined>;
 
 /** Changes a gate in place. It runs again if another node has written first. */
 type Change<T> = (gate: Gate, now: number, bookings: Bookings) => T;
@@ -67,6 +78,12 @@ export class GateStore {
     return entry && Number(text(entry.value));
   }
 
+  /** Returns where an event waits; `undefined` if that is not stored. */
+  async waiting(name: string): Promise<Wait | undefined> {
+    const entry = await this.#get(name);
+    return entry && JSON.parse(text(entry.value));
+  }
+
   #begin(name: string): Batch {
     const changes: Change<unknown>[] = [];
     const close = (): void => {
@@ -84,7 +101,7 @@ export class GateStore {
       const ttl = this.#ttlUntil(idleAt(gate), KEPT.gate);
       const steps = [
         { key: keyOf(name), value: utf8(after), revision: entry?.revision ?? 0, ttl },
-        ...Array.from(bookings, ([booking, at]) => this.#bookingStep(booking, at)),
+        ...Array.from(bookings, ([booking, entry]) => this.#bookingStep(booking, entry)),
       ];
       return await this.#commit(steps) ? outcomes : CONFLICT;
     });
@@ -101,9 +118,10 @@ export class GateStore {
     return this.store.use((kv, options) => kv.get(keyOf(name), options), undefined, `get ${BUCKET}`);
   }
 
-  #bookingStep(name: string, at: number | undefined): KvStep {
-    if (at === undefined) return { key: keyOf(name), value: null };
-    return { key: keyOf(name), value: utf8(`${at}`), ttl: this.#ttlUntil(at, KEPT.booking) };
+  #bookingStep(name: string, entry: number | Wait | undefined): KvStep {
+    if (entry === undefined) return { key: keyOf(name), value: null };
+    const ttl = this.#ttlUntil(typeof entry === "number" ? entry : entry.until, KEPT.booking);
+    return { key: keyOf(name), value: utf8(JSON.stringify(entry)), ttl };
   }
 
   /** Bookings that do not fit into the commit of their gate follow it. If one is lost, its event only books again. */

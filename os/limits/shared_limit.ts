@@ -10,13 +10,14 @@ import type { InterceptorNeeds } from "../../runtime/server/interceptor_needs.ts
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { retryInfo } from "../../runtime/util/rate_limit.ts";
-import { digest } from "../responses/digest.ts";
-import { admit, type Arrival, type GateLimits, giveBack, type Refusal, UNRECOGNIZED } from "./admission.ts";
+import { admit, type GateLimits, giveBack } from "./admission.ts";
 import { gateStore } from "./gate_store.ts";
 import { type KeyFunction, keyOf } from "./key.ts";
-import { type LeaseAddress, runLeased } from "./lease.ts";
+import { runLeased } from "./lease.ts";
 import { checkOwnQueues, placeOf } from "./placement.ts";
 import { Rechecks } from "./rechecks.ts";
+import { SubscriptionLimits } from "./subscription_limits.ts";
+import { bookingOf, nameOf, type Passage, type PlacedLimit, turnOfEvent } from "./turns.ts";
 
 /** The checked options of a shared limit. */
 export interface SharedLimit extends GateLimits {
@@ -26,26 +27,26 @@ export interface SharedLimit extends GateLimits {
   readonly name: string | undefined;
 }
 
-/** A call or an event, and its gate. */
-interface Passage extends LeaseAddress {
-  readonly call: Invocation;
-  readonly limits: GateLimits;
-  readonly rechecks: Rechecks;
-}
+/** A call has no rechecks. */
+type CallPassage = Omit<Passage, "limit" | "rechecks">;
 
 /** The id of the errors of limits. */
 export const ERROR_ID = "muon.limit";
 /** How long an event waits while the store fails, in ms: as long as the outage has lasted, within these bounds. */
 const OUTAGE_PAUSE = { least: 1_000, most: 30_000 } as const;
 
-/** The postponements of limits. After a handler's own postponement, its turn is used. */
-const waits = new WeakSet<object>();
+/** The postponements of limits, each with the time of its turn. After a handler's own postponement, its turn is used. */
+const waits = new WeakMap<object, number>();
 
 /** Creates the interceptor. */
 export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
   /** Where the limit stands, by service. */
   const places = new Map<string, string>();
   const rechecks = new Rechecks(limits.pace);
+  const placedIn = (service: string): PlacedLimit => {
+    // A name is not enough, as two limits may share it. Their numbers tell wrapped limits apart.
+    return { limit: nameOf(name, places.get(service) ?? limits), limits, rechecks };
+  };
   const interceptor: Interceptor = (next) => async (call) => {
     const key = await keyOf(call, by);
     const gates = call.use(gateStore);
@@ -54,12 +55,12 @@ export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
     const passage = {
       call,
       limits,
-      rechecks,
       gates,
       name: nameOf(scope, key),
       id: uuid(gates.system.entropy),
     };
-    return await (call.kind === "event" ? passEvent(passage, next) : passCall(passage, next));
+    if (call.kind !== "event") return await passCall(passage, next);
+    return await passEvent({ ...passage, ...placedIn(call.service) }, next);
   };
   const needs: InterceptorNeeds = {
     postponesEvents: true,
@@ -68,13 +69,17 @@ export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
       places.set(definition.name, placeOf(interceptor, { definition, process }));
       return [gateStore];
     },
+    joinSubscription: (subscription, service) =>
+      void SubscriptionLimits.join(subscription, placedIn(service)),
   };
   return Object.assign(interceptor, needs);
 }
 
-async function passCall(passage: Passage, next: Handler): Promise<unknown> {
-  const { gates, limits: { pace, concurrency } } = passage;
-  const refusal = await ask(passage, { waits: false }).catch((cause) => {
+async function passCall(passage: CallPassage, next: Handler): Promise<unknown> {
+  const { gates, name, id, limits } = passage;
+  const { pace, concurrency } = limits;
+  const admitted = gates.change(name, (gate, now) => admit(gate, { id, waits: false }, { ...limits, now }));
+  const refusal = await admitted.catch((cause) => {
     gates.failed(cause);
     const detail = "The limit of this call cannot be checked, because its store fails";
     throw new MuonError("unavailable", detail, { id: ERROR_ID, notProcessed: true, cause });
@@ -90,70 +95,40 @@ async function passCall(passage: Passage, next: Handler): Promise<unknown> {
 }
 
 async function passEvent(passage: Passage, next: Handler): Promise<unknown> {
-  const { gates, name, rechecks, limits: { pace } } = passage;
+  const { call, gates, name, limit, limits, rechecks } = passage;
   const { clock } = gates.system;
-  const until = await turnOfEvent(passage).then(
-    (turn) => turn && rechecks.returnOf(turn, clock),
+  // A limit that another interceptor wraps joins its subscription only here.
+  const { subscription } = call.context as ServerCall;
+  const entry = subscription === undefined
+    ? { name: undefined, stored: undefined }
+    : SubscriptionLimits.join(subscription, { limit, limits, rechecks }).entryOf(call);
+  const [turn, returns] = await turnOfEvent(passage, { entry }).then(
+    (turn) => [turn, turn && rechecks.returnOf(turn, clock)],
     (error) => {
       gates.failed(error);
-      return clock.wall() + Math.min(OUTAGE_PAUSE.most, Math.max(OUTAGE_PAUSE.least, gates.outage));
+      const pause = Math.min(OUTAGE_PAUSE.most, Math.max(OUTAGE_PAUSE.least, gates.outage));
+      return [Infinity, clock.wall() + pause];
     },
   );
-  if (until !== undefined) {
-    const wait = { retry: Math.ceil(until - clock.wall()), counted: false };
-    waits.add(wait);
+  if (returns !== undefined) {
+    const wait = { retry: Math.ceil(returns - clock.wall()), counted: false };
+    waits.set(wait, turn === Infinity ? returns : turn!);
     return wait;
   }
   const result = await run(passage, next);
-  if (pace !== undefined && waits.has(result as object)) {
-    await gates.change(name, (gate, now, bookings) => {
+  const [{ pace }, laterTurn] = [limits, waits.get(result as object)];
+  if (pace !== undefined && laterTurn !== undefined) {
+    await gates.change(name, (gate, _, bookings) => {
       giveBack(gate, pace);
       // The event keeps its place before the others that wait here.
       const booking = bookingOf(passage);
-      if (booking !== undefined) bookings.set(booking, now + (result as { readonly retry: number }).retry);
+      if (booking !== undefined) bookings.set(booking, Math.floor(laterTurn));
     }).catch((error) => gates.failed(error));
   }
   return result;
 }
 
-/** Returns until when an event has to wait; `undefined` if it has passed. */
-async function turnOfEvent(passage: Passage): Promise<number | undefined> {
-  const { gates, name, id, limits, rechecks } = passage;
-  const booking = bookingOf(passage);
-  const horizon = rechecks.horizon(gates.system.clock);
-  if (limits.pace === undefined || booking === undefined) {
-    return (await ask(passage, { waits: true, booked: UNRECOGNIZED, horizon }))?.until;
-  }
-  const booked = await gates.booked(booking);
-  return await gates.change(name, (gate, now, bookings) => {
-    const until = admit(gate, { id, waits: true, booked, horizon }, { ...limits, now })?.until;
-    // An event that waits only for a lease stays due.
-    const turn = until === Infinity ? Math.min(booked ?? now, now) : until;
-    if (turn !== booked) bookings.set(booking, turn);
-    return until;
-  });
-}
-
-/** Returns the name under which an event books a turn; `undefined` if the event has no id. */
-function bookingOf({ call, name }: Passage): string | undefined {
-  const { uniqueEventId, subscription } = call.context as ServerCall;
-  if (uniqueEventId === undefined) return undefined;
-  return `${name}/${nameOf(call.service, subscription?.queue ?? subscription?.member, uniqueEventId)}`;
-}
-
-function ask(
-  { gates, name, id, limits }: Passage,
-  arrival: Omit<Arrival, "id">,
-): Promise<Refusal | undefined> {
-  return gates.change(name, (gate, now) => admit(gate, { ...arrival, id }, { ...limits, now }));
-}
-
-function run(passage: Passage, next: Handler): unknown {
+function run(passage: CallPassage, next: Handler): unknown {
   const { call, limits } = passage;
   return limits.concurrency === undefined ? next(call) : runLeased(call, next, passage);
-}
-
-/** Keys may be long or secret, so the store gets only their hash. */
-function nameOf(...parts: readonly unknown[]): string {
-  return digest(...parts).slice(0, 32);
 }

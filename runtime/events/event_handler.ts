@@ -15,6 +15,7 @@ import { type AnySchema, validate } from "../model/schema/schema.ts";
 import type { OpenSpan, SpanEnd, SpanRecorder } from "../model/span.ts";
 import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import { joinSpan } from "../server/call_span.ts";
+import { BEFORE_INTERCEPTORS, type InterceptorNeeds } from "../server/interceptor_needs.ts";
 import { ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import { withCauses } from "../system/causes.ts";
@@ -75,12 +76,21 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       throw error;
     }
   };
-  const handle: Handler = intercept(
-    [...options.interceptors, ...subscription.interceptors ?? []],
+  const interceptors: readonly (Interceptor & InterceptorNeeds)[] = [
+    ...options.interceptors,
+    ...subscription.interceptors ?? [],
+  ];
+  const intercepted: Handler = intercept(
+    interceptors,
     input === undefined
       ? (invocation) => method(invocation.input, invocation.context!)
       : async (invocation) => await method(await checked(invocation.input, input), invocation.context!),
   );
+  for (const one of interceptors) one.joinSubscription?.(subscription, definition.name);
+  const handle: Handler = (call) => {
+    const before = BEFORE_INTERCEPTORS.get(subscription);
+    return before === undefined ? intercepted(call) : before.handle(call, intercepted);
+  };
   const log = host.log.with({ service: definition.name, topic: subscription.topic });
   const running = new RunningEvents({
     clock: host.clock,

@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { ServiceDefinition } from "../model/definition.ts";
-import type { Interceptor } from "../model/interceptor.ts";
+import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
+import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
 import type { AnyResource } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
 
@@ -28,7 +28,15 @@ export interface InterceptorNeeds {
   ): readonly AnyResource[];
   /** Whether it needs a broker that can postpone events. @default {false} */
   readonly postponesEvents?: boolean;
+  /** Called for each subscription that lists it, with the object that the contexts of its events have. */
+  joinSubscription?(subscription: SubscriptionDefinition, service: string): void;
 }
+
+/** What gets the events of a subscription before all its interceptors, which are `next`. */
+export const BEFORE_INTERCEPTORS: WeakMap<
+  SubscriptionDefinition,
+  { handle(call: Invocation, next: Handler): unknown }
+> = new WeakMap();
 
 /** Prepares all interceptors of a service, and returns the resources that they need. */
 export function prepareInterceptors(

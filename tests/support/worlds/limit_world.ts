@@ -5,7 +5,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { createService, Interceptor, ServiceOptions } from "../../../mod.ts";
+import type { createService, ServiceOptions } from "../../../mod.ts";
 import { type Kv, limit, type SharedLimitOptions } from "../../../os/mod.ts";
 import { KvMemory, MemoryKv } from "../../../os/store/drivers/memory.ts";
 import { definePlugin, type System } from "../../../plugin.ts";
@@ -63,17 +63,21 @@ export class LimitWorld extends AuthWorld {
     limits: Partial<SharedLimitOptions<string>>,
     { takes = 0, ...options } = {},
   ): Promise<LimitNode> {
-    const counting: Interceptor = (next) => (call) => {
+    // An interceptor would not see the rechecks.
+    const withScope = (begin: () => void): void => {
       this.deliveries++;
-      return next(call);
+      begin();
     };
     const handle = async (event: unknown) => {
       this.began.push(`${event} ${this.clock.now() - this.#zero}`);
       if (takes > 0) await sleep(this.clock, takes);
     };
-    const interceptors = [counting, limit<string>({ shared: true, by: (_, event) => event[0], ...limits })];
+    const interceptors = [limit<string>({ shared: true, by: (_, event) => event[0], ...limits })];
     const subscription = { queue: "hooks", retry: { attempts: 1 }, interceptors, ...options };
-    return this.node((service) => service.subscribe("hook", handle, subscription), { name: "hooks" });
+    return this.node((service) => service.subscribe("hook", handle, subscription), {
+      name: "hooks",
+      withScope,
+    });
   }
 
   /** Publishes events, one after another. */
