@@ -240,9 +240,9 @@ export class Lifecycle {
     const { log, system } = parts.components;
     this.#unreadVariables?.[Symbol.dispose]();
     parts.beginStop();
-    // The node has accepted these calls. They need what `beforeStop` closes, and their wait is no part of `stopTimeout`.
-    await parts.caughtUp();
     const stopTimeout = options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
+    // The node has accepted these calls. They need what `beforeStop` closes, and their wait is no part of `stopTimeout`.
+    await parts.caughtUp(stopTimeout);
     const phases = new Phases({ clock: system.clock, log });
     const errors: unknown[] = [];
     const hooks = (which: "beforeStop" | "afterStop", deadline: Deadline) =>

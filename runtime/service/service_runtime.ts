@@ -309,9 +309,9 @@ export class ServiceRuntime {
     this.mesh.preferNear(neighbour);
   }
 
-  /** Resolves when the calls that now wait for the thread have started. */
-  async caughtUp(): Promise<void> {
-    await this.#queue?.caughtUp();
+  /** Resolves when the calls that now wait for the thread have started. Those whose callers have left get `patience` ms. */
+  async caughtUp(patience: number): Promise<void> {
+    await this.#queue?.caughtUp(patience);
   }
 
   /** Finishes calls and events until the signal is aborted, then closes everything. Returns the errors. */

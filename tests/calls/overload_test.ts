@@ -9,7 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Hono } from "hono";
 import * as z from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { until } from "../../testing/conformance/real_time.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
 import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
 import { startMuon } from "../support/command.ts";
@@ -17,7 +17,9 @@ import { startMuon } from "../support/command.ts";
 const cell = new Int32Array(new SharedArrayBuffer(4));
 const hold = (ms: number) => Atomics.wait(cell, 0, 0, ms);
 
-async function start({ transport = "ws", stopTimeout = 10_000, beforeStop = () => {} } = {}) {
+async function start(
+  { limits = undefined, transport = "ws", stopTimeout = 10_000, beforeStop = () => {} } = {},
+) {
   const started: number[] = [];
   @Service("busy")
   class Busy {
@@ -56,7 +58,7 @@ async function start({ transport = "ws", stopTimeout = 10_000, beforeStop = () =
   const mesh = stack.use(
     await connect({ ...shared, policy: { retries: 0, timeout: 60_000 } }),
   );
-  const service = stack.use(createService({ ...shared, stopTimeout, beforeStop }).handle(Busy));
+  const service = stack.use(createService({ ...shared, stopTimeout, beforeStop, limits }).handle(Busy));
   await service.start();
   const busy = mesh.client<Busy>("busy");
   await busy.work({ id: -1, holds: 0 });
@@ -94,6 +96,32 @@ for (const transport of ["ws", "grpc", "http", "mucp", "memory"]) {
     if (transport === "ws" || transport === "memory") assert.deepEqual(node.started, ids(100));
   });
 }
+
+for (const transport of ["ws", "grpc"]) {
+  test(`${transport}: the calls of a burst run although their caller has canceled them, also before a stop`, async () => {
+    await using node = await start({ transport, stopTimeout: realLimit(30_000) });
+    const calls = ids(40).map((id) => node.busy.work({ id, holds: 20 }));
+    const ended = Promise.allSettled(calls);
+    await until(() => node.started.length > 1);
+    for (const call of calls) call.cancel();
+    await ended;
+    await node.service.stop();
+    assert.deepEqual(node.started.toSorted((a, b) => a - b), ids(40));
+  });
+}
+
+test("canceled calls that wait give up their places on a connection that is full", async () => {
+  await using node = await start({ limits: { maxStreams: 60 } });
+  const calls = ids(60).map((id) => node.busy.work({ id, holds: 30 }));
+  const ended = Promise.allSettled(calls);
+  await until(() => node.started.length > 1);
+  for (const call of calls) call.cancel();
+  await ended;
+  await Promise.all(ids(60).map((id) => node.busy.work({ id: 100 + id, holds: 30 })));
+  const canceled = node.started.filter((id) => id < 100);
+  await node.service.stop();
+  assert.ok(canceled.length < 60 && node.started.length < 120, `${node.started.length} handlers have run`);
+});
 
 test("a health check overtakes the calls that wait", async () => {
   await using node = await start();

@@ -82,6 +82,8 @@ export function forwarder(options: ForwardOptions): Forward {
     const sent = mesh.call(target.service, target.endpoint, takesStream(target) ? single(value) : value, how);
     const cancel = () => sent.cancel(call.signal.reason);
     call.signal.addEventListener("abort", cancel, { once: true });
+    // The client may have left while the call waited. A stream would then stay open for nobody.
+    if (target.streams && call.signal.aborted) cancel();
     const waiting = target.streams
       ? clock?.after(FIRST_EVENT, () => call.begin()) ?? void call.begin()
       : undefined;

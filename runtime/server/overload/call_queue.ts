@@ -5,6 +5,9 @@
  * they wait there, and ends up working only for callers that have left. So when the event loop is late, the node goes on
  * reading, and the calls wait here, where their deadlines and cancellations are known.
  *
+ * A call whose caller has left is an orphan. It runs only when no other call waits, so a burst loses no call, and a lasting
+ * overload spends no time on orphans.
+ *
  * `slices.ts` decides when handlers have the thread, `waiting_calls.ts` which calls are refused, and `pacer.ts` how fast
  * calls start whose work comes after I/O.
  *
@@ -15,10 +18,11 @@ import { MuonError } from "../../model/errors.ts";
 import { captureContext, clockInContext } from "../../system/async_context.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { Platform } from "../../system/platform.ts";
+import { type Link, LinkedList } from "../../util/linked_list.ts";
 import { type LoopSample, LoopWatch } from "./loop_watch.ts";
 import { Pacer, type QueuedMethod } from "./pacer.ts";
 import { type SlicedWork, Slices } from "./slices.ts";
-import { type QueuedCall, type WaitingCall, WaitingCalls } from "./waiting_calls.ts";
+import { endingOf, mayRunLast, type QueuedCall, type WaitingCall, WaitingCalls } from "./waiting_calls.ts";
 
 /** Time between two checks of all waiting calls, in ms. The oldest calls are checked before each slice. */
 const SWEEP = 100;
@@ -40,6 +44,7 @@ export interface CallQueueOptions {
 /** What the queue keeps for one method. */
 interface Lane {
   readonly waiting: WaitingCalls;
+  readonly orphans: LinkedList<WaitingCall>;
   readonly pacer: Pacer;
   /** How long its calls have had the thread, in ms. Only the differences between methods matter. */
   served: number;
@@ -47,6 +52,7 @@ interface Lane {
 
 /** The calls of a node that wait for its thread. */
 export class CallQueue implements SlicedWork {
+  /** Number of calls that wait, with the orphans. */
   size = 0;
   /** Number of calls that have ever waited. */
   added = 0;
@@ -55,8 +61,12 @@ export class CallQueue implements SlicedWork {
   readonly #watch: LoopWatch<Lane>;
   readonly #slices: Slices;
   readonly #lanes = new Map<QueuedMethod, Lane>();
-  /** The lanes in which calls wait. */
+  /** The lanes in which calls wait that are no orphans. */
   readonly #busy = new Set<Lane>();
+  /** The lanes that have orphans. */
+  readonly #orphaned = new Set<Lane>();
+  /** When all orphans are dropped, and no further ones are kept. */
+  #orphansEnd = Infinity;
   #bytes = 0;
   /** Whether methods get equal shares of the thread. Until a call is lost or paced, they start in their order. */
   #isSharing = false;
@@ -118,10 +128,17 @@ export class CallQueue implements SlicedWork {
     this.#slices.wake();
   }
 
-  /** Resolves when each call that waits now has started or is refused. */
-  caughtUp(): Promise<void> {
-    if (this.size === 0) return Promise.resolve();
-    return new Promise((reached) => this.#marks.push({ number: this.added, reached }));
+  /**
+   * Resolves when each call that waits now has started or is refused. It is for a stop: no orphans are kept after that.
+   *
+   * @param patience How long orphans may still start, in ms. That time also ends when a later call loses its place.
+   */
+  caughtUp(patience = 0): Promise<void> {
+    this.#orphansEnd = this.#clock.now() + patience;
+    return new Promise((reached) => {
+      this.#marks.push({ number: this.added, reached });
+      this.#passMarks();
+    });
   }
 
   /** Refuses the waiting calls, so that their callers can try another node. */
@@ -132,7 +149,9 @@ export class CallQueue implements SlicedWork {
       id: "muon.server",
       notProcessed: true,
     });
+    this.#orphansEnd = -Infinity;
     for (const lane of this.#busy) lane.waiting.refuseAll(stopped);
+    this.#sweepOrphans(this.#clock.now(), "all");
   }
 
   prepare(now: number): void {
@@ -143,9 +162,11 @@ export class CallQueue implements SlicedWork {
       waiting.sweep(now, isThorough ? "all" : "oldest");
       if (waiting.size > 0 && pacer.review(now, waiting.size)) this.#isSharing = true;
     }
+    this.#sweepOrphans(now, isThorough ? "all" : "oldest");
   }
 
   next(now: number): boolean {
+    if (this.#busy.size === 0) return this.#nextOrphan(now);
     const lane = this.#isSharing ? this.#leastServed(now) : this.#firstOrUrgent(now);
     if (lane === undefined || !lane.pacer.admits(now)) return false;
     this.#last = lane;
@@ -164,6 +185,7 @@ export class CallQueue implements SlicedWork {
   #addLane(method: QueuedMethod): Lane {
     const lane: Lane = {
       waiting: new WaitingCalls((waiting, refusal) => this.#release(lane, waiting, refusal)),
+      orphans: new LinkedList(),
       pacer: new Pacer(method),
       served: 0,
     };
@@ -181,21 +203,87 @@ export class CallQueue implements SlicedWork {
     // Running handlers here keeps the node from reading, so the transport's flow control slows the callers down.
     while (this.#bytes > MAX_WAITING_BYTES) {
       const now = this.#clock.now();
-      this.#atOnce(now, () => this.#first()!.waiting.releaseOldest(now));
+      const orphaned = this.#firstOrphaned();
+      if (orphaned !== undefined) this.#releaseOrphan(orphaned, orphaned.orphans.first!, false);
+      else this.#atOnce(now, () => this.#first()!.waiting.releaseOldest(now));
     }
     this.#slices.wake();
   }
 
   #release(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
+    if (lane.waiting.size === 0) this.#busy.delete(lane);
+    this.#isSharing = this.#busy.size > 0 && (this.#isSharing || refusal !== undefined);
+    if (refusal === undefined) return this.#proceed(lane, waiting, undefined);
+    // The overload goes on during a stop, so the orphans would not get their turn.
+    if (waiting.number > (this.#marks[0]?.number ?? Infinity)) this.#orphansEnd = -Infinity;
+    if (!this.#keeps(waiting, this.#clock.now())) return this.#proceed(lane, waiting, refusal);
+    lane.orphans.add(waiting);
+    this.#orphaned.add(lane);
+  }
+
+  #proceed(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
     this.#bytes -= waiting.bytes;
     this.size--;
-    this.#isSharing = this.size > 0 && (this.#isSharing || refusal !== undefined);
-    if (lane.waiting.size === 0) this.#busy.delete(lane);
     waiting.proceed(refusal);
     if (refusal === undefined) lane.pacer.started(this.#clock.now());
+    this.#passMarks();
+  }
+
+  #passMarks(): void {
     if (this.#marks.length === 0) return;
-    const oldest = this.#first()?.waiting.oldest?.number ?? Infinity;
-    while (this.#marks.length > 0 && this.#marks[0]!.number < oldest) this.#marks.shift()!.reached();
+    const oldest = Math.min(
+      this.#first()?.waiting.oldest!.number ?? Infinity,
+      this.#firstOrphaned()?.orphans.first!.value.number ?? Infinity,
+    );
+    while (this.#marks.length > 0 && this.#marks[0]!.number < oldest) {
+      this.#orphansEnd = -Infinity;
+      this.#marks.shift()!.reached();
+    }
+  }
+
+  /** Whether a call that has lost its place may wait as an orphan. */
+  #keeps({ call }: WaitingCall, now: number): boolean {
+    return now < this.#orphansEnd && mayRunLast(call, now);
+  }
+
+  #nextOrphan(now: number): boolean {
+    const lane = this.#firstOrphaned();
+    if (lane === undefined) return false;
+    // Orphans whose work comes after I/O must not block the loop for the calls that arrive meanwhile.
+    lane.pacer.review(now, lane.orphans.size);
+    if (!lane.pacer.admits(now) || !lane.pacer.isWithinBatch) return false;
+    this.#last = lane;
+    this.#starting = now;
+    this.#releaseOrphan(lane, lane.orphans.first!, this.#keeps(lane.orphans.first!.value, now));
+    return true;
+  }
+
+  /** Drops the orphans that must not run: all of them, or those that have waited longest. */
+  #sweepOrphans(now: number, which: "all" | "oldest"): void {
+    for (const lane of this.#orphaned) {
+      for (let link = lane.orphans.first; link !== undefined;) {
+        const { next } = link;
+        if (!this.#keeps(link.value, now)) this.#releaseOrphan(lane, link, false);
+        else if (which === "oldest") break;
+        link = next;
+      }
+    }
+  }
+
+  #releaseOrphan(lane: Lane, link: Link<WaitingCall>, runs: boolean): void {
+    lane.orphans.delete(link);
+    if (lane.orphans.size === 0) this.#orphaned.delete(lane);
+    this.#proceed(lane, link.value, runs ? undefined : endingOf(link.value.call));
+  }
+
+  /** Returns the lane of the orphan that has waited longest. */
+  #firstOrphaned(): Lane | undefined {
+    let first: Lane | undefined;
+    for (const lane of this.#orphaned) {
+      const { number } = lane.orphans.first!.value;
+      if (first === undefined || number < first.orphans.first!.value.number) first = lane;
+    }
+    return first;
   }
 
   /** Starts a call outside of a slice. The pacers ignore its time, because they limit only work after I/O. */
@@ -214,7 +302,8 @@ export class CallQueue implements SlicedWork {
   #observe(sample: LoopSample<Lane>): boolean {
     let isRunning = false;
     for (const [method, lane] of this.#lanes) {
-      lane.pacer.observe(sample(lane), lane.waiting);
+      const { size, isOverloaded } = lane.waiting;
+      lane.pacer.observe(sample(lane), { size: size + lane.orphans.size, isOverloaded });
       isRunning ||= method.inflight > 0;
     }
     this.#slices.wake();

@@ -24,9 +24,8 @@ export const OVERTAKERS = 8;
 /** Most calls that start before the oldest call does, so that no call waits for ever. */
 export const MOST_OVERTAKERS = 128;
 /**
- * Time in ms after which a waiting call is dropped if its caller has left or its deadline has passed. Until then the handler
- * runs as on an idle node: a program may send a call and exit, or give it a very short timeout. Over HTTP, watching a caller
- * is also costly.
+ * Time in ms after which a waiting call loses its place if its caller has left or its deadline has passed. Until then the
+ * handler runs as on an idle node: a program may give a call a very short timeout. Over HTTP, watching a caller is also costly.
  */
 const WATCHED_AFTER = 100;
 /** A call that has waited for this share of its timeout may start before calls of other methods that have more time. */
@@ -38,6 +37,8 @@ export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | 
   readonly head: Pick<IncomingCall["head"], "timeout">;
   /** Who calls, if that is known. */
   readonly peer?: PipeliningPeer;
+  /** Whether further calls of its connection wait until this call, which is over, has been settled. @default {false} */
+  readonly isInTheWay?: boolean;
 }
 
 /** A call that waits for the thread. */
@@ -160,8 +161,8 @@ export class WaitingCalls {
     if (!isWatched && !this.isOverloaded) return undefined;
     const { deadline = Infinity } = call;
     const timeout = deadline - arrived;
-    const isOver = isWatched && (call.over || call.signal.aborted);
-    const ending = isOver ? MuonError.from(call.signal.reason, { status: "canceled" }) : undefined;
+    const ending = isWatched ? endingOf(call) : undefined;
+    const isOver = ending !== undefined;
     const isLate = now >= deadline || (isOver && deadline - now < timeout * HEAD_START);
     if (isLate || (ending?.status === "deadline_exceeded" && deadline !== Infinity)) {
       this.#missedTimeout = Math.max(this.#missedTimeout, timeout);
@@ -179,6 +180,23 @@ export class WaitingCalls {
     this.#calls.delete(link);
     this.#release(link.value, refusal);
   }
+}
+
+/** Returns why a call is over, if it is. */
+export function endingOf(call: QueuedCall): MuonError | undefined {
+  if (!call.over && !call.signal.aborted) return undefined;
+  return MuonError.from(call.signal.reason, { status: "canceled" });
+}
+
+/**
+ * Whether a call that has lost its place should still run when no other call waits. Its caller has left, but may count on
+ * its effect, as the sender of a webhook does. A call that has missed its deadline, or lacks its input, never runs.
+ */
+export function mayRunLast(call: QueuedCall, now: number): boolean {
+  const { body, deadline = Infinity, isInTheWay } = call;
+  if (body === undefined || now >= deadline || isInTheWay) return false;
+  const ending = endingOf(call);
+  return ending !== undefined && ending.status !== "deadline_exceeded";
 }
 
 let sharedError: MuonError | undefined;

@@ -58,6 +58,11 @@ export class Serving {
     return this.#abandoned.size;
   }
 
+  /** Whether calls wait for a handler. */
+  get hasWaiting(): boolean {
+    return this.#waitingCalls > 0;
+  }
+
   /** Whether the peer has reached its limit of open calls. */
   get full(): boolean {
     return this.size >= this.#limit;

@@ -29,6 +29,8 @@ export interface ServingSession extends InboxContext {
   readonly wheel: TimerWheel;
   /** Seed of the traces of the connection's calls, for `callTraceparent`; empty until it is known. */
   readonly trace: string;
+  /** Whether calls of the peer wait for a handler. */
+  readonly holdsCallsBack: boolean;
   /** Returns the `traceparent` of a call that has none in its metadata. */
   traceparent(id: number): string | undefined;
   /** Passes a call to its handler. */
@@ -92,6 +94,11 @@ export class InboundCall extends WheelTimer implements IncomingCall, Holder {
 
   get peer(): Peer {
     return this.#session.peer;
+  }
+
+  /** For the queue of the server: a call that is over takes a place of its connection until it is settled. */
+  get isInTheWay(): boolean {
+    return this.#session.holdsCallsBack;
   }
 
   get packing(): PackingLimits | undefined {

@@ -213,6 +213,11 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     return this.#served.abandoned;
   }
 
+  /** Whether calls of the peer wait for a handler. */
+  get holdsCallsBack(): boolean {
+    return this.#served.hasWaiting;
+  }
+
   /** Number of open calls that the peer made. */
   get serving(): number {
     return this.#served.size;

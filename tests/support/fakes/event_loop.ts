@@ -24,6 +24,10 @@ export interface Plan {
   /** Whether the caller gives its deadline as the reason. @default {whether it leaves at its timeout} */
   readonly reportsDeadline?: boolean;
   readonly bytes?: number;
+  /** Whether its input is a stream. */
+  readonly streams?: boolean;
+  /** When other calls of its connection begin to wait for it, from `at`. @default {never} */
+  readonly inTheWayAfter?: number;
   /** How long its input waits at the sender, after the node has learnt of the call. */
   readonly upload?: number;
   /** The handler waits for `before` (0: for a microtask), holds the thread for `holds`, and waits for `after`. */
@@ -114,7 +118,9 @@ export class ModelNode {
     const method = this.#methods.get(endpoint) ?? { inflight: 0 };
     this.#methods.set(endpoint, method);
     const signal = { aborted: false, reason: undefined as MuonError | undefined };
-    const call = { head: { endpoint, timeout: timeout ?? 0 }, body: { length: bytes }, over: false, signal };
+    const body = plan.streams ? undefined : { length: bytes };
+    const call = { head: { endpoint, timeout: timeout ?? 0 }, body, over: false, isInTheWay: false, signal };
+    if (plan.inTheWayAfter !== undefined) this.at(at + plan.inTheWayAfter, () => call.isInTheWay = true);
     this.#socket.push({
       at: at + upload,
       run: () => {
