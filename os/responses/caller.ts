@@ -13,6 +13,7 @@ import { tokenIn, tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
 import { fromBase64Url, text } from "../../runtime/util/bytes.ts";
+import { isPlainObject } from "../freeze.ts";
 import {
   ATTEMPT_METADATA,
   baggageWithoutTrace,
@@ -178,7 +179,7 @@ export class CallerFields {
 
   #counts(field: Field, byHandler: boolean): boolean {
     const counted = this.#countedRead(field);
-    if (counted === "named") return this.#reads.named.has(field);
+    if (counted === "named") return this.#reads.named.has(field) || !this.#showsRenewals;
     return counted === "any" || (counted === "handler" && byHandler);
   }
 
@@ -202,6 +203,14 @@ export class CallerFields {
       default:
         return "any";
     }
+  }
+
+  /** Whether the account has the times or the id of its token. If not, another token may be another key, and no renewal. */
+  get #showsRenewals(): boolean {
+    const { account } = this.#reads;
+    // The reads of an instance are not watched.
+    return isPlainObject(account) &&
+      Object.keys(account.claims ?? {}).some((name) => TOKEN_CLAIMS.test(name));
   }
 
   /** Whether the account stands for the `authorization` that was sent. */

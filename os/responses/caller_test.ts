@@ -2,13 +2,14 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Metadata, MuonError, valueKey } from "../../mod.ts";
+import { definePlugin } from "../../plugin.ts";
 import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { Values } from "../../runtime/model/context.ts";
 import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import { bearer } from "../../tests/support/worlds/auth_world.ts";
 import { guardReading, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
-import { accountOf, allow, auth, cached, once } from "../mod.ts";
+import { accountOf, allow, allowAnyone, auth, cached, once } from "../mod.ts";
 import { CallerFields, FOR_CACHE } from "./caller.ts";
 import { Reads, recordReads } from "./reads.ts";
 
@@ -277,6 +278,31 @@ test("cached lets no call wait for a handler that has already read another tenan
   assert.equal(await w.shop.run(1, { metadata: { tenant: "b" } }), "quick");
   gate.resolve("slow");
   assert.equal(await slow, "slow");
+});
+
+test("cached takes another token of an account for a renewal only if muon sees its claims", async () => {
+  class Account {
+    id = "7";
+    scopes = [];
+    claims = { exp: 1 };
+  }
+  const plain = (claims) => ({ id: "7", scopes: [], claims });
+  for (
+    const [account, runs] of [[plain({ exp: 1, a: 1 }), 1], [plain({ a: 1 }), 2], [plain(), 2], [
+      new Account(),
+      2,
+    ]]
+  ) {
+    const create = () => ({ verify: () => Promise.resolve({ account, expires: Infinity }) });
+    const process = {
+      plugins: [definePlugin({ kind: "auth", name: "keys", create })],
+      settings: { auth: "keys" },
+    };
+    const interceptors = [allowAnyone, cached({ ttl: 60_000 })];
+    await using w = await twoNodes({ interceptors }, () => 1, { nodes: 1, process });
+    for (const token of ["a", "b", "a"]) await w.shop.run(1, bearer(token));
+    assert.equal(w.runs.length, runs, JSON.stringify(account));
+  }
 });
 
 test("cached keeps visitors apart by an unread cookie only where a middleware may have read it", async () => {
