@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { once as onceEmitted } from "node:events";
 import { test } from "node:test";
-import { Metadata, SILENT } from "../../mod.ts";
+import { connect, Metadata, SILENT } from "../../mod.ts";
 import { redact } from "../../runtime/system/redact.ts";
-import { fakeContext } from "../../testing.ts";
+import { createVirtualSystem, fakeContext, inMemory } from "../../testing.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { mounted } from "../../tests/support/mounted.ts";
@@ -131,6 +131,17 @@ test("a program's own setting auth_scheme that is no scheme of tokens gets a war
     const { metadata } = bearer(token);
     assert.equal((await authorize({ header: (name) => metadata[name] ?? null }, {})).name, "ada");
   }
+});
+
+test("nor does a program's own setting trace_payloads fail the start", async () => {
+  const system = createVirtualSystem({ env: { MUON_TRACE_PAYLOADS: "errors" } });
+  await using mesh = await connect({
+    ...inMemory({ isolated: true }),
+    log: SILENT,
+    system,
+    environment: true,
+  });
+  assert.equal(mesh.use({ name: "own", open: ({ setting }) => setting("trace_payloads") }), "errors");
 });
 
 test("the log hides a token of any scheme", () => {

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
+import type { Handler, Interceptor } from "../../runtime/model/interceptor.ts";
 import type { InterceptorNeeds } from "../../runtime/server/interceptor_needs.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { uuid } from "../../runtime/system/entropy.ts";

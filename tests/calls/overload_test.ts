@@ -262,6 +262,43 @@ test("at the gateway, a request that has waited is passed on in its own async co
   assert.ok(seen.length < 400, `${seen.length} requests were passed on`);
 });
 
+test("the gateway passes on the calls whose clients have left, but keeps no stream open for them", async () => {
+  const seen = { saved: 0, open: 0 };
+  @Service("hooks")
+  class Hooks {
+    @Method({ http: "GET /save" })
+    save() {
+      seen.saved++;
+    }
+
+    @Method({ http: "GET /watch" })
+    async *watch(_: void, { signal }: Context) {
+      seen.open++;
+      if (!signal.aborted) await once(signal, "abort");
+      seen.open--;
+      yield 1;
+    }
+  }
+  const shared = { registry: "memory", broker: "memory", log: SILENT } as const;
+  await using service = createService(shared).handle(Hooks);
+  await service.start();
+  const left = new AbortController();
+  const slow = (next) => (call) => {
+    if (!call.endpoint.startsWith("Hooks.")) return next(call);
+    hold(20);
+    if (seen.saved > 0) left.abort();
+    return next(call);
+  };
+  await using mesh = await connect({ ...shared, callInterceptors: [slow] });
+  await using gateway = await createGateway({ mesh });
+  const paths = [...Array(30).fill("save"), "watch", "save"];
+  const sent = paths.map((path) =>
+    gateway.fetch(new Request(`http://localhost/${path}`, { signal: left.signal }))
+  );
+  await Promise.allSettled(sent);
+  await until(() => seen.saved === 31 && seen.open === 0);
+});
+
 /** Starts a gateway whose middleware holds the thread. */
 async function startSite() {
   const node = await start();

@@ -232,8 +232,8 @@ export class CallQueue implements SlicedWork {
   #passMarks(): void {
     if (this.#marks.length === 0) return;
     const oldest = Math.min(
-      this.#first()?.waiting.oldest!.number ?? Infinity,
-      this.#firstOrphaned()?.orphans.first!.value.number ?? Infinity,
+      this.#first()?.waiting.oldest?.number ?? Infinity,
+      this.#firstOrphaned()?.orphans.first?.value.number ?? Infinity,
     );
     while (this.#marks.length > 0 && this.#marks[0]!.number < oldest) {
       this.#orphansEnd = -Infinity;
