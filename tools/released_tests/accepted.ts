@@ -8,6 +8,8 @@
 import type { AcceptedLine } from "./golden.ts";
 import type { AcceptedFailure } from "./verdict.ts";
 
+const EDITION_ADVICE = "On stderr, muon check also lists what the edition would change.";
+
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
@@ -50,6 +52,18 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "The test expects a warning about the misses that an unread header causes. These calls are now hits.",
   },
   {
+    file: "toolkit/cli/commands/check_test.ts",
+    test: "events of subscribe() and buckets outside of uses are compared, and --accept passes what it names",
+    kind: "text of a message",
+    reason: EDITION_ADVICE,
+  },
+  {
+    file: "toolkit/cli/golden_test.ts",
+    test: "the text of each error in toolkit/ is in a golden file",
+    kind: "private detail",
+    reason: "The test reads the current source, which has texts that the golden files of the release lack.",
+  },
+  {
     file: "toolkit/gateway/handlers/static_files_test.ts",
     test: "muon api serves a folder, with 304, ranges and a fallback for pages",
     kind: "corrected wrong result",
@@ -60,4 +74,30 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
 ];
 
 /** The accepted changes of golden files, sorted by file and line. */
-export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
+export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  {
+    file: "check.txt",
+    line: 2,
+    was: "! shop.orders 1.4.0: nothing to compare, no other version is running",
+    now: [
+      "! shop.orders 1.4.0: nothing to compare, no other version is running",
+      "2> ! shop.orders 1.4.0 has no edition. This would change with edition: 2027",
+      '2>     subscription to "payment.failed": The queue is durable, so the start fails with a broker that does not keep events.',
+      "2>         → To accept such a broker, write durable: false.",
+    ],
+    kind: "text of a message",
+    reason: EDITION_ADVICE,
+  },
+  {
+    file: "check.txt",
+    line: 5,
+    was: "[]",
+    now: [
+      "[]",
+      '2> {"note":"shop.orders 1.4.0 has no edition. This would change with edition: 2027"}',
+      '2> {"note":"subscription to \\"payment.failed\\": The queue is durable, so the start fails with a broker that does not keep events.","next":"To accept such a broker, write durable: false."}',
+    ],
+    kind: "text of a message",
+    reason: EDITION_ADVICE,
+  },
+];

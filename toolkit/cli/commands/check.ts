@@ -7,6 +7,7 @@ import { readStats } from "../../web/stats.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";
 import { namesFile } from "../described_services.ts";
+import { writeEditionAdvice } from "../edition_advice.ts";
 import { writeNote } from "../errors.ts";
 import { describeRecord, eachNode } from "../nodes.ts";
 import { allServices, findService } from "../services.ts";
@@ -57,7 +58,7 @@ export default defineCommand({
     if (extra !== undefined) {
       throw wrongUse(`check takes one file or service, but also got ${extra}`, "muon help check");
     }
-    const { pairs, alone } = namesFile(io, word)
+    const { pairs, alone, checked } = namesFile(io, word)
       ? await pairsOfFile(io, line, word)
       : await pairsOfService(io, line, word);
     const accepted = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
@@ -71,6 +72,7 @@ export default defineCommand({
         for (const warning of warningsOf(pair, accepted)) writeNote(io, `${titleOf(pair)}: ${warning}`);
       }
     } else report(io, { pairs, alone, findings, accepted });
+    for (const service of checked) writeEditionAdvice(io, service);
     return findings.length === 0 ? 0 : 1;
   },
 });
@@ -79,6 +81,8 @@ export default defineCommand({
 interface Compared {
   readonly pairs: readonly Pair[];
   readonly alone: readonly Described[];
+  /** The services of the file, or the newest running version of the service. */
+  readonly checked: readonly Described[];
 }
 
 async function pairsOfFile(io: Io, line: Line, file: string): Promise<Compared> {
@@ -96,13 +100,13 @@ async function pairsOfFile(io: Io, line: Line, file: string): Promise<Compared> 
     if (running.length === 0) alone.push(after);
     for (const before of running) pairs.push({ before, after });
   }
-  return { pairs, alone };
+  return { pairs, alone, checked: services };
 }
 
 async function pairsOfService(io: Io, line: Line, name: string): Promise<Compared> {
   const versions = await describeAll(io, line, await findService(await line.registry(), name, io.signal));
   const pairs = versions.slice(1).map((after, at) => ({ before: versions[at]!, after }));
-  return { pairs, alone: versions.length === 1 ? versions : [] };
+  return { pairs, alone: versions.length === 1 ? versions : [], checked: versions.slice(-1) };
 }
 
 async function describeAll(
@@ -227,7 +231,7 @@ async function callersOf(io: Io, line: Line): Promise<ReadonlyMap<string, readon
 
 function report(
   io: Io,
-  { pairs, alone, findings, accepted }: Compared & {
+  { pairs, alone, findings, accepted }: Omit<Compared, "checked"> & {
     readonly findings: readonly Finding[];
     readonly accepted: readonly string[];
   },

@@ -7,6 +7,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT, topic } from "../../../mod.ts";
 import { kv, table } from "../../../os/mod.ts";
+import { ROWS } from "../../../runtime/model/edition.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { runMuon } from "../../../tests/support/run_muon.ts";
@@ -105,6 +106,59 @@ test("events of subscribe() and buckets outside of uses are compared, and --acce
     "→ waiting events would become dead letters: let the schema take the old form too, with a default or a union",
     "→ reads of stored values would fail: let the schema take the old form too, with a default or a union",
     "→ once no such data is left, add --accept plans,renewal.due,invoices: docs/guides/versions.md#stored-data",
+    "! billing 1.1.0 has no edition. This would change with edition: 2027",
+    `subscription to "renewal.due": ${ROWS.durableQueue.what}`,
+    `→ ${ROWS.durableQueue.write}`,
   ]);
   assert.equal((await check("plans,renewal.due,invoices")).code, 0);
+});
+
+const oldProject = (edition = "") => `
+import { Method, run, Service, Subscribe } from "../../mod.ts";
+import { cached } from "../../os/mod.ts";
+
+@Service("rates", { ${edition} })
+class Rates {
+  @Method({ interceptors: [cached({ ttl: 1_000 })] })
+  euro() {}
+
+  @Method({ interceptors: [cached({ ttl: 1_000 })] })
+  yen() {}
+
+  @Subscribe("changed", { queue: "rates" })
+  note() {}
+}
+
+@Service("plain")
+class Plain {
+  @Method()
+  hello() {}
+}
+await run([Rates, Plain]);
+`;
+
+test("the rows of the edition that concern a class are listed, and the exit code stays", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const folder = await mkdtemp(join(ROOT, "toolkit", ".scratch-check-"));
+  cleanup.defer(() => rm(folder, { recursive: true }));
+  const check = async (source: string) => {
+    const file = join(folder, "rates.ts");
+    await writeFile(file, source);
+    const { text, code } = await runMuon(["check", file, `--timeout=${realLimit(120_000)}ms`], {
+      code: { registry: "file", registryAddress: join(folder, "registry"), broker: "memory" },
+    });
+    assert.equal(code, 0, text);
+    return text.trim().split(/\n */).filter((line) => !line.includes("nothing to compare"));
+  };
+  const question = [`member "euro", member "yen": ${ROWS.sharedBy.what}`, `→ ${ROWS.sharedBy.write}`];
+  assert.deepEqual(await check(oldProject()), [
+    "! rates latest has no edition. This would change with edition: 2027",
+    `subscription to "changed": ${ROWS.durableQueue.what}`,
+    `→ ${ROWS.durableQueue.write}`,
+    ...question,
+  ]);
+  assert.deepEqual(await check(oldProject("edition: 2027")), [
+    "! rates latest does not start until it answers the questions of its edition",
+    ...question,
+  ]);
 });

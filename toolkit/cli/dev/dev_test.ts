@@ -10,6 +10,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { connect } from "../../../mod.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../../tests/support/processes.ts";
 import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 
@@ -104,4 +105,31 @@ test("muon dev replaces a service without losing a call, keeps it if the new one
   assert.equal(await muon.stop("SIGINT"), 130, muon.stderr);
   assert.equal(new Set(pids).size, 5);
   for (const pid of pids) assert.throws(() => process.kill(pid, 0), `process ${pid} still runs`);
+});
+
+test("muon dev says in one line which services the edition would change", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const folder = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
+  cleanup.defer(() => rm(folder, { recursive: true, force: true }));
+  await writeFile(join(folder, "package.json"), `{ "type": "module" }`);
+  await writeFile(
+    join(folder, "main.ts"),
+    `import { run, Service, Subscribe } from "${pathToFileURL(join(ROOT, "mod.ts"))}";
+@Service("mail") class Mail { @Subscribe("placed") send() {} }
+@Service("bills") class Bills { @Subscribe("placed") write() {} }
+@Service("audit", { edition: 2027 }) class Audit { @Subscribe("placed", { queue: "audit" }) note() {} }
+@Service("cache") class Cache { @Subscribe("placed", { everyNode: true }) clear() {} }
+await run([Mail, Bills, Audit, Cache]);
+`,
+  );
+  const onDeno = currentRuntime() === "deno" ? ["--", `--config=${join(ROOT, "deno.json")}`] : [];
+  const muon = spawnOn(currentRuntime(), "toolkit/cli/muon.ts", {
+    args: ["dev", "--no_web", "--registry_address", join(folder, ".nodes"), "--broker=memory", ...onDeno],
+    cwd: folder,
+  });
+  cleanup.defer(async () => void await muon.stop("SIGINT"));
+  await until(() => muon.stderr.includes("no edition"));
+  assert.deepEqual(muon.stderr.split("\n").filter((line) => line.includes("edition")), [
+    "bills and 1 more have no edition. See what it would change: muon check main.ts",
+  ]);
 });

@@ -1,0 +1,46 @@
+/**
+ * Shows an old project the way to the edition, from the descriptions of its services.
+ *
+ * @module
+ */
+
+import { type Row, ROWS } from "../../runtime/model/edition.ts";
+import type { Description } from "../process/command_line.ts";
+import type { Io } from "./command.ts";
+import { writeNote } from "./errors.ts";
+import { clean, styleOf } from "./view/style.ts";
+
+type Described = Pick<Description, "name" | "version" | "edition" | "editionRows">;
+
+/** A row of the edition, with the parts of a service that it concerns. */
+interface Advice extends Row {
+  readonly parts: readonly string[];
+}
+
+/** Returns the rows that a service has yet to settle, in the order of the table. */
+export function adviceFor({ editionRows }: Described): Advice[] {
+  // Any node may have sent the description.
+  const concerns = Array.isArray(editionRows) ? editionRows.map(Object) : [];
+  return Object.entries(ROWS).flatMap(([name, row]) => {
+    const parts = new Set(concerns.filter((concern) => concern.row === name).map(({ at }) => String(at)));
+    return parts.size === 0 ? [] : [{ ...row, parts: [...parts] }];
+  });
+}
+
+/** Writes to stderr what the edition would change for a service, and what to write. If no row concerns it, writes nothing. */
+export function writeEditionAdvice(io: Io, service: Described): void {
+  const advice = adviceFor(service);
+  if (advice.length === 0) return;
+  const { name, version, edition } = service;
+  const latest = Math.max(...advice.map(({ since }) => since));
+  const title = edition === undefined
+    ? `${name} ${version} has no edition. This would change with edition: ${latest}`
+    : `${name} ${version} does not start until it answers the questions of its edition`;
+  if (io.json) writeNote(io, title);
+  else io.err(`${styleOf(io).yellow("!")} ${clean(title)}\n`);
+  for (const { parts, what, write } of advice) {
+    const finding = `${parts.join(", ")}: ${what}`;
+    if (io.json) writeNote(io, finding, write);
+    else io.err(`    ${clean(finding)}\n        → ${write}\n`);
+  }
+}
