@@ -35,13 +35,17 @@ export type Condition<V> = FieldValue<V> | {
 };
 
 type FieldConditions<T> = { readonly [K in Field<T>]?: Condition<T[K]> };
-type ListConditions<T> = { readonly [K in ListField<T>]?: { readonly has: ItemOf<T[K]> } };
+/** As a conditional type, it asks nothing of generic code that knows only the fields. */
+type ListConditions<T> = [ListField<T>] extends [never] ? unknown
+  : { readonly [K in ListField<T>]?: { readonly has: ItemOf<T[K]> } | DeclaredList<T[K]> };
+/** Lets a `Partial` of a row be a `where`. A list that is written in place has an item 0, and does not compile. */
+type DeclaredList<List> = List & { readonly 0?: never; readonly has?: never };
 type ItemOf<List> = List extends readonly (infer Item)[] ? NonNullable<Item> : never;
 
 /** A search in a table. */
 export interface Query<T> {
   /** Conditions, which must all hold. `undefined` is an error: ignoring it would return too many rows. @default {all rows} */
-  readonly where?: FieldConditions<T> | FieldConditions<T> & ListConditions<T>;
+  readonly where?: FieldConditions<T> & ListConditions<T>;
   /** The field to sort by; with `-`, descending. @default {the key} */
   readonly order?: Field<T> | `-${Field<T>}` | undefined;
   /** Maximum number of rows. @default {all} */

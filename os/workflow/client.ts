@@ -86,11 +86,14 @@ export interface RunOptions {
   readonly account?: string;
 }
 
+/** `ids.map(flows.order)` passes an index, which is ignored. A fake can still read both as options. */
+type RunOptionsOrIndex = RunOptions | number & RunOptions;
+
 /** What {@link workflows} returns: the workflows of a service class. Each is a function that returns the run with an id. */
 export type FullWorkflows<T> = {
   readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
     id: string,
-    options?: RunOptions,
+    options?: RunOptionsOrIndex,
   ) => RunOf<T[K]>;
 };
 
@@ -98,7 +101,7 @@ export type FullWorkflows<T> = {
 export type Workflows<T> = {
   readonly [K in keyof T as [SignalsOf<T[K]>] extends [never] ? never : K]: (
     id: string,
-    options?: RunOptions,
+    options?: RunOptionsOrIndex,
   ) => Omit<RunOf<T[K]>, "retry">;
 };
 

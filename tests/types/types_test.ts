@@ -31,6 +31,10 @@ describe("types", () => {
     assert.equal(await diagnostics(join(here, "tsconfig.loose.json")), "");
   });
 
+  test("uses of the types of earlier releases compile", async () => {
+    assert.equal(await diagnostics(join(here, "tsconfig.released.json")), "");
+  });
+
   for (const dialect of ["standard", "legacy"]) {
     test(`use and misuse of decorators and clients, ${dialect} dialect`, async () => {
       assert.equal(await diagnostics(join(here, `tsconfig.${dialect}.json`)), "");

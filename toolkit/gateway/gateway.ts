@@ -17,11 +17,10 @@ import {
   type RequestHead,
   responseOf,
 } from "../serving/rest.ts";
-import type { Catalog } from "../inspect/catalog.ts";
 import { type Exposure, exposureOf } from "../inspect/exposure.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
 import { methodTimeouts } from "./browser_calls.ts";
-import type { GatewayHandler } from "./handler.ts";
+import type { GatewayCatalog, GatewayHandler } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
 import { queuedRequests, queueFor } from "./queued_calls.ts";
@@ -76,7 +75,7 @@ export interface Gateway extends AsyncDisposable {
   /** What is exposed now. */
   readonly routes: Routes;
   /** The services of the mesh. */
-  readonly catalog: Catalog;
+  readonly catalog: GatewayCatalog;
   /** Responds to a request, for `Deno.serve`, `Bun.serve` and `service.app`. */
   fetch(request: Request, env?: { readonly peer?: Peer }): Promise<Response>;
   /** The same without a web `Request`, which costs less on Node. */

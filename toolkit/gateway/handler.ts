@@ -12,6 +12,12 @@ import type { Absences } from "./absences.ts";
 import type { Account } from "./authorize.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 
+/** The services, as a gateway and its handlers have them. */
+export interface GatewayCatalog extends Pick<Catalog, "records" | "recordsOf" | "describe"> {
+  /** @deprecated Dispose the gateway, which disposes its catalog. */
+  [Symbol.asyncDispose]?(): Promise<void>;
+}
+
 /** A request that no route matches. */
 export interface Unrouted {
   /** The request. */
@@ -23,7 +29,7 @@ export interface Unrouted {
   /** What is exposed. */
   readonly routes: Routes;
   /** The services. */
-  readonly catalog: Pick<Catalog, "records" | "recordsOf" | "describe">;
+  readonly catalog: GatewayCatalog;
   /** The services that are away. @default {none} */
   readonly absences?: Pick<Absences, "awaited" | "recordsOf">;
   /** The variables and bindings of the edge. @default {none} */

@@ -21,13 +21,6 @@ import {
  */
 export type Names = Map<string, Type[]>;
 
-/** The members of an object type. */
-export interface Shape {
-  readonly members: ReadonlySet<string>;
-  /** The members that are not optional. */
-  readonly required: ReadonlySet<string>;
-}
-
 /** Asks the compiler about a checkout. Runs on Node alone. */
 export class Declarations implements Disposable {
   readonly #root: string;
@@ -81,17 +74,6 @@ export class Declarations implements Disposable {
       else if (name !== undefined) this.#add(names, name, this.#checker.getTypeOfSymbol(member));
     }
     return names;
-  }
-
-  /** Returns the shape of a type; `undefined` if it has no members, or private members, which nobody else can provide. */
-  shapeOf(type: Type): Shape | undefined {
-    const all = type.isObjectType() ? this.#checker.getPropertiesOfType(type) : [];
-    if (all.every(isForeign) || all.some(({ name }) => name.includes("#"))) return undefined;
-    const namesOf = (members: readonly Declared[]) => new Set(members.flatMap((one) => nameOf(one) ?? []));
-    return {
-      members: namesOf(all),
-      required: namesOf(all.filter(({ flags }) => !(flags & SymbolFlags.Optional))),
-    };
   }
 
   [Symbol.dispose](): void {

@@ -1,7 +1,6 @@
 /**
  * Compares the public names with `names.txt`, or with the given list. It fails if a listed name is gone, or a new one is
- * not listed. `--add` adds the new ones, and never removes any. It also fails if a listed type has a new required
- * member, even with `--add`.
+ * not listed. `--add` adds the new ones, and never removes any. `types/main.ts` compares the types.
  *
  * ```
  * npx tsx tools/api/main.ts [--add] [list]
@@ -18,8 +17,8 @@ import { parseArgs } from "node:util";
 import { ROOT } from "../runtimes.ts";
 import { Declarations, type Names } from "./declarations.ts";
 import { add, declaredNames, difference, type List, parseList } from "./list.ts";
-import { newlyRequired, REQUIRED, requiredMembers, type Shapes, shapesAt } from "./required.ts";
 import { runningNames } from "./running.ts";
+import { entriesOf } from "./types/emit.ts";
 
 const { values: flags, positionals: [file = join(ROOT, "tools/api/names.txt")] } = parseArgs({
   options: { add: { type: "boolean" } },
@@ -27,19 +26,12 @@ const { values: flags, positionals: [file = join(ROOT, "tools/api/names.txt")] }
 });
 const lines = (await readFile(file, "utf8")).split(/\r?\n/).filter((line) => line !== "");
 const listed = parseList(lines);
-const { names, shapes } = await readPackage();
-const broken = newlyRequired(shapes, listed);
-const required = [...requiredMembers(shapes)].filter(([place]) => !broken.has(place));
-const found = new Map([...names, ...required, ...await runningNames()]);
+const found = new Map([...await readPackage(), ...await runningNames()]);
 const added = difference(found, listed);
 
 report(
   "Programs may use these names, which are gone. Restore them as @deprecated aliases",
-  difference(listed, found).filter((line) => !line.startsWith(REQUIRED)),
-);
-report(
-  "Users' implementations and fakes lack these members. Make each optional, a function, or a member of a new subtype",
-  difference(broken, new Map()),
+  difference(listed, found),
 );
 if (flags.add) await writeFile(file, `${[...lines, ...added].sort().join("\n")}\n`);
 else report('These names are new. List them with "npx tsx tools/api/main.ts --add"', added);
@@ -50,18 +42,14 @@ function report(problem: string, lines: readonly string[]): void {
   process.exitCode = 1;
 }
 
-async function readPackage(): Promise<{ readonly names: List; readonly shapes: Shapes }> {
-  const manifest: { exports: Record<string, string | { default: string }>; bin: Record<string, string> } =
-    JSON.parse(
-      await readFile(join(ROOT, "package.json"), "utf8"),
-    );
+async function readPackage(): Promise<List> {
+  const manifest: { bin: Record<string, string> } = JSON.parse(
+    await readFile(join(ROOT, "package.json"), "utf8"),
+  );
   using declarations = new Declarations(ROOT);
   const types = new Map<string, Names>();
   const values = new Map<string, Names>();
-  for (const [path, target] of Object.entries(manifest.exports)) {
-    if (typeof target === "string") continue;
-    const entry = path.replace(".", "muon");
-    const source = target.default.replace(/^\.\/dist\/(.*)\.js$/, "$1.ts");
+  for (const [entry, source] of entriesOf(ROOT)) {
     const declared = declarations.exportsOf(source);
     // To the compiler, a class is a value even after `export type`.
     const module: object = await import(pathToFileURL(join(ROOT, source)).href);
@@ -73,7 +61,6 @@ async function readPackage(): Promise<{ readonly names: List; readonly shapes: S
   }
   const exports = new Map([...types, ...values]);
   const names = declaredNames(declarations, { exports, listed });
-  const shapes = shapesAt(declarations, { exports, places: names.keys() });
   add(names, "programs", Object.keys(manifest.bin));
-  return { names, shapes };
+  return names;
 }

@@ -17,11 +17,8 @@ const GONE = [
   "values muon: Context",
 ];
 
-/** As if `Topic` had once required only its name. This shows that a new required member is noticed. */
-const SMALLER_TOPIC = "required types muon Topic: {name}";
-
 test(
-  "no public name is gone, no type has a new required member, and all are listed",
+  "no public name is gone, and all are listed",
   async () => {
     const lines = (await readFile(join(ROOT, "tools/api/names.txt"), "utf8")).trim().split(/\r?\n/);
     const folder = await mkdtemp(join(tmpdir(), "muon-api-"));
@@ -29,22 +26,19 @@ test(
       const copy = join(folder, "names.txt");
       await writeFile(
         copy,
-        [...lines.filter((line) => !line.startsWith("programs:")), ...GONE, SMALLER_TOPIC].join("\n"),
+        [...lines.filter((line) => !line.startsWith("programs:")), ...GONE].join("\n"),
       );
       await using tool = spawnOn("node", "tools/api/main.ts", { args: ["--add", copy] });
       assert.equal(await tool.exited, 1);
-      const [, gone = [], required] = tool.stdout.split(/^.*:$/m).map((part) =>
-        part.match(/.+/g)?.flatMap(namesIn)
-      );
+      const [, gone = []] = tool.stdout.split(/^.*:$/m).map((part) => part.match(/.+/g)?.flatMap(namesIn));
       const real = gone.filter((name) => !GONE.includes(name)).join("\n");
       assert.deepEqual(
         gone.sort(),
         GONE,
         `Restore these names as @deprecated aliases:\n${real}${tool.stderr}`,
       );
-      assert.deepEqual(required, ["required types muon Topic: schema"], tool.stdout);
 
-      const before = new Set([...lines, ...GONE, SMALLER_TOPIC].flatMap(namesIn));
+      const before = new Set([...lines, ...GONE].flatMap(namesIn));
       const after = new Set((await readFile(copy, "utf8")).trim().split("\n").flatMap(namesIn));
       assert.deepEqual([...before.difference(after)], []);
       const added = [...after.difference(before)].join("\n");
