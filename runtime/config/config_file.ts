@@ -123,13 +123,14 @@ export async function readPem(
   { platform, from }: { readonly platform: Platform; readonly from: string },
 ): Promise<string> {
   const bytes = await readFile(path, { platform, what: `the file ${path} (${from})` });
-  // Text around the keys may have any encoding, and a DER file is no text at all.
-  const pem = new TextDecoder(bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8")
-    .decode(bytes);
-  if (!pem.includes("-----BEGIN ")) {
-    throw new StartError(`The file ${path} (${from}) is not PEM: it has no line -----BEGIN …-----`);
+  const { looseFileText } = await import("../util/text_file.ts");
+  try {
+    const pem = looseFileText(bytes);
+    if (pem.includes("-----BEGIN ")) return pem;
+  } catch {
+    // A binary file, such as DER, gets the same error as any other text.
   }
-  return pem;
+  throw new StartError(`The file ${path} (${from}) is not PEM: it has no line -----BEGIN …-----`);
 }
 
 async function readFile(

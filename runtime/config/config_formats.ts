@@ -8,7 +8,7 @@ import type { Scalar } from "yaml";
 import { messageOf } from "../model/errors.ts";
 import { isObject } from "../model/record/record.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
-import { fileJson, fileText, pastedIn } from "../util/text_file.ts";
+import { fileJson, pastedIn, settingsText } from "../util/text_file.ts";
 import { UsageError } from "./usage_error.ts";
 
 /** A config file. */
@@ -63,16 +63,12 @@ export async function parseConfig(
   const unreadable = (why: string) => new UsageError(`Cannot read ${what}: ${why}`);
   const format = /\.ya?ml$/i.test(path) ? "YAML" : /\.toml$/i.test(path) ? "TOML" : "JSON";
   const parse = await parserOf(format, `Reading ${what}`);
-  let text: string | undefined;
+  const text = settingsText(bytes, unreadable);
   let readings: Readings;
   try {
-    readings = parse(text = fileText(bytes));
+    readings = parse(text);
   } catch (error) {
-    throw unreadable(
-      text === undefined
-        ? `${messageOf(error)}. Save it as UTF-8`
-        : `it is not ${format}: ${messageOf(error)}`,
-    );
+    throw unreadable(`it is not ${format}: ${messageOf(error)}`);
   }
   const [values, texts] = readings;
   if (isObject(values) && isObject(texts)) return { values, texts };

@@ -9,6 +9,8 @@
 import { TRACE_PAYLOADS } from "../model/span.ts";
 import { PARENT_TERMINAL } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
+import { STOP_FILE } from "../system/stop_file.ts";
+import { UNDER_DEV } from "../system/under_dev.ts";
 import { distance } from "../util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";
 
@@ -20,6 +22,9 @@ const PREFIX = "MUON_";
 /** Matches the flags of the `muon` command that variables can set: those that configure a server. */
 export const COMMAND_VARIABLES: RegExp =
   /^(?:api|web|sidecar|healthcheck|proxy|mcp|bot|slack|discord|enable|stats)_/;
+
+/** The variables that the `muon` command sets for the processes that it starts, besides those of flags. */
+const SET_BY_MUON: readonly string[] = [PARENT_TERMINAL, STOP_FILE, TRACE_PAYLOADS, UNDER_DEV];
 
 /** Matches the settings that only tests and their tools read. */
 const TEST_SETTINGS = /^(?:test_.*|seed|mutate|require_backends)$/;
@@ -35,7 +40,7 @@ const environments = new WeakMap<Variables, TrackedVariables>();
 /** An environment that remembers which variables were asked for. Each unknown variable is reported once. */
 export class TrackedVariables implements Variables {
   readonly #source: Variables;
-  readonly #known = new Set<string>([...Object.keys(FLAGS).map(variableOf), PARENT_TERMINAL, TRACE_PAYLOADS]);
+  readonly #known = new Set<string>([...Object.keys(FLAGS).map(variableOf), ...SET_BY_MUON]);
   readonly #reported = new Set<string>();
 
   private constructor(source: Variables) {

@@ -28,6 +28,18 @@ function reading(name: string): Resource<string> {
   return { name, open: ({ setting }) => setting(name) };
 }
 
+test("the variables that the muon command sets for its processes are not reported", async () => {
+  const { service, reports } = processWith([
+    "MUON_UNDER_DEV",
+    "MUON_PARENT_STOP_FILE",
+    "MUON_PARENT_TERMINAL",
+  ]);
+  await using shop = service();
+  await shop.start();
+  await shop.stop();
+  assert.deepEqual(reports(), []);
+});
+
 test("a misspelt variable gets a warning at the start, and another unknown variable a line after a minute", async () => {
   const { service, reports, clock } = processWith([
     "MUON_BROKR",

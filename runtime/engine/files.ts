@@ -7,7 +7,7 @@
 import { messageOf } from "../model/errors.ts";
 import type { Platform } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
-import { text } from "../util/bytes.ts";
+import { settingsText } from "../util/text_file.ts";
 
 /** What an engine reads its variables and files from. */
 export type Environment = Pick<Platform, "env" | "files" | "tlsFaults">;
@@ -28,7 +28,7 @@ export async function readNamedFile(
     throw problem(messageOf(error).replaceAll(path, "…"));
   });
   if (bytes === undefined) throw problem("it does not exist");
-  return text(bytes);
+  return settingsText(bytes, problem);
 }
 
 /** Returns the text of the file that a variable names, or `undefined` if it is not set. */

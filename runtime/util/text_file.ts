@@ -28,12 +28,39 @@ export function encodingOf([a, b, c, d]: Uint8Array): "utf-8" | "utf-16le" | "ut
 export function fileText(bytes: Uint8Array): string {
   const encoding = encodingOf(bytes);
   try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes).replaceAll(/\r\n?/g, "\n");
+    return decode(bytes, { fatal: true });
   } catch {
-    const loose = new TextDecoder(encoding).decode(bytes);
+    const loose = looseFileText(bytes);
     const line = lineAt(loose, loose.indexOf("\ufffd"));
     throw new SyntaxError(`line ${line} is not ${encoding.slice(0, 6).toUpperCase()}`);
   }
+}
+
+/**
+ * Decodes a config file or a secret, as {@link fileText} does.
+ *
+ * @param unreadable Makes the error from a reason, which goes on from "Cannot read FILE: " and says what to do.
+ */
+export function settingsText(bytes: Uint8Array, unreadable: (why: string) => Error): string {
+  try {
+    return fileText(bytes);
+  } catch (error) {
+    throw unreadable(`${(error as Error).message}. Save it as UTF-8`);
+  }
+}
+
+/**
+ * Decodes a file whose comments may have any encoding, such as a PEM file. It differs from {@link fileText} only in that
+ * invalid bytes become U+FFFD.
+ *
+ * @throws {SyntaxError} If it is UTF-32.
+ */
+export function looseFileText(bytes: Uint8Array): string {
+  return decode(bytes, { fatal: false });
+}
+
+function decode(bytes: Uint8Array, options: { readonly fatal: boolean }): string {
+  return new TextDecoder(encodingOf(bytes), options).decode(bytes).replaceAll(/\r\n?/g, "\n");
 }
 
 /**

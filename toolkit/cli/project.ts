@@ -7,6 +7,7 @@
 import { readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
+import { looseText } from "../../runtime/util/bytes.ts";
 import { parseValue, UsageError } from "../process/command_line.ts";
 import { fileReason } from "../process/file_error.ts";
 
@@ -28,25 +29,50 @@ export async function namespaceHere(): Promise<string | undefined> {
  * Returns the namespace in the nearest `muon.json`, in a folder or above it. Its other entries count only if
  * `--config_file` names it.
  *
- * @throws {UsageError} If the file cannot be read, if the namespace is invalid, or if the file mentions one and is no JSON.
+ * @throws {UsageError} As {@link projectEntry}, and if the namespace is invalid.
  */
 export async function projectNamespace(folder: string): Promise<string | undefined> {
   const path = join(folder, PROJECT_FILE);
-  const text = await readFile(path, "utf8").catch(async (error): Promise<undefined> => {
-    // A folder that this user cannot enter is not the user's project.
-    const isThere = await stat(path).then((found) => found.isFile(), () => false);
-    if (isThere) throw new UsageError(`Cannot read the namespace in ${path}: ${fileReason(error)}`);
-  });
-  if (text === undefined) {
+  if (!await isFile(path)) {
     return dirname(folder) === folder ? undefined : await projectNamespace(dirname(folder));
   }
-  if (!text.includes('"namespace"')) return undefined;
-  let namespace: unknown;
-  try {
-    ({ namespace } = JSON.parse(text.trim()));
-  } catch (error) {
-    throw new UsageError(`${path} is not JSON: ${(error as Error).message}`);
-  }
+  const namespace = await projectEntry(path, "namespace");
   if (typeof namespace !== "string") return undefined;
   return parseValue("namespace", [namespace], `"namespace" in ${path}`) as string | undefined;
+}
+
+/**
+ * Returns an entry of a `muon.json`, which is read as a config file; `undefined` if there is no such file or entry.
+ *
+ * @throws {UsageError} If the file cannot be read, or has a fault that concerns this entry.
+ */
+export async function projectEntry(path: string, key: string): Promise<unknown> {
+  if (!await isFile(path)) return undefined;
+  const bytes = await readFile(path).catch((error) => {
+    throw new UsageError(`Cannot read ${path}: ${fileReason(error)}`);
+  });
+  const { parseConfig } = await import("../../runtime/config/config_formats.ts");
+  return await parseConfig(bytes, { path, what: path }).then(({ values }) => values[key], (fault) => {
+    // Every command in and below the folder reads the file, so a fault elsewhere in it must not stop them.
+    const text = looseText(bytes);
+    if (!new RegExp(`\\b${key}\\W?\\s*:|"${key}"`).test(text.replaceAll("\0", ""))) return undefined;
+    const entry = intactEntry(text, key);
+    if (entry === undefined) throw fault;
+    return entry.value;
+  });
+}
+
+/** Reads an entry of JSON that has invalid bytes in other entries, or invisible characters around it. */
+function intactEntry(text: string, key: string): { readonly value: unknown } | undefined {
+  try {
+    const value: unknown = JSON.parse(text.trim())[key];
+    return JSON.stringify([value]).includes("\ufffd") ? undefined : { value };
+  } catch {
+    return undefined;
+  }
+}
+
+/** A folder that this user cannot enter is not the user's project. */
+function isFile(path: string): Promise<boolean> {
+  return stat(path).then((found) => found.isFile(), () => false);
 }

@@ -5,14 +5,13 @@
  * @module
  */
 
-import { readFile } from "node:fs/promises";
 import process from "node:process";
 import type { OwnFlags } from "../../plugin.ts";
 import { variableOf } from "../../runtime/config/unknown_variables.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { didYouMean } from "../../runtime/util/suggest.ts";
 import { FLAGS, UsageError } from "../process/command_line.ts";
-import { PROJECT_FILE } from "./project.ts";
+import { PROJECT_FILE, projectEntry } from "./project.ts";
 
 /** The key for the command's words. Each other key is a flag. */
 const FILES = "files";
@@ -79,13 +78,6 @@ export async function projectFiles(command: string): Promise<readonly string[]> 
 }
 
 async function sectionOf(command: string): Promise<Readonly<Record<string, unknown>>> {
-  // The search for the namespace reports a file that cannot be read.
-  const text = await readFile(PROJECT_FILE, "utf8").catch(() => "");
-  if (!text.includes(`"${command}"`)) return {};
-  try {
-    const section: unknown = JSON.parse(text.trim())[command];
-    return isObject(section) ? section as Record<string, unknown> : {};
-  } catch (error) {
-    throw new UsageError(`${PROJECT_FILE} is not JSON: ${(error as Error).message}`);
-  }
+  const section = await projectEntry(PROJECT_FILE, command);
+  return isObject(section) ? section as Record<string, unknown> : {};
 }

@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import { readFile } from "node:fs/promises";
 import type { Logger } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { encodingOf } from "../../runtime/util/text_file.ts";
+import { looseFileText } from "../../runtime/util/text_file.ts";
 import { listOf } from "../process/flag_list.ts";
 import { OptionError } from "../process/option_error.ts";
 import { methodPatterns } from "../inspect/exposure.ts";
@@ -83,10 +83,9 @@ export async function openKeys(
   };
 }
 
-/** A comment in an unknown encoding is no reason to refuse all keys, so this is less strict than `fileText`. */
+/** A comment in an unknown encoding is no reason to refuse all keys. */
 async function readText(path: string): Promise<string> {
-  const bytes = await readFile(path);
-  return new TextDecoder(encodingOf(bytes)).decode(bytes);
+  return looseFileText(await readFile(path));
 }
 
 /** Returns the keys by their hash. It skips a wrong line, after passing its error to `wrong`. */
@@ -97,7 +96,7 @@ function parseKeys(
 ): ReadonlyMap<string, ApiKey> {
   const keys = new Map<string, ApiKey>();
   const firstLines = new Map<string, number>();
-  for (const [at, line] of text.split(/\r\n?|\n/).map((one) => one.trim()).entries()) {
+  for (const [at, line] of text.split("\n").map((one) => one.trim()).entries()) {
     if (line === "" || line.startsWith("#")) continue;
     const [, name, digits = "", single, double, bare, scopes] = KEY_LINE.exec(line) ?? [];
     const patterns = single ?? double ?? bare ?? "*";

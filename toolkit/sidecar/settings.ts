@@ -9,7 +9,7 @@ import { advertisedAddress, type CommandLine, isLoopback, parseAddress } from ".
 import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
-import { fileJson, fileText } from "../../runtime/util/text_file.ts";
+import { fileJson, settingsText } from "../../runtime/util/text_file.ts";
 import { fileReason } from "../process/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsOf } from "./openapi.ts";
@@ -97,11 +97,15 @@ export async function readProgramSettings(
 }
 
 async function readDocument(file: string): Promise<unknown> {
-  let text: string | undefined;
+  const unreadable = (why: string): Error =>
+    wrongUse(`Cannot read ${file}: ${why}`, "--sidecar_describe openapi.json");
+  const bytes = await readFile(file).catch((error) => {
+    throw unreadable(fileReason(error));
+  });
+  const text = settingsText(bytes, unreadable);
   try {
-    return fileJson(text = fileText(await readFile(file)));
+    return fileJson(text);
   } catch (error) {
-    const reason = `${text === undefined ? "" : "it is not JSON: "}${fileReason(error as Error)}`;
-    throw wrongUse(`Cannot read ${file}: ${reason}`, "--sidecar_describe openapi.json");
+    throw unreadable(`it is not JSON: ${(error as Error).message}`);
   }
 }

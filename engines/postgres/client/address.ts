@@ -6,7 +6,7 @@
  */
 
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { settingsText } from "../../../runtime/util/text_file.ts";
 import { type AddressForm, hostAndPort, parseAddress } from "../../../runtime/engine/address.ts";
 import { type Environment, readNamedFile } from "../../../runtime/engine/files.ts";
 import { rotating, rotatingCertificates, withCertificates } from "../../../runtime/engine/rotation.ts";
@@ -321,7 +321,8 @@ async function fileOf(
       const reason = withCure(cause, `let this user read the file, or name another with ${setting}`);
       throw new StartError(`Cannot read PostgreSQL's file ${path}: ${reason}`, { cause });
     });
-    if (bytes !== undefined) return text(bytes);
+    if (bytes === undefined) continue;
+    return settingsText(bytes, (why) => new StartError(`Cannot read PostgreSQL's file ${path}: ${why}`));
   }
 }
 
@@ -334,7 +335,7 @@ function defaultPaths(setting: keyof typeof FILES, platform: Environment): reado
 
 /** Returns the password of the first line `host:port:database:user:password` that fits. */
 function passwordIn(file: string | undefined, wanted: readonly (string | undefined)[]): string | undefined {
-  for (const line of file?.split(/\r?\n/) ?? []) {
+  for (const line of file?.split("\n") ?? []) {
     const fields = [...`${line}:`.matchAll(/((?:\\.|[^:\\])*):/g)].map(([, field]) => field!);
     const plain = fields.map((field) => field.replaceAll(/\\(.)/g, "$1"));
     if (fields.length > 4 && wanted.every((value, at) => fields[at] === "*" || plain[at] === value)) {

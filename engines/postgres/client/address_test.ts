@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { seeded } from "../../../runtime/system/random.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { readPostgresAddress } from "./address.ts";
+import { savedForms } from "../../../tests/support/saved_forms.ts";
 import { systemError } from "../../../tests/support/systems.ts";
 
 const FILES = { "/ca.pem": "CA", "/home/.pgpass": "# why\nother:*:*:*:no\nh:5432:db:u:a\\:b\n*:*:*:*:any" };
@@ -106,6 +107,20 @@ test("what muon cannot do is refused, without the password", async () => {
 test("on Windows, the files of libpq are below APPDATA", async () => {
   FILES["C:/postgresql/pgpass.conf"] = "*:*:*:*:windows\r\n";
   assert.match(JSON.stringify(await first("u@h/db", { APPDATA: "C:" })), /"windows"/);
+});
+
+test("the password file may have each encoding of a config file", async () => {
+  const withFile = (bytes) => {
+    const files = { read: (path) => Promise.resolve(path === "/home/.pgpass" ? bytes : undefined) };
+    return readPostgresAddress("u@h/db", { platform: { env: (name) => ({ HOME: "/home" })[name], files } });
+  };
+  for (const [form, bytes] of savedForms("h:*:*:u:café\n*:*:*:*:other\n")) {
+    assert.match(JSON.stringify((await withFile(bytes)).servers[0].attempts[0]), /"café"/, form);
+  }
+  await assert.rejects(
+    withFile(Uint8Array.of(0x23, 0xe9)),
+    /\.pgpass: line 1 is not UTF-8\. Save it as UTF-8/,
+  );
 });
 
 test("a default file that cannot be read does not count as missing", async () => {

@@ -103,6 +103,7 @@ test("muon dev replaces a service without losing a call, keeps it if the new one
   while ((answer = await version()) !== 6) assert.equal(answer, 3);
 
   assert.equal(await muon.stop("SIGINT"), 130, muon.stderr);
+  assert.doesNotMatch(muon.stderr, /MUON_/, "the variables that muon dev sets are known to its processes");
   assert.equal(new Set(pids).size, 5);
   for (const pid of pids) assert.throws(() => process.kill(pid, 0), `process ${pid} still runs`);
 });

@@ -13,7 +13,7 @@ import { PARENT_TERMINAL } from "../../../runtime/system/log.ts";
 import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
 import { inheritedVariables } from "./env_files.ts";
-import { UNDER_DEV } from "../../gateway/static/folder.ts";
+import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
 
 /** How muon, the runtimes and their debuggers say that a port is taken. */
 const PORT_TAKEN = /EADDRINUSE|AddrInUse|(?:address is|address already|port \d+) in use/i;

@@ -9,7 +9,8 @@ import { getMimeType, mimes } from "hono/utils/mime";
 import type { Stats } from "node:fs";
 import { withConditions } from "../../../runtime/rest/conditional.ts";
 import { type ByteRange, withRange } from "../../../runtime/rest/ranges.ts";
-import { type Folder, FORBIDDEN_NAME, UNDER_DEV } from "./folder.ts";
+import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
+import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
 
 /** A file that may be served. */
 interface Entry {

@@ -15,6 +15,3 @@ export const FORBIDDEN_NAME: RegExp = /^\.(?!well-known$)|[/\\:\0]/;
  * is no such file.
  */
 export type Folder = (names: readonly string[], asked: Unrouted) => Promise<BareAnswer | undefined>;
-
-/** The variable that `muon dev` sets for its processes. There, a page may be built after the start. */
-export const UNDER_DEV = "MUON_UNDER_DEV";

@@ -1,0 +1,29 @@
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { test } from "node:test";
+import { savedForms } from "../../tests/support/saved_forms.ts";
+import { readPem } from "../config/config_file.ts";
+import { readNamedFile } from "./files.ts";
+
+const PEM = "Café\n-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
+const having = (bytes) => ({ files: { read: () => Promise.resolve(bytes) } });
+
+test("files of secrets and certificates may have each encoding of a config file", async () => {
+  for (const [form, bytes] of savedForms(PEM)) {
+    assert.equal(await readNamedFile("/ca", { setting: "ca", platform: having(bytes) }), PEM, form);
+    assert.equal(await readPem("/ca", { from: "--tls_ca_file", platform: having(bytes) }), PEM, form);
+  }
+});
+
+test("a secret in another encoding is refused with its line, and the text around a flag's PEM is not", async () => {
+  const platform = having(Buffer.from(PEM, "latin1"));
+  await assert.rejects(readNamedFile("/token", { setting: "TOKEN_FILE", platform }), {
+    name: "StartError",
+    message: "Cannot read the file that TOKEN_FILE names: line 1 is not UTF-8. Save it as UTF-8",
+  });
+  assert.match(await readPem("/ca", { from: "--tls_ca_file", platform }), /^-----BEGIN /m);
+  await assert.rejects(
+    readPem("/ca", { from: "--tls_ca_file", platform: having(new Uint8Array(8)) }),
+    /is not PEM/,
+  );
+});

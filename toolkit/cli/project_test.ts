@@ -1,0 +1,57 @@
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { parseConfig } from "../../runtime/config/config_formats.ts";
+import { savedForms } from "../../tests/support/saved_forms.ts";
+import { projectEntry, projectNamespace } from "./project.ts";
+
+async function project(content) {
+  const folder = await mkdtemp(join(tmpdir(), "muon-project-"));
+  const path = join(folder, "muon.json");
+  await writeFile(path, content);
+  return { folder, path, [Symbol.asyncDispose]: () => rm(folder, { recursive: true }) };
+}
+
+test("muon.json may have each encoding of a config file", async () => {
+  for (const [form, bytes] of savedForms('{\n"namespace": "shop",\n"dev": { "files": ["café.ts"] }\n}\n')) {
+    await using saved = await project(bytes);
+    assert.equal(await projectNamespace(saved.folder), "shop", form);
+    assert.deepEqual(await projectEntry(saved.path, "dev"), { files: ["café.ts"] }, form);
+  }
+});
+
+test("a malformed muon.json gives the error of a config file", async () => {
+  for (
+    const bytes of [
+      Buffer.from('{\n"namespace": "shop",\n}'),
+      Buffer.from('\ufeff// ours\n{ "namespace": "shop" }', "utf16le"),
+      Buffer.from("{ namespace: 'shop' }"),
+      Buffer.from("{ “namespace”: “shop” }"),
+      Buffer.from('{ "namespace": "café" }', "latin1"),
+      Buffer.from([...'{ "namespace": "shop" }'].join("\0\0\0") + "\0\0\0"),
+    ]
+  ) {
+    await using saved = await project(bytes);
+    const { path } = saved;
+    const { name, message } = await parseConfig(bytes, { path, what: path }).catch((error) => error);
+    await assert.rejects(projectNamespace(saved.folder), { name, message }, String(bytes));
+  }
+});
+
+test("a fault in muon.json that does not concern an entry is no error", async () => {
+  for (
+    const [content, namespace] of [
+      [Buffer.from('{ "namespace": "shop", "owner": "René" }', "latin1"), "shop"],
+      ['{ "namespace": "shop" }\u00a0', "shop"],
+      ['// no namespace here\n{ "registry": "memory" }', undefined],
+      ["", undefined],
+      ["[]", undefined],
+    ]
+  ) {
+    await using saved = await project(content);
+    assert.equal(await projectNamespace(saved.folder), namespace);
+  }
+});
