@@ -147,8 +147,6 @@ function wranglerOf(name: string): string {
   "compatibility_flags": ["nodejs_compat"],
   // main.ts starts a server only in a process.
   "define": { "import.meta.main": "false" },
-  // A stream of a method with allow(…) ends when its token expires.
-  "vars": { "MUON_AUTH_EXPIRED_STREAMS": "end" },
   // For kv, table, lock and @Every.
   "durable_objects": { "bindings": [{ "name": "MUON", "class_name": "MuonObject" }] },
   "migrations": [{ "tag": "muon", "new_sqlite_classes": ["MuonObject"] }],
@@ -210,7 +208,8 @@ import web from "./web.ts";
 const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
 
-@Service("${name}", { version: "0.1.0"${handler} })
+// The edition turns on safe defaults. Give it to each service that you add.
+@Service("${name}", { edition: 2027, version: "0.1.0"${handler} })
 export class ${type} {
   @Method({ input: HelloRequest, output: HelloReply, readOnly: true, description: "Greets by name"${http} })
   hello({ name }: z.infer<typeof HelloRequest>) {
@@ -218,11 +217,8 @@ export class ${type} {
   }
 }
 
-// A stream of a method with allow(…) ends when its token expires.
-const settings = { auth_expired_streams: "end" };
-
 // With --public_address 127.0.0.1:8080, this process serves the site itself.
-if (import.meta.main) await createService({ namespace: project.namespace, settings, web }).handle(${type}).run();
+if (import.meta.main) await createService({ namespace: project.namespace, web }).handle(${type}).run();
 `,
     "main_test.ts": `import assert from "node:assert/strict";
 import { test } from "node:test";
