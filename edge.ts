@@ -6,9 +6,9 @@
  * import { edge, Method, Service } from "@muon/muon/edge";
  * import * as z from "zod";
  *
- * @Service("greeter", { version: "1.0.0" })
+ * @Service("greeter", { edition: 2027, version: "1.0.0" })
  * class Greeter {
- *   @Method({ input: z.object({ name: z.string() }), output: z.object({ greeting: z.string() }) })
+ *   @Method({ input: z.object({ name: z.string() }), http: "GET /hello/:name" })
  *   hello({ name }: { name: string }) {
  *     return { greeting: `Hello ${name}` };
  *   }

@@ -26,7 +26,7 @@ const signals = { cancel: z.null() };
 type BillingFlow = Flow<typeof signals>;
 const customer = allow("customer");
 
-@Service("billing", { uses: [events, settings] })
+@Service("billing", { edition: 2027, uses: [events, settings] })
 export class Billing {
   @Method({ input: Start, http: "POST /subscription", idempotent: true, interceptors: [customer] })
   async start(input: Input<typeof Start>, ctx: Context): Promise<void> {
@@ -47,13 +47,7 @@ export class Billing {
   }
 
   /** The id of a run is its account. The run is kept for good, so that nobody gets a second trial. */
-  @Workflow({
-    input: Start,
-    signals,
-    onFault: "block",
-    retention: Infinity,
-    interceptors: [allow("internal")],
-  })
+  @Workflow({ input: Start, signals, retention: Infinity, interceptors: [allow("internal")] })
   async subscription({ card }: Input<typeof Start>, flow: BillingFlow): Promise<void> {
     const type = await bill(flow, card);
     await announce(flow, "end", { type, until: null });

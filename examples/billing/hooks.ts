@@ -20,7 +20,7 @@ const Delivery = z.object({
 const customer = allow("customer");
 const ratePerCustomer = limit({ rate: 5, by: (_, { account }: Change) => account, shared: true });
 
-@Service("hooks", { uses: [db, settings] })
+@Service("hooks", { edition: 2027, uses: [db, settings] })
 export class Hooks {
   /** Returns the secret with which the customer checks signatures. */
   @Method({ input: Endpoint, output: z.string(), http: "PUT /webhook", interceptors: [customer] })
@@ -40,7 +40,7 @@ export class Hooks {
     return await ctx.use(db).select().from(deliveries).where(eq(deliveries.account, accountOf(ctx)!.id));
   }
 
-  @Subscribe(changed, { queue: "hooks", durable: true, interceptors: [ratePerCustomer] })
+  @Subscribe(changed, { queue: "hooks", interceptors: [ratePerCustomer] })
   async deliver(change: Change, ctx: Context) {
     const { account } = change;
     const [endpoint] = await ctx.use(db).select().from(endpoints).where(eq(endpoints.account, account));

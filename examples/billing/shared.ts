@@ -32,4 +32,4 @@ export const db: Resource<PostgresJsDatabase> = {
   name: "db",
   open: ({ use }) => drizzle({ client: use(sql) }),
 };
-export const events = outbox(db, { lane: "service" });
+export const events = outbox(db);

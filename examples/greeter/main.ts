@@ -6,7 +6,7 @@ export const userCreated = topic("user.created", z.object({ id: z.string() }));
 const HelloRequest = z.object({ name: z.string() });
 const HelloReply = z.object({ greeting: z.string() });
 
-@Service("greeter", { version: "1.0.0", metadata: { type: "helloworld" } })
+@Service("greeter", { edition: 2027, version: "1.0.0", metadata: { type: "helloworld" } })
 export class Greeter {
   @Method({ input: HelloRequest, output: HelloReply, idempotent: true })
   hello({ name }: z.infer<typeof HelloRequest>, _ctx: Context) {
@@ -18,7 +18,8 @@ export class Greeter {
     for (let n = 1; n <= to; n++) yield { n };
   }
 
-  @Subscribe(userCreated, { queue: "greeter" })
+  // A welcome may get lost, so this service also runs with a broker that stores nothing.
+  @Subscribe(userCreated, { queue: "greeter", durable: false })
   welcome({ id }: { id: string }, ctx: Context) {
     ctx.log.info("welcome", { id });
   }

@@ -5,7 +5,7 @@ import * as z from "zod";
 export const orderPlaced = topic("order.placed", z.object({ id: z.string(), total: z.number() }));
 type Order = { id: string; total: number };
 
-@Service("mailer", { version: "1.0.0" })
+@Service("mailer", { edition: 2027, version: "1.0.0" })
 export class Mailer {
   #sent: string[] = [];
 
@@ -21,11 +21,11 @@ export class Mailer {
   }
 }
 
-@Service("auditor", { version: "1.0.0" })
+@Service("auditor", { edition: 2027, version: "1.0.0" })
 export class Auditor {
   #total = 0;
 
-  @Subscribe(orderPlaced)
+  @Subscribe(orderPlaced, { everyNode: true })
   record({ total }: Order) {
     // Before 1.4.3, Bun cannot compile `this.#total += total` in a class with decorators.
     this.#total = this.#total + total;

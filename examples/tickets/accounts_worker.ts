@@ -2,4 +2,4 @@
 import { edge } from "@muon/muon/edge";
 import { accounts } from "./accounts.ts";
 
-export default edge(accounts(), { public: "routes" });
+export default edge(accounts());

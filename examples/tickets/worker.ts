@@ -5,7 +5,7 @@ import { bookings } from "./bookings.ts";
 import { catalog } from "./catalog.ts";
 import { payments } from "./payments.ts";
 
-const app = cloudflare([accounts(), catalog(), payments(), bookings()], { public: "routes" });
+const app = cloudflare([accounts(), catalog(), payments(), bookings()]);
 
 export default app;
 export const { internal, MuonObject } = app;

@@ -4,7 +4,8 @@
  * ```ts
  * import { deno } from "@muon/muon/deno";
  *
- * export default deno([Orders, Reports], { public: "routes" });
+ * // The classes have `edition: 2027`, so only their routes are public.
+ * export default deno([Orders, Reports]);
  * ```
  *
  * @module

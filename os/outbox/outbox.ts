@@ -142,7 +142,7 @@ export interface OutboxOptions {
  *
  * @example
  * ```ts
- * const events = outbox(sql);
+ * const events = outbox(sql); // For the `uses` of a class with `edition: 2027`.
  *
  * await ctx.use(sql).begin(async (tx) => {
  *   await tx`INSERT INTO orders VALUES (${order.id})`;

@@ -67,7 +67,7 @@ export const CACHE = { maxBytes: 16_777_216 } as const;
  *
  * @example
  * ```ts
- * @Method({ interceptors: [allow("*"), cached({ ttl: 30_000, invalidatedBy: [priceChanged] })] })
+ * @Method({ interceptors: [allow("*"), cached({ ttl: 30_000, by: () => "everyone", invalidatedBy: [priceChanged] })] })
  * ```
  */
 export function cached(options: CacheOptions): Interceptor {

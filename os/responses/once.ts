@@ -71,7 +71,7 @@ export const ONCE = {
  *
  * @example
  * ```ts
- * @Method({ input: Order, http: "POST /orders", interceptors: [allow("orders:write"), once()] })
+ * @Method({ input: Order, interceptors: [allow("orders:write"), once({ by: (ctx) => accountOf(ctx)!.id })] })
  * ```
  */
 export function once(options: OnceOptions = {}): Interceptor {

@@ -107,8 +107,8 @@ export interface Flow<S extends Signals = Record<never, never>> {
   /**
    * Does some work at least once, and records its output once.
    *
-   * @throws {MuonError} If the work fails with an error that is final, or has used up its attempts. With
-   * `onFault: "block"`, a fault blocks the run instead.
+   * @throws {MuonError} If the work fails with an error that is final, or has used up its attempts. With the
+   * edition or `onFault: "block"`, a fault blocks the run instead.
    */
   step<T>(
     name: string,

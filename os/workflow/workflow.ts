@@ -89,6 +89,7 @@ export interface WorkflowDecorator<I, O, S extends Signals, E> {
  *
  * @example
  * ```ts
+ * // In a class with `edition: 2027`:
  * @Workflow({ input: z.string() })
  * async trial(user: string, flow: Flow) {
  *   await flow.sleep("trial", 14 * 86_400_000);

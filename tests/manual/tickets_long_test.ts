@@ -1,4 +1,4 @@
-/** `examples/tickets` as binaries, on each registry and broker. Only variables choose them. */
+/** `examples/tickets` as binaries, on each registry, and each broker that keeps events. Only variables choose them. */
 // test: once
 // test: posix
 import { rename, rm } from "node:fs/promises";
@@ -36,7 +36,6 @@ const ENGINES = {
     ({ url, address }) => ({ MICRO_BROKER: url, ...emulatorVariables(address) }),
   ],
   "broker kafka": ["kafka", ({ url }) => ({ MICRO_BROKER: url })],
-  "broker nsq": ["nsq", ({ url }) => ({ MICRO_BROKER: url })],
   "broker postgres": ["postgres", ({ url }) => ({ MICRO_BROKER: url })],
   "broker redis": ["redis", ({ url }) => ({ MICRO_BROKER: url })],
   "broker and transport rabbitmq": ["rabbitmq", ({ url }) => ({ MICRO_BROKER: url, MICRO_TRANSPORT: url })],
@@ -56,7 +55,6 @@ async function inDns(server) {
   await server.restart();
   return (program) => ({
     MICRO_REGISTRY: `${server.url.replace("{service}", "{service}.{namespace}")}&services=${SERVICES}`,
-    MICRO_BROKER: "sqlite",
     ...program !== "muon" && { MICRO_SERVER_ADDRESS: `127.0.0.1:${ports[SERVICES.indexOf(program)]}` },
   });
 }
@@ -81,6 +79,7 @@ for (const [name, [kind, prepare]] of Object.entries(ENGINES)) {
     const variables = await prepare(server);
     await bookTicket(project, (program) => ({
       MUON_NAMESPACE: "shop",
+      MICRO_BROKER: "sqlite",
       XDG_STATE_HOME: join(project.parent, kind),
       ...typeof variables === "function" ? variables(program) : variables,
     }));

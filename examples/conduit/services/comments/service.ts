@@ -30,7 +30,7 @@ const discussion = bind("discussion", (ctx) => {
 });
 
 /** The comments on articles. */
-@Service("comments", { uses: [comments, counters], forward: ["authorization"] })
+@Service("comments", { edition: 2027, uses: [comments, counters], forward: ["authorization"] })
 export class Comments {
   @Method({
     ...loginRequired,
@@ -53,7 +53,7 @@ export class Comments {
     return ctx.use(discussion).delete(comment, userOf(ctx));
   }
 
-  @Subscribe(articleDeleted, { queue: "comments", durable: true })
+  @Subscribe(articleDeleted, { queue: "comments" })
   clear({ slug }: { slug: string }, ctx: Context) {
     return ctx.use(repository).deleteOfArticle(slug);
   }

@@ -5,10 +5,10 @@ import * as z from "zod";
 
 const Note = z.object({ user: z.string(), text: z.string(), at: z.number() });
 const notes = table("notes", Note, { index: ["user"] });
-const queue = { queue: "notifications", durable: true, from: "first" } as const;
+const queue = { queue: "notifications", from: "first" } as const;
 
 /** Tells users about new followers and comments. A service as small as this needs no layers. */
-@Service("notifications", { uses: [notes] })
+@Service("notifications", { edition: 2027, uses: [notes] })
 export class Notifications {
   @Method({ ...loginRequired, http: "GET /api/notifications", output: z.array(Note) })
   list(_: void, ctx: CallContext) {
