@@ -1,0 +1,42 @@
+/** The manual follows the table of the edition, and teaches no option that the edition fills in. */
+// test: once
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { ROWS } from "../../runtime/model/edition.ts";
+import { sourcesOf } from "../../toolkit/cli/project_template.ts";
+import { pathsIn } from "../../tools/files.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+import { sectionOf } from "../../tools/site/pages.ts";
+import { snippetsOf } from "../support/snippets.ts";
+
+const read = (path: string): Promise<string> => readFile(join(ROOT, path), "utf8");
+
+test("the page on the edition has a line for each row", async () => {
+  const page = await read("docs/reference/edition.md");
+  // A table has two lines before its rows.
+  const linesIn = (heading: string) => sectionOf(page, heading)!.match(/^\|/gm)!.length - 2;
+  const questions = Object.values(ROWS).filter(({ asks }) => asks).length;
+  assert.equal(linesIn("What it fills in"), Object.keys(ROWS).length - questions);
+  // `once` and `cached` share a line.
+  assert.equal(linesIn("What it asks"), questions - 1);
+});
+
+test("the guides set the edition where it matters, and leave its defaults out", async () => {
+  const guides = (await pathsIn(join(ROOT, "docs/guides"))).map((name) => `docs/guides/${name}`);
+  const filledIn = /onFault: "block"|lane: "service"|, durable: true|auth_expired_streams|public: "routes"/;
+  const concerned = /@Workflow|@Subscribe|\b(?:once|cached|outbox|edge|cloudflare)\(/;
+  for (const page of ["README.md", ...guides]) {
+    for (const { code, line } of snippetsOf(await read(page))) {
+      assert.doesNotMatch(code, filledIn, `${page}:${line}`);
+      if (code.includes("@Service(") && concerned.test(code)) {
+        assert.match(code, /edition: /, `${page}:${line}`);
+      }
+    }
+  }
+});
+
+test("a new project has the edition", () => {
+  assert.match(sourcesOf("hello")["main.ts"]!, /@Service\("hello", \{ edition: 2027,/);
+});
