@@ -20,6 +20,7 @@ import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
 import { fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
+import { warnOfNames } from "../runtime/util/suggest.ts";
 import { binaryMarshal } from "./binary.ts";
 import { fileOf, registryOf } from "./files.ts";
 import { jsonSchemaOf } from "./json_schema.ts";
@@ -55,6 +56,7 @@ export interface MessageSchema<D extends DescMessage>
  */
 export function message<D extends DescMessage>(desc: D, options?: MessageOptions): MessageSchema<D>;
 export function message(desc: DescMessage, options: MessageOptions = {}): MessageSchema<DescMessage> {
+  warnOfNames(options, { names: ["types"], of: "message" });
   if (desc?.kind !== "message") {
     throw new TypeError(
       `message takes a schema from a *_pb.ts file of protobuf-es 2, such as UserSchema: current value is ${

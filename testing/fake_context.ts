@@ -12,6 +12,7 @@ import { isOnlyBound } from "../runtime/model/resource.ts";
 import { BEARER, tokenScheme } from "../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../runtime/model/trace.ts";
 import { SILENT } from "../runtime/system/logger.ts";
+import { warnOfNames } from "../runtime/util/suggest.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
 /** Options of {@link fakeContext}. Each member of a context replaces the fake's own. */
@@ -47,6 +48,42 @@ const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
  * ```
  */
 export function fakeContext(options: FakeContextOptions = {}): FakeContext {
+  // The options may be a copy of another fake, with its `published`.
+  warnOfNames(options, {
+    names: [
+      "published",
+      "metadata",
+      "resources",
+      "client",
+      "call",
+      "publish",
+      "cancelEvent",
+      "read",
+      "use",
+      "service",
+      "endpoint",
+      "eventId",
+      "uniqueEventId",
+      "eventAttempt",
+      "eventKey",
+      "eventHeaders",
+      "signal",
+      "stopping",
+      "deadline",
+      "remaining",
+      "peer",
+      "values",
+      "log",
+      "env",
+      "waitUntil",
+      "detach",
+      "setHeader",
+      "setHttpStatus",
+      "setTrailer",
+      "trail",
+    ],
+    of: "fakeContext",
+  });
   const { metadata, resources, ...members } = options;
   const { endpoint = "Test.Run", eventId } = options;
   const opened = new Map<Resource<unknown>, unknown>([[tokenScheme, BEARER], ...resources ?? []]);

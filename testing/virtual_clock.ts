@@ -5,6 +5,7 @@
  */
 
 import type { Clock, Timer, TimerOptions } from "../runtime/system/clock.ts";
+import { warnOfNames } from "../runtime/util/suggest.ts";
 import { type HeapTimer, TimerHeap } from "../runtime/util/timer_heap.ts";
 import { RealWork } from "./real_work.ts";
 import { realTurn } from "./turns.ts";
@@ -71,6 +72,7 @@ export class VirtualClock implements Clock {
       readonly waitForHandlers?: boolean;
     } = {},
   ) {
+    warnOfNames(options, { names: ["start", "settle", "waitForHandlers"], of: "VirtualClock" });
     this.#now = options.start ?? 1_700_000_000_000;
     this.#settle = options.settle ?? microtasks;
     this.#handlers = options.waitForHandlers ? new RealWork() : undefined;

@@ -20,6 +20,7 @@ import type {
   System,
 } from "../runtime/system/platform.ts";
 import { type Random, seeded } from "../runtime/system/random.ts";
+import { warnOfNames } from "../runtime/util/suggest.ts";
 import { EventLoop } from "./event_loop.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 import { MicrotaskTurns } from "./turns.ts";
@@ -65,6 +66,10 @@ export interface VirtualSystem extends System {
  * ```
  */
 export function createVirtualSystem(options: VirtualSystemOptions = {}): VirtualSystem {
+  warnOfNames(options, {
+    names: ["clock", "seed", "network", "files", "env", "args", "hostname", "pid", "terminal"],
+    of: "createVirtualSystem",
+  });
   const { clock = new VirtualClock(), seed = 1 } = options;
   return {
     clock,

@@ -14,6 +14,7 @@ import { tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { recordsOf } from "../nodes/places.ts";
 import { deepFreeze } from "../freeze.ts";
@@ -211,12 +212,14 @@ export class Authenticator implements Auth, Disposable {
   }
 
   async issue(account: NewAccount, options?: IssueOptions): Promise<string> {
+    warnOfNames(options, { names: ["ttl"], of: "auth.issue" });
     const chosen = await this.#context.use(provider);
     if (chosen.issue === undefined) throw unsupported("issue tokens");
     return await chosen.issue(account, options);
   }
 
   async revoke(token: string, options?: AuthorOptions): Promise<void> {
+    warnOfNames(options, { names: ["author"], of: "auth.revoke" });
     const chosen = await this.#context.use(provider);
     if (chosen.revoke === undefined) throw unsupported("revoke tokens");
     await chosen.revoke(token, options);
@@ -245,6 +248,7 @@ export class Authenticator implements Auth, Disposable {
   }
 
   async setRule(given: Rule, options?: AuthorOptions): Promise<void> {
+    warnOfNames(options, { names: ["author"], of: "auth.setRule" });
     const rule = parseRule(given);
     await this.rules.change(rule.id, () => rule, options);
     // Programs set their rules before they register, so only the endpoint of a known service is checked.
@@ -255,6 +259,7 @@ export class Authenticator implements Auth, Disposable {
   }
 
   async deleteRule(id: string, options?: AuthorOptions): Promise<void> {
+    warnOfNames(options, { names: ["author"], of: "auth.deleteRule" });
     await this.rules.change(id, (): undefined => undefined, options);
   }
 

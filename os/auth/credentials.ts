@@ -11,6 +11,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { OWNER_PROOF, ownerProofs } from "../../runtime/system/owner_proof.ts";
 import { TokenSource } from "../../runtime/system/token_source.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
 import { provider, unsupported } from "./provider.ts";
 
@@ -65,7 +66,9 @@ export interface ServiceTokenOptions {
  * createService({ callInterceptors: [serviceToken("orders", { scopes: ["stock:write"] })] });
  * ```
  */
-export function serviceToken(id: string, { scopes = [], to }: ServiceTokenOptions = {}): Interceptor {
+export function serviceToken(id: string, options: ServiceTokenOptions = {}): Interceptor {
+  warnOfNames(options, { names: ["scopes", "to"], of: "serviceToken" });
+  const { scopes = [], to } = options;
   if (typeof id !== "string" || id === "") {
     throw new TypeError(`serviceToken needs the id of an account, as serviceToken("orders")`);
   }

@@ -6,6 +6,7 @@
 
 import { valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";
@@ -57,6 +58,7 @@ class StoreSessions implements Sessions {
   }
 
   async start(account: NewAccount, options?: IssueOptions): Promise<string> {
+    warnOfNames(options, { names: ["ttl"], of: "sessions.start" });
     const { clock, entropy } = this.#context.system;
     const signer = await this.#signer();
     const sid = newSid(entropy);
@@ -66,7 +68,9 @@ class StoreSessions implements Sessions {
     return token;
   }
 
-  async extend(token: string | undefined, { ttl, scopes, claims }: ExtendOptions = {}): Promise<string> {
+  async extend(token: string | undefined, options: ExtendOptions = {}): Promise<string> {
+    warnOfNames(options, { names: ["ttl", "scopes", "claims"], of: "sessions.extend" });
+    const { ttl, scopes, claims } = options;
     const signer = await this.#signer();
     if (token === undefined) throw invalidToken("it is missing");
     const old = await this.#context.use(authenticator).verify(token);
@@ -82,6 +86,7 @@ class StoreSessions implements Sessions {
   }
 
   async end(token: string | undefined, options?: AuthorOptions): Promise<void> {
+    warnOfNames(options, { names: ["author"], of: "sessions.end" });
     const signer = await this.#signer();
     const account = await signer.signedAccount(token);
     if (account === undefined) return;
@@ -90,7 +95,9 @@ class StoreSessions implements Sessions {
     else await signer.endSession(session, { ...options, atLeastUntil: await expiryOf(token!) });
   }
 
-  async endAll(id: string, { except, author }: EndAllOptions = {}): Promise<void> {
+  async endAll(id: string, options: EndAllOptions = {}): Promise<void> {
+    warnOfNames(options, { names: ["except", "author"], of: "sessions.endAll" });
+    const { except, author } = options;
     if (typeof id !== "string" || id === "") {
       throw new TypeError(`endAll needs the id of an account: current value is ${valueText(id)}`);
     }

@@ -7,6 +7,7 @@
 import { counted } from "../../runtime/client/detachment.ts";
 import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { checkName } from "../store/names.ts";
 import { LiveConfig } from "./live.ts";
 
@@ -53,8 +54,10 @@ export interface ConfigOptions {
 export function config<S extends StandardSchemaV1>(
   name: string,
   schema: S,
-  { secrets = [] }: ConfigOptions = {},
+  options: ConfigOptions = {},
 ): Resource<Config<S extends StandardSchemaV1<unknown, infer O> ? O : never>> {
+  warnOfNames(options, { names: ["secrets"], of: "config" });
+  const { secrets = [] } = options;
   checkName("config", name);
   const problem = schemaProblem({ schema }, "schema");
   if (problem !== undefined) throw new TypeError(`config("${name}"): ${problem}`);

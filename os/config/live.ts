@@ -10,6 +10,7 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { isSecret, redact, REDACTED } from "../../runtime/system/redact.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { isPlainObject } from "../freeze.ts";
 import { stores } from "../kv/stores.ts";
 import { isUnavailable } from "../store/kv.ts";
@@ -94,7 +95,8 @@ export class LiveConfig implements Disposable {
     return this.#current!.sources;
   }
 
-  async *watch({ signal }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<unknown, void> {
+  async *watch({ signal, ...others }: { readonly signal?: AbortSignal } = {}): AsyncGenerator<unknown, void> {
+    warnOfNames(others, { names: ["signal"], of: "config.watch" });
     let changed = Promise.withResolvers<void>();
     const wake = () => changed.resolve();
     await this.get();

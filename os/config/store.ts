@@ -9,6 +9,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { isPlainObject } from "../freeze.ts";
 import { Documents } from "../kv/documents.ts";
@@ -192,14 +193,18 @@ class KvConfigStore implements ConfigStore {
     );
   }
 
-  search({ limit = PAGE, ...range }: Parameters<ConfigStore["search"]>[0] = {}): Promise<StoredConfig[]> {
+  search(options: Parameters<ConfigStore["search"]>[0] = {}): Promise<StoredConfig[]> {
+    warnOfNames(options, { names: ["prefix", "after", "limit"], of: "configStore.search" });
+    const { limit = PAGE, ...range } = options;
     return this.#configs.list({ ...range, limit, keep: ({ values }) => !isEqual(values, {}) });
   }
 
   async auditLog(
     name: string,
-    { before, limit = PAGE }: Parameters<ConfigStore["auditLog"]>[1] = {},
+    options: Parameters<ConfigStore["auditLog"]>[1] = {},
   ): Promise<AuditEntry[]> {
+    warnOfNames(options, { names: ["before", "limit"], of: "configStore.auditLog" });
+    const { before, limit = PAGE } = options;
     checkLayer(name);
     return await this.#log.list({
       prefix: `${name}/`,
@@ -210,8 +215,9 @@ class KvConfigStore implements ConfigStore {
 
   async *watch(
     name: string,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<StoredConfig, void> {
+    warnOfNames(others, { names: ["signal"], of: "configStore.watch" });
     checkLayer(name);
     const key = `${BUCKET}/${name}`;
     const kv = await this.#store.use((kv) => Promise.resolve(kv));
@@ -225,9 +231,11 @@ class KvConfigStore implements ConfigStore {
 
   async #change(
     name: string,
-    { author, comment = "", version: expected }: ChangeOptions,
+    options: ChangeOptions,
     edit: (old: Tree) => Tree,
   ): Promise<StoredConfig> {
+    warnOfNames(options, { names: ["author", "comment", "version"], of: "a change of a config" });
+    const { author, comment = "", version: expected } = options;
     checkLayer(name);
     return await this.#store.turns.run(`${BUCKET}/${name}`, async () => {
       const found = await this.#configs.get(name);

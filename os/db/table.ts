@@ -11,6 +11,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import {
   type Bucket,
   BucketCore,
@@ -101,8 +102,10 @@ export interface TableOptions<T> {
 export function table<T extends object>(
   name: string,
   schema: StandardSchemaV1<unknown, T>,
-  { index = [], unique = [] }: TableOptions<NoInfer<T>> = {},
+  options: TableOptions<NoInfer<T>> = {},
 ): Resource<Table<T>> {
+  warnOfNames(options, { names: ["index", "unique"], of: "table" });
+  const { index = [], unique = [] } = options;
   checkName("table", name);
   checkSchema(name, schema);
   checkFields(`index of the table ${name}`, index, (field) => isField(listOf(field) ?? field));
@@ -297,7 +300,11 @@ export class TableCore extends BucketCore {
     }
   }
 
-  async *find(query: AnyQuery = {}, { onInvalid }: ScanOptions = {}): AsyncGenerator<Row<unknown>, void> {
+  async *find(
+    query: AnyQuery = {},
+    { onInvalid, ...others }: ScanOptions = {},
+  ): AsyncGenerator<Row<unknown>, void> {
+    warnOfNames(others, { names: ["onInvalid"], of: "table.find" });
     const { offset, ...compiled } = compile(this.#shared.name, query);
     if (!this.#shared.indexed) await this.#indexSoon();
     const now = () => this.#shared.context?.system.clock.now() ?? 0;

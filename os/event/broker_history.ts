@@ -13,6 +13,7 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { traceIdOf, TRACEPARENT } from "../../runtime/model/trace.ts";
 import { withoutCredentials } from "../../runtime/events/event_credentials.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import {
   checked,
   fields,
@@ -91,8 +92,10 @@ export class BrokerHistory implements EventHistory {
 
   async read(
     key: EventKey,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    options: { readonly signal?: AbortSignal } = {},
   ): Promise<EventRecord | undefined> {
+    warnOfNames(options, { names: ["signal"], of: "eventHistory.read" });
+    const { signal } = options;
     const { id, ...filter } = checked(EVENT_KEY, key, "key");
     for await (const record of this.#scan(filter, { follow: false, signal })) {
       if (record.id === id || record.uniqueId === id) return record;
@@ -103,8 +106,9 @@ export class BrokerHistory implements EventHistory {
 
   async *search(
     query: EventQuery | EventSetQuery,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
+    warnOfNames(others, { names: ["signal"], of: "eventHistory.search" });
     const { limit = Infinity, ...filter } = checked(EVENT_QUERY, query, "query");
     let count = 0;
     for await (const record of this.#find(filter, { follow: false, signal })) {
@@ -115,8 +119,9 @@ export class BrokerHistory implements EventHistory {
 
   async *stream(
     filter: EventFilter | EventSetFilter,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<EventRecord, void> {
+    warnOfNames(others, { names: ["signal"], of: "eventHistory.stream" });
     yield* this.#find(checked(EVENT_FILTER, filter, "filter"), { follow: true, signal });
   }
 

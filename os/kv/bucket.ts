@@ -15,6 +15,7 @@ import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/s
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { topicOf } from "../outbox/waiting_event.ts";
 import { checkKeeps, COMPLETE } from "../store/abilities.ts";
 import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_types.ts";
@@ -133,6 +134,7 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {
+    warnOfNames(options, { names: ["ttl", "keepTtl", "revision", "lease", "publish"], of: "bucket.set" });
     return this.#set({ key, value, isUpdate: false }, options);
   }
 
@@ -141,6 +143,7 @@ export class BucketCore implements Bucket<unknown> {
     change: (value: never) => unknown,
     options: Omit<WriteOptions, "revision"> = {},
   ): Promise<unknown> {
+    warnOfNames(options, { names: ["ttl", "keepTtl", "lease", "publish"], of: "bucket.update" });
     return await this.#options.store.turns.run(this.#key(key), async (waiting) => {
       const old = await this.entry(key);
       const changing = change(old?.value as never);
@@ -201,6 +204,7 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async delete(key: string, options: Omit<WriteOptions, "ttl"> = {}): Promise<void> {
+    warnOfNames(options, { names: ["revision", "keepTtl", "lease", "publish"], of: "bucket.delete" });
     const { revision } = options;
     await this.#commit(
       { key: this.#key(key), value: null, ...(revision === undefined ? {} : { revision }) },
@@ -216,9 +220,12 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   async *list(
-    { prefix = "", after, onInvalid }: ScanOptions & { readonly prefix?: string; readonly after?: string } =
-      {},
+    { prefix = "", after, onInvalid, ...others }: ScanOptions & {
+      readonly prefix?: string;
+      readonly after?: string;
+    } = {},
   ): AsyncGenerator<Entry<unknown>, void> {
+    warnOfNames(others, { names: ["prefix", "after", "onInvalid"], of: "bucket.list" });
     const { name, store } = this.#options;
     const options = { call: this.#call, after: after === undefined ? undefined : `${name}/${after}` };
     for await (const entry of store.list(this.#prefix(prefix), options)) {
@@ -229,8 +236,9 @@ export class BucketCore implements Bucket<unknown> {
 
   async *watch(
     which: string | { readonly prefix: string },
-    { signal: own, onInvalid }: ScanOptions & { readonly signal?: AbortSignal } = {},
+    { signal: own, onInvalid, ...others }: ScanOptions & { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<Change<unknown>, void> {
+    warnOfNames(others, { names: ["signal", "onInvalid"], of: "bucket.watch" });
     const { store } = this.#options;
     const only = typeof which === "string" ? this.#key(which) : undefined;
     const prefix = typeof which === "string" ? only! : this.#prefix(which?.prefix);

@@ -8,6 +8,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecordedLine } from "../../runtime/model/span.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { followLines } from "../nodes/follow_lines.ts";
 import { nameOf, recordsOf } from "../nodes/places.ts";
 import {
@@ -51,8 +52,9 @@ export class NodeLogs implements Logs {
 
   async *read(
     given?: LogQuery,
-    { signal }: { readonly signal?: AbortSignal } = {},
+    { signal, ...others }: { readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<LogBatch, void> {
+    warnOfNames(others, { names: ["signal"], of: "logs.read" });
     const query = checked(LOG_QUERY, given, "query");
     const { service, trace } = query;
     const records = () => recordsOf(this.#context.registry, { service, signal });

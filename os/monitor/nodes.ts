@@ -12,6 +12,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { askEach, nameOf, type Place, placesOf } from "../nodes/places.ts";
 import type { Monitor, NodeChange, NodeHealth, NodeStats, ServiceHealth } from "./monitor.ts";
 import { checkNode, type Finding, statsOf } from "./probe.ts";
@@ -87,8 +88,9 @@ export class NodeMonitor implements Monitor, AsyncDisposable {
   }
 
   async *watch(
-    { service, signal }: { readonly service?: string; readonly signal?: AbortSignal } = {},
+    { service, signal, ...others }: { readonly service?: string; readonly signal?: AbortSignal } = {},
   ): AsyncGenerator<NodeChange, void> {
+    warnOfNames(others, { names: ["service", "signal"], of: "monitor.watch" });
     await this.#begin();
     const changes = new PushIterator<NodeChange>({
       limit: 100_000,

@@ -22,6 +22,7 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
 import type {
   EmbeddedDatabase,
@@ -177,6 +178,7 @@ export function outbox(
   database: Resource<unknown>,
   options?: Partial<PostgresLayer<never>> & OutboxOptions,
 ): Resource<unknown> {
+  warnOfNames(options, { names: ["lane", "run"], of: "outbox" });
   const settings = settingsOf(options);
   const resource: Resource<Events> & LeavesRows = {
     name: "outbox",

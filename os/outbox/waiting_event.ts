@@ -24,6 +24,7 @@ import {
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 
 /** Header with the name of the service that has written an event. Like all headers of this form, it stays in the outbox. */
 export const WRITER_HEADER = "Micro-Outbox-Service";
@@ -105,6 +106,7 @@ export function encodeWaiting(
   },
 ): WaitingEvent {
   checkSingleTopic(topic.name);
+  warnOfNames(options, { names: ["id", "metadata", "key", "delay", "at"], of: "an event in an outbox" });
   const { use, brokerName, system: { clock, entropy } } = how.context;
   const now = Math.floor(clock.wall());
   const at = dueTime(options, now);

@@ -9,6 +9,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import { checkName, keyIn } from "../store/names.ts";
 import type { StoreCall } from "../kv/stores.ts";
@@ -40,7 +41,9 @@ export interface LockOptions {
  * await ctx.use(reports).set("today", report, { lease }); // Refused if the lock was lost meanwhile
  * ```
  */
-export function lock(name: string, { ttl = TTL.default }: LockOptions = {}): Resource<Lock> {
+export function lock(name: string, options: LockOptions = {}): Resource<Lock> {
+  warnOfNames(options, { names: ["ttl"], of: "lock" });
+  const { ttl = TTL.default } = options;
   checkName("lock", name);
   if (typeof ttl !== "number" || !(ttl >= TTL.min && ttl <= TTL.max)) {
     throw new RangeError(
@@ -92,7 +95,9 @@ class LockCore implements Lock {
     return new LockCore(this.#shared, { ...this.#claim, lock: keyIn(this.#claim.lock, key) });
   }
 
-  async acquire({ signal }: WaitOptions = {}): Promise<RenewedLease> {
+  async acquire(options: WaitOptions = {}): Promise<RenewedLease> {
+    warnOfNames(options, { names: ["signal"], of: "lock.acquire" });
+    const { signal } = options;
     const inherited = fencesOf(this.#claim.call);
     return this.#lease(await this.#shared.locks.wait(this.#claim, this.#until(signal)), inherited);
   }
@@ -109,6 +114,7 @@ class LockCore implements Lock {
   }
 
   async lead(work: (term: Lease) => unknown, options: WaitOptions = {}): Promise<void> {
+    warnOfNames(options, { names: ["signal"], of: "lock.lead" });
     if (typeof work !== "function") {
       throw new TypeError(`lead needs a function: current value is ${valueText(work)}`);
     }

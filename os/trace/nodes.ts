@@ -7,6 +7,7 @@
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecentRequest, Span } from "../../runtime/model/span.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { nameOf, recordsOf } from "../nodes/places.ts";
 import {
   linesOf,
@@ -44,7 +45,9 @@ export class NodeTraces implements Traces {
     this.#context = context;
   }
 
-  async read(id: string, { signal }: { readonly signal?: AbortSignal } = {}): Promise<Trace> {
+  async read(id: string, options: { readonly signal?: AbortSignal } = {}): Promise<Trace> {
+    warnOfNames(options, { names: ["signal"], of: "traces.read" });
+    const { signal } = options;
     checked(TRACE_KEY, { id }, "trace");
     const found: Recording[] = [];
     const unread = await this.#ask({ trace: id }, (part) => found.push(part), signal);
@@ -58,7 +61,9 @@ export class NodeTraces implements Traces {
     };
   }
 
-  async search(given?: TraceQuery, { signal }: { readonly signal?: AbortSignal } = {}): Promise<FoundTraces> {
+  async search(given?: TraceQuery, options: { readonly signal?: AbortSignal } = {}): Promise<FoundTraces> {
+    warnOfNames(options, { names: ["signal"], of: "traces.search" });
+    const { signal } = options;
     const { limit = 20, ...query } = checked(TRACE_QUERY, given, "query");
     let newest: readonly NodeSpan[] = [];
     const unread = await this.#ask({ what: ["calls", "spans"] }, (part) => {

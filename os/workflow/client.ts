@@ -14,6 +14,7 @@ import { MuonError, ofCall } from "../../runtime/model/errors.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
 import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { memberOf } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus } from "./flow.ts";
@@ -148,8 +149,9 @@ export function workflows<T>(
   const runOf = (
     workflow: string,
     id: string,
-    { account }: RunOptions = {},
+    { account, ...others }: RunOptions = {},
   ): FullWorkflowRun<unknown, Promise<unknown>, Record<string, undefined>> => {
+    warnOfNames(others, { names: ["account"], of: "a run" });
     const call = async (
       operation: WorkflowOperation,
       fields: object,
@@ -163,6 +165,7 @@ export function workflows<T>(
       cancel: async (options) => void await call("cancel", {}, options),
       resume: async (options) => void await call("resume", {}, options),
       retry: async (options) => {
+        warnOfNames(options, { names: ["signal", "timeout"], of: "retry" });
         const { retryAsOperator } = await outsideOfTime(
           caller.use(clockOfCaller),
           import("./inspect/operator_call.ts"),

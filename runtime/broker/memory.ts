@@ -9,6 +9,7 @@ import { MuonError } from "../model/errors.ts";
 import { outsideOfTime } from "../system/clock.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
+import { warnOfNames } from "../util/suggest.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
 import type {
   Broker,
@@ -214,6 +215,7 @@ export interface MemoryBroker extends Broker {
  * ```
  */
 export function createMemoryBroker(options: MemoryBrokerOptions): MemoryBroker {
+  warnOfNames(options, { names: ["system", "bus", "log", "policy", "maxMessage"], of: "createMemoryBroker" });
   return new Memory(options);
 }
 

@@ -35,6 +35,7 @@ import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";
+import { warnOfNames } from "../util/suggest.ts";
 import { withoutNull } from "../util/without_null.ts";
 import type { Parent } from "../server/server_call.ts";
 import { StatsTable } from "../model/stats_table.ts";
@@ -304,6 +305,7 @@ export class Publisher {
    * or does not fit the topic's schema.
    */
   read(topic: string | Topic, given: ReadOptions & RecordOptions = {}): AsyncIterable<StoredEvent<never>> {
+    warnOfNames(given, { names: ["from", "until", "follow", "signal", "tombstones", "raw"], of: "read" });
     const { broker } = this.#options;
     const options = withoutNull(given);
     const name = typeof topic === "string" ? topic : topic?.name;

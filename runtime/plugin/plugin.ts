@@ -10,7 +10,7 @@ import type { Caller } from "../model/context.ts";
 import { textOf } from "../model/errors.ts";
 import type { ResourceContext, ResourcePluginKind } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
-import { didYouMean } from "../util/suggest.ts";
+import { didYouMean, warnOfNames } from "../util/suggest.ts";
 import type { DialTlsOptions, System } from "../system/platform.ts";
 import type { Limits } from "../model/policy.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -155,6 +155,10 @@ export interface Plugin<K extends PluginKind = PluginKind, F extends OwnFlags = 
 export function definePlugin<const K extends PluginKind, const F extends OwnFlags = Record<never, never>>(
   definition: PluginDefinition<K, F>,
 ): Plugin<K, F> {
+  warnOfNames(definition, {
+    names: ["kind", "name", "flags", "takesAddress", "namespaces", "can", "create"],
+    of: "definePlugin",
+  });
   const problem = pluginProblem(definition);
   if (problem !== undefined) throw new TypeError(`definePlugin: ${problem}`);
   const { name, flags = {} as F } = definition;

@@ -4,6 +4,8 @@
  * @module
  */
 
+import { warnOfNames } from "../util/suggest.ts";
+
 /** A timer that can be cancelled. */
 export interface Timer {
   /** Cancels the timer; does nothing once it has fired. */
@@ -100,6 +102,7 @@ export function sleep(
   ms: number,
   options: TimerOptions & { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<void> {
+  warnOfNames(options, { names: ["background", "routine", "signal"], of: "sleep" });
   const { signal, background = false, routine } = options;
   return untilTimer(
     (done) => clock.after(ms, done, routine ? { background, routine } : { background }),

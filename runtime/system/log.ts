@@ -6,6 +6,7 @@
 
 import { isError, messageOf, textOf } from "../model/errors.ts";
 import { isoTime } from "../util/iso_time.ts";
+import { warnOfNames } from "../util/suggest.ts";
 import { mergeFields } from "./log_fields.ts";
 import { guardLogger, type LogLine } from "./log_guard.ts";
 import {
@@ -72,6 +73,7 @@ export interface LoggerOptions {
  * ```
  */
 export function lineLogger(write: (line: string) => void, options: LoggerOptions = {}): Logger {
+  warnOfNames(options, { names: ["level", "fields", "time", "now"], of: "lineLogger" });
   return logger(options, (line) => write(textLine(line, options)));
 }
 
@@ -88,6 +90,7 @@ export function lineLogger(write: (line: string) => void, options: LoggerOptions
  * ```
  */
 export function jsonLogger(write: (line: string) => void, options: LoggerOptions = {}): Logger {
+  warnOfNames(options, { names: ["level", "fields", "time", "now"], of: "jsonLogger" });
   return logger(options, (line) => write(jsonLine(line, options)));
 }
 

@@ -62,6 +62,39 @@ export function unknownOptionsOf(given: object, names: readonly string[]): Unkno
     .map((option) => ({ option, meant: nearest(option, names) }));
 }
 
+/** The most unknown options that a process looks at. A program may pass objects with any keys. */
+const MOST_SEEN = 1_000;
+const seenOptions = new Set<string>();
+
+/** Makes the compiler demand the names that a list lacks. */
+type Complete<T, Name> = [keyof T & string] extends [Name] ? unknown
+  : { readonly missing: Exclude<keyof T & string, Name> };
+
+/**
+ * Warns once on the console of each unknown option that is close to a known one. It is for functions that have always
+ * ignored unknown options, which may be the program's own; most of them run before there is a log. A new function refuses
+ * unknown options with `checkNames`.
+ *
+ * @param given The options. An instance of a class is not looked at, as a context may stand for `{ signal }`.
+ * @param known `of`: name of the function. `names`: all its options.
+ */
+export function warnOfNames<T extends object, const Name extends string>(
+  given: T | undefined,
+  { names, of }: { readonly names: readonly Name[]; readonly of: string } & Complete<T, NoInfer<Name>>,
+): void {
+  if (typeof given !== "object" || given === null || given.constructor?.name !== "Object") return;
+  for (const option of Object.keys(given)) {
+    if (
+      names.includes(option as Name) || seenOptions.size >= MOST_SEEN || seenOptions.has(`${of} ${option}`)
+    ) continue;
+    seenOptions.add(`${of} ${option}`);
+    const question = didYouMean(option, names);
+    if (question !== "") {
+      console.warn(`muon: the unknown option ${JSON.stringify(option)} of ${of} has no effect${question}`);
+    }
+  }
+}
+
 /**
  * Describes the first unknown name in an object, for an error message; `undefined` if all names are known.
  *

@@ -6,6 +6,7 @@
 
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
+import { warnOfNames } from "../../runtime/util/suggest.ts";
 import {
   type BareAnswer,
   type BareRequest,
@@ -110,6 +111,28 @@ export interface ListedGateway extends Gateway {
  * ```
  */
 export async function createGateway(options: GatewayOptions): Promise<ListedGateway> {
+  warnOfNames(options, {
+    names: [
+      "mesh",
+      "web",
+      "reconnectStreams",
+      "expose",
+      "expect",
+      "cors",
+      "corsFlag",
+      "details",
+      "limits",
+      "defaultTimeout",
+      "log",
+      "clock",
+      "handlers",
+      "changed",
+      "authorize",
+      "rate",
+      "trustedProxies",
+    ],
+    of: "createGateway",
+  });
   return await openGateway(options, {});
 }
 

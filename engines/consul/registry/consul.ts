@@ -17,6 +17,7 @@ import type { Registry } from "../../../runtime/registry/registry.ts";
 import { Skipped } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { ConsulClient } from "../client/consul.ts";
 import { ConsulWatches } from "../client/watches.ts";
 import { Agents } from "./agents.ts";
@@ -65,6 +66,10 @@ export interface ConsulRegistryOptions {
  * ```
  */
 export async function createConsulRegistry(options: ConsulRegistryOptions): Promise<Registry> {
+  warnOfNames(options, {
+    names: ["address", "namespace", "tls", "system", "stays", "log"],
+    of: "createConsulRegistry",
+  });
   const { address, namespace, tls, system, stays, log } = options;
   const client = await ConsulClient.open({
     address,

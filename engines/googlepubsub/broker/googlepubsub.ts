@@ -16,6 +16,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { Names, type PubSubAddress, pubSubAddress } from "./address.ts";
 import { PubSubLetters } from "./letters.ts";
 import { CODES, PubSubLink, type Subscription, unless } from "./link.ts";
@@ -78,6 +79,10 @@ export interface GooglePubSubBroker extends Broker {
 export async function createGooglePubSubBroker(
   options: GooglePubSubBrokerOptions,
 ): Promise<GooglePubSubBroker> {
+  warnOfNames(options, {
+    names: ["address", "namespace", "system", "log", "retry", "maxMessage", "lease"],
+    of: "createGooglePubSubBroker",
+  });
   const { system, log = SILENT, retry, maxMessage } = options;
   const address = pubSubAddress(options.address);
   checkLease(options.lease);

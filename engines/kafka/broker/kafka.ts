@@ -22,6 +22,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { DEFAULT_ADDRESS, type KafkaAddress, kafkaAddress } from "./address.ts";
 import { Births } from "./births.ts";
 import { Cluster, type Topic } from "./cluster.ts";
@@ -105,6 +106,22 @@ export interface KafkaBroker extends Broker {
  * ```
  */
 export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<KafkaBroker> {
+  warnOfNames(options, {
+    names: [
+      "address",
+      "namespace",
+      "clientId",
+      "token",
+      "tls",
+      "system",
+      "log",
+      "retention",
+      "retry",
+      "maxMessage",
+      "lease",
+    ],
+    of: "createKafkaBroker",
+  });
   const { tls, system, log = SILENT, retry, maxMessage } = options;
   const address = kafkaAddress(options.address ?? DEFAULT_ADDRESS);
   const clientId = address.clientId ?? options.clientId ?? "muon";

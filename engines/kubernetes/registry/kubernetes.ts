@@ -22,6 +22,7 @@ import type { Registry } from "../../../runtime/registry/registry.ts";
 import { Skipped } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import {
   KubernetesClient,
   type KubernetesObject,
@@ -76,6 +77,10 @@ export interface KubernetesRegistryOptions {
  * ```
  */
 export async function createKubernetesRegistry(options: KubernetesRegistryOptions): Promise<Registry> {
+  warnOfNames(options, {
+    names: ["address", "namespace", "system", "stays", "log"],
+    of: "createKubernetesRegistry",
+  });
   const { address, namespace, system, stays, log } = options;
   const client = await KubernetesClient.open({ address, system, stays, options: OPTIONS });
   return createFollowedRegistry(new KubernetesBackend(client, options), {

@@ -11,6 +11,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { text } from "../../../runtime/util/bytes.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
@@ -58,6 +59,7 @@ export interface NatsRegistryOptions {
  * ```
  */
 export function createNatsRegistry(options: NatsRegistryOptions): Registry {
+  warnOfNames(options, { names: ["nats", "namespace", "clock", "log", "poll"], of: "createNatsRegistry" });
   const { namespace, clock, log = SILENT, poll = POLL } = options;
   return createPolledRegistry(new NatsBackend({ ...options, log, poll }), { namespace, clock, log, poll });
 }

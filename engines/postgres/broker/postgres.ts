@@ -4,6 +4,7 @@
  * @module
  */
 
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/place.ts";
@@ -93,6 +94,10 @@ type Outgoing = ReturnType<typeof columnsOf> & { readonly topic: string };
  * ```
  */
 export async function createPostgresBroker(options: PostgresBrokerOptions): Promise<PostgresBroker> {
+  warnOfNames(options, {
+    names: ["address", "namespace", "tls", "system", "log", "retention", "lease", "retry", "maxMessage"],
+    of: "createPostgresBroker",
+  });
   const { system, namespace, tls, log = SILENT, retention, retry, maxMessage = MAX_MESSAGE } = options;
   const { clock, platform } = system;
   const lease = checkLease(options.lease);

@@ -24,6 +24,7 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { connectRabbitMq, parseRabbitMqAddress, silenceOf } from "../client/rabbitmq.ts";
 import { Browser } from "./browser.ts";
 import { Directory } from "./directory.ts";
@@ -93,6 +94,10 @@ export interface RabbitMqBroker extends Broker {
  * ```
  */
 export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Promise<RabbitMqBroker> {
+  warnOfNames(options, {
+    names: ["address", "namespace", "tls", "system", "log", "retry", "maxMessage", "lease"],
+    of: "createRabbitMqBroker",
+  });
   const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
   const { clock, entropy, platform } = system;
   const address = parseRabbitMqAddress(options.address, OPTIONS);

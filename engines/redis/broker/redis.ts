@@ -18,6 +18,7 @@ import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { RedisAddress } from "../client/address.ts";
 import { RedisLink } from "../client/redis.ts";
 import { queuesOf } from "./backlog.ts";
@@ -90,6 +91,10 @@ export interface RedisBroker extends Broker {
  * ```
  */
 export async function createRedisBroker(options: RedisBrokerOptions): Promise<RedisBroker> {
+  warnOfNames(options, {
+    names: ["address", "namespace", "tls", "system", "log", "retention", "retry", "maxMessage", "lease"],
+    of: "createRedisBroker",
+  });
   const { address, namespace, tls, system, log = SILENT, retry, maxMessage } = options;
   // A script needs all its keys on one node. Each namespace has a slot of its own, so they spread over the shards.
   const prefix = namespace !== undefined ? `{muon@${namespace}}` : isCluster(address) ? "{muon}" : "muon";

@@ -10,6 +10,7 @@ import { MuonError } from "../../model/errors.ts";
 import type { Protocol } from "../../system/host.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { LIMITS } from "../../model/policy.ts";
+import { warnOfNames } from "../../util/suggest.ts";
 import type {
   Broker,
   Delivery,
@@ -83,6 +84,23 @@ export interface HttpBroker extends Broker {
  * ```
  */
 export function createHttpBroker(options: HttpBrokerOptions): HttpBroker {
+  warnOfNames(options, {
+    names: [
+      "system",
+      "registry",
+      "log",
+      "fetch",
+      "address",
+      "cors",
+      "secure",
+      "policy",
+      "maxMessage",
+      "timeout",
+      "patience",
+      "chosen",
+    ],
+    of: "createHttpBroker",
+  });
   return new Http(options);
 }
 

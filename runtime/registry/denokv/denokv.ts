@@ -7,6 +7,7 @@
 import { concat } from "../../util/bytes.ts";
 import { SILENT } from "../../system/log.ts";
 import type { DenoKvEntry, DenoKvKey } from "../../system/kv_store.ts";
+import { warnOfNames } from "../../util/suggest.ts";
 import { createPolledRegistry } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { groupOfName } from "../stored/format.ts";
@@ -48,6 +49,10 @@ export type { DenoKvRegistryOptions };
  * ```
  */
 export function createDenoKvRegistry(options: DenoKvRegistryOptions): Registry {
+  warnOfNames(options, {
+    names: ["system", "kv", "address", "namespace", "poll", "timeout", "log"],
+    of: "createDenoKvRegistry",
+  });
   const { system: { clock, platform }, namespace, poll, log = SILENT } = options;
   const store = new DenoKvRecordStore(options);
   return createPolledRegistry(new StoredRecords({ store, clock, platform, log }), {

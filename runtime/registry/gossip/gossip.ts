@@ -19,6 +19,7 @@ import type { Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
 import { fromBase64, utf8 } from "../../util/bytes.ts";
 import { nameIn } from "../../system/namespace.ts";
+import { warnOfNames } from "../../util/suggest.ts";
 import { LocalRing } from "./local_ring.ts";
 import { type GossipRegistry, RingRegistry } from "./registry.ts";
 import { Envelope } from "./wire/envelope.ts";
@@ -76,6 +77,10 @@ const MAKE_KEY = "create one with: openssl rand -base64 32";
  * ```
  */
 export async function createGossipRegistry(options: GossipRegistryOptions): Promise<GossipRegistry> {
+  warnOfNames(options, {
+    names: ["system", "seeds", "address", "advertise", "keys", "label", "namespace", "insecure", "log"],
+    of: "createGossipRegistry",
+  });
   const { system, namespace, log = SILENT } = options;
   const label = nameIn(namespace, options.label ?? "");
   const { platform, clock, entropy } = system;

@@ -10,6 +10,7 @@
 import { MuonError } from "../../model/errors.ts";
 import type { ServiceRecord } from "../../model/record/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
+import { warnOfNames } from "../../util/suggest.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { CHANNEL } from "./channel.ts";
@@ -33,6 +34,10 @@ export interface MuonRegistryOptions extends ServerOptions {
  * ```
  */
 export function createMuonRegistry(options: MuonRegistryOptions): Registry {
+  warnOfNames(options, {
+    names: ["poll", "address", "readers", "system", "namespace", "token", "login", "tls", "log"],
+    of: "createMuonRegistry",
+  });
   const { system: { clock }, namespace, poll, log } = options;
   const servers = new Servers(options);
   const registry = createPolledRegistry(new Backend(servers, options.address), {

@@ -12,6 +12,7 @@ import { definePlugin } from "../../plugin/plugin.ts";
 import { clockInContext } from "../../system/async_context.ts";
 import type { HttpStream, Peer, RequestHead } from "../../system/host.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
+import { warnOfNames } from "../../util/suggest.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import { speaksOf } from "../speaks.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
@@ -48,7 +49,9 @@ export interface GrpcOptions {
  * const connection = await transport.dial({ id: "echo-1", address: host.addresses[0]!, metadata: { muon: "grpc" } });
  * ```
  */
-export function createGrpcTransport({ system, limits: given, tls }: GrpcOptions): Transport {
+export function createGrpcTransport(options: GrpcOptions): Transport {
+  warnOfNames(options, { names: ["system", "limits", "tls"], of: "createGrpcTransport" });
+  const { system, limits: given, tls } = options;
   const { platform, entropy } = system;
   const clock = clockInContext(system);
   const limits = limitsOf(given);

@@ -12,6 +12,7 @@ import { authorityOf } from "../../system/host_port.ts";
 import type { System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
 import type { Node } from "../../model/record/record.ts";
+import { warnOfNames } from "../../util/suggest.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import type { Transport } from "../transport.ts";
 import { tlsFor } from "../node_tls.ts";
@@ -54,6 +55,10 @@ export interface MucpOptions {
  * ```
  */
 export function createMucpTransport(options: MucpOptions): Transport {
+  warnOfNames(options, {
+    names: ["system", "limits", "fetch", "fetchFor", "separateFetchFor"],
+    of: "createMucpTransport",
+  });
   const { clock, entropy } = options.system;
   const limits: Limits = limitsOf(options.limits);
   const wheel = new TimerWheel(clockInContext(options.system));

@@ -9,6 +9,7 @@ import type { RequestHead } from "../../system/host.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import { asksForSocket } from "../../system/protocol_router.ts";
 import type { DialTlsOptions } from "../../system/platform.ts";
+import { warnOfNames } from "../../util/suggest.ts";
 import { SLACK } from "../muon_v1/limits.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import { tlsFor } from "../node_tls.ts";
@@ -53,6 +54,23 @@ export interface WsOptions extends MuonOptions {
  * ```
  */
 export function createWsTransport(options: WsOptions): Transport {
+  warnOfNames(options, {
+    names: [
+      "limits",
+      "wire",
+      "node",
+      "agent",
+      "onConnection",
+      "onLink",
+      "headers",
+      "cors",
+      "origins",
+      "advertised",
+      "tls",
+      "system",
+    ],
+    of: "createWsTransport",
+  });
   const { system, tls } = options;
   const maker = new ConnectionFactory(options);
   const { fragment, maxMetadata, batchBytes } = maker.options;

@@ -8,6 +8,7 @@
 import { randomUUID } from "node:crypto";
 import { type Mesh, MuonError } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { eventCredentials, isCredential, VOUCHED } from "../../process/command_line.ts";
 import { utf8 } from "../../serving/rest.ts";
 import type { GatewayHandler } from "../handler.ts";
@@ -30,7 +31,9 @@ export interface EventsOptions {
 /**
  * Publishes `POST /user/login` to the topic `user`, as the event `login`. Responds with 202 when the broker has accepted it.
  */
-export function events({ mesh, clock, topics, namespace = "" }: EventsOptions): GatewayHandler {
+export function events(options: EventsOptions): GatewayHandler {
+  warnOfNames(options, { names: ["mesh", "clock", "topics", "namespace"], of: "events" });
+  const { mesh, clock, topics, namespace = "" } = options;
   const mayPublish = (topic: string) =>
     topics.some((one) => one === topic || one.endsWith("*") && topic.startsWith(one.slice(0, -1)));
   return async ({ request, path, query, body, admit }) => {

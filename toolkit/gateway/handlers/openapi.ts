@@ -5,6 +5,7 @@
  */
 
 import type { EndpointDescription, ServiceRecord } from "../../../plugin.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import type { Catalog } from "../../inspect/catalog.ts";
 import { fieldsOf, isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { type HttpRoute, Shape, utf8 } from "../../serving/rest.ts";
@@ -187,6 +188,7 @@ function ref(path: string): Schema {
  * ```
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
+  warnOfNames(options, { names: ["auth"], of: "openApiHandler" });
   return withPaths(["GET /openapi.json"], async ({ request, path, routes, catalog, hasOwnErrors }) => {
     if (path !== "/openapi.json" || request.method !== "GET") return undefined;
     // Relative to the document, as a proxy may serve the gateway below a path.

@@ -7,6 +7,7 @@
 import { type Logger, MuonError } from "../../../mod.ts";
 import { isWebServer } from "../../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../../plugin.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { pathOfUrl, refuseBodyOfGet, ROUTES_ONLY } from "../../serving/rest.ts";
 import type { Exposure } from "../../inspect/exposure.ts";
 import { isReady, preferReady } from "../../../runtime/model/record/readiness.ts";
@@ -40,8 +41,10 @@ const ATTEMPTS = 3;
  * in the registry, such as one of Go Micro's package `web`. It never uses a port that speaks the protocols of the mesh.
  */
 export function proxy(
-  { exposure, namespace = "", strip = false, ca, log }: ProxyOptions,
+  options: ProxyOptions,
 ): GatewayHandler {
+  warnOfNames(options, { names: ["exposure", "namespace", "strip", "ca", "log"], of: "proxy" });
+  const { exposure, namespace = "", strip = false, ca, log } = options;
   let turn = 0;
   return async ({ request, path, upgrade, catalog, absences, admit, clock }) => {
     const service = seedService(path, namespace);

@@ -5,6 +5,7 @@
  */
 
 import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
+import { warnOfNames } from "../../../runtime/util/suggest.ts";
 import { type BareAnswer, type BareRequest, pathOfUrl } from "../../serving/rest.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { assetsFolder } from "../static/assets_folder.ts";
@@ -43,8 +44,10 @@ const HEADERS: Readonly<Record<string, string>> = {
  */
 export function staticFiles(
   folder: string,
-  { fallback, binding = "ASSETS" }: StaticFilesOptions = {},
+  options: StaticFilesOptions = {},
 ): GatewayHandler {
+  warnOfNames(options, { names: ["fallback", "binding"], of: "staticFiles" });
+  const { fallback, binding = "ASSETS" } = options;
   const isWorkerd = globalThis.navigator?.userAgent === "Cloudflare-Workers";
   const fallbackNames = fallback === undefined ? undefined : namesIn(fallback);
   const isPending = !isWorkerd && folder !== "" && mayComeLater(folder, ...fallbackNames ?? []);

@@ -23,6 +23,7 @@ import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../../runtime/system/log.ts";
+import { warnOfNames } from "../../../../runtime/util/suggest.ts";
 import { CODES, JetStreamApi } from "../../client/jetstream.ts";
 import { connectNats, type Nats } from "../../client/nats.ts";
 import { checkSize, checkSubject } from "../message.ts";
@@ -104,6 +105,10 @@ export interface JetStreamBroker extends Broker {
  * ```
  */
 export async function createJetStreamBroker(options: JetStreamBrokerOptions): Promise<JetStreamBroker> {
+  warnOfNames(options, {
+    names: ["nats", "namespace", "system", "log", "retention", "replicas", "lease", "retry"],
+    of: "createJetStreamBroker",
+  });
   try {
     const jetstream = await openJetStream(options.nats, options.namespace);
     await checkStreams(jetstream, options.nats);
