@@ -74,14 +74,14 @@ export const ROWS = {
     asks: true,
     what: "cached does not say who shares a response.",
     write:
-      'Write by: () => "everyone", or by: (ctx) => accountOf(ctx)?.id ?? "anonymous". The cache then starts empty.',
+      'Write by: () => "everyone", or return the user, as with by: (ctx) => accountOf(ctx)!.id after allow. The cache then starts empty.',
   },
   repeatedBy: {
     since: 2027,
     asks: true,
     what: "once does not say who may repeat a call.",
     write:
-      'Write compare: (ctx) => accountOf(ctx)?.id ?? "anonymous", and add the tenant if you have one. compare keeps the ' +
+      "Return the user and the tenant, as with compare: (ctx) => accountOf(ctx)!.id after allow. compare keeps the " +
       "stored keys. With by, a call that is retried across the deployment runs again.",
   },
   runsOfAccounts: {
@@ -89,8 +89,8 @@ export const ROWS = {
     asks: true,
     what: "Users can reach the workflow, and it does not say whose runs they may read and cancel.",
     write:
-      "Write perAccount: true, or perAccount: false if all callers share the runs. With true, an existing run belongs to " +
-      "the account that has started it, and only operators reach a run without an account.",
+      "Write perAccount: true, or perAccount: false if all callers share the runs. With true, each caller needs an account. An existing " +
+      "run belongs to the account that has started it, and only operators reach a run without an account.",
   },
   receivers: {
     since: 2027,

@@ -16,6 +16,7 @@ import type {
 import { callDefaults } from "../client/client_options.ts";
 import { PendingCall } from "../client/pending_call.ts";
 import { type ClientMethod, createProxy } from "../client/proxy.ts";
+import { applies } from "../model/edition.ts";
 import type { ReadOptions, StoredEvent } from "../model/event.ts";
 import type { Context, Topic } from "../model/context.ts";
 import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../model/definition.ts";
@@ -213,9 +214,13 @@ export class ServiceCore implements Service {
     if (asksForHelp(platform.args)) {
       await catalog.load((kind) => findFlag(platform.args, kind)?.value);
       const { helpText } = await import("../config/help.ts");
-      platform.write(
-        helpText({ own, catalog, options: { ...this.#assembler.builtIn.defaults, ...this.#options } }),
-      );
+      const services = this.#handled.length > 0
+        ? this.#handled.map(({ definition }) => definition)
+        : [this.#options];
+      const ofEdition = services.every((one) => applies("expiringStream", one)) &&
+        { authExpiredStreams: "end" };
+      const options = { ...this.#assembler.builtIn.defaults, ...ofEdition, ...this.#options };
+      platform.write(helpText({ own, catalog, options }));
       return platform.exit(0);
     }
     if (asksForDescription(platform.args)) {

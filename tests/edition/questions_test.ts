@@ -7,7 +7,7 @@ import { edge } from "../../edge.ts";
 import { createService, definitionOf, Method, Service, Subscribe } from "../../mod.ts";
 import { allow, cached, once, outbox, Workflow } from "../../os/mod.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
-import { inMemory } from "../../testing.ts";
+import { createVirtualSystem, inMemory } from "../../testing.ts";
 
 const edition = 2027;
 
@@ -192,6 +192,15 @@ describe("the option edition", () => {
   test("passes to a subclass, so that its base class keeps the defaults that it relies on", () => {
     assert.equal(definitionOf(classWith({}, classWith({ edition }))).edition, edition);
     assert.equal(definitionOf(classWith({})).edition, undefined);
+  });
+
+  test("decides the default that --help shows for expired streams", async () => {
+    const helpOf = async (options) => {
+      const system = createVirtualSystem({ args: ["--help"] });
+      await createService({ system }).handle(classWith(options)).run();
+      return /--auth_expired_streams .*\(default: (\w+)\)/.exec(system.platform.stdout)[1];
+    };
+    assert.deepEqual([await helpOf({ edition }), await helpOf({})], ["end", "keep"]);
   });
 
   test("must be the same in all classes of one service", () => {
