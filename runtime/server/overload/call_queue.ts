@@ -265,7 +265,8 @@ export class CallQueue implements SlicedWork {
         const { next } = link;
         if (!this.#keeps(link.value, now)) this.#releaseOrphan(lane, link, false);
         else if (which === "oldest") break;
-        link = next;
+        // Its connection may have passed on a call that has pushed the next orphans out, from the oldest on.
+        link = next === undefined || next.previous !== undefined ? next : lane.orphans.first;
       }
     }
   }

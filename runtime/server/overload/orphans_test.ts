@@ -114,3 +114,26 @@ test("those whose work comes after I/O do not block the loop", () => {
   const longest = Math.max(...node.turns.map(({ took }) => took));
   assert.ok(longest < 1_000, `longest turn: ${longest}`);
 });
+
+test("each is dropped once, also if dropping one lets its connection pass on a call that needs room", () => {
+  const node = new ModelNode();
+  const method = { inflight: 0 };
+  const ended = [];
+  const callOf = (length, aborted) => ({
+    head: { timeout: 0 },
+    body: { length },
+    signal: { aborted },
+    isInTheWay: false,
+  });
+  const calls = Array.from({ length: most - 1 }, () => callOf(bytes, true));
+  node.at(500, () => {
+    for (const call of calls) {
+      node.queue.submit(Object.assign(call, { arrived: 0 }), method, ({ status }) => {
+        if (ended.push(status) === 1) node.queue.submit(callOf(5 * bytes, false), method, () => {});
+      });
+    }
+  });
+  node.at(700, () => calls.forEach((call) => call.isInTheWay = true));
+  node.run(burst(100, { at: 0, holds: 10 }));
+  assert.deepEqual([ended, node.queue.size], [calls.map(() => "canceled"), 0]);
+});
