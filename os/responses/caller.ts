@@ -122,8 +122,7 @@ export class CallerFields {
     ) {
       const field: Field = `metadata ${key}`;
       if (mounted) identity.set(field, [sent.get(key), this.#metadata.get(key)]);
-      // `baggage` always counts as read, also if it is missing.
-      else if (extracted.includes(key) && key !== "baggage") identity.set(field, this.#valueOf(field));
+      else if (extracted.includes(key)) identity.set(field, this.#valueOf(field));
     }
     const destination = DESTINATIONS.get(peer);
     if (destination !== undefined) identity.set("host", [new URL(destination.url).host, destination.host]);
