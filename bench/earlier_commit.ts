@@ -10,6 +10,9 @@ import { hasCommit, unpack } from "../tools/releases.ts";
 import { ROOT } from "../tools/runtimes.ts";
 import type { Question, Variant } from "./question.ts";
 
+/** The benchmarks of tracing share this file with the tests. */
+const CONTEXT_MANAGER = "tests/support/fakes/context_manager.ts";
+
 /** A temporary tree with the sources of a commit, and with the benchmarks and packages of the checkout. */
 export class EarlierCommit implements Disposable {
   readonly #commit: string;
@@ -27,6 +30,7 @@ export class EarlierCommit implements Disposable {
       recursive: true,
       filter: (path) => basename(path) !== "node_modules",
     });
+    cpSync(join(ROOT, CONTEXT_MANAGER), join(this.#root, CONTEXT_MANAGER));
     symlinkSync(join(ROOT, "node_modules"), join(this.#root, "node_modules"), "junction");
   }
 

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { pathsIn } from "../tools/files.ts";
 import { without } from "../tools/programs.ts";
 import { hasCommit, LAST_RELEASE } from "../tools/releases.ts";
 import { currentRuntime } from "../tools/runtimes.ts";
@@ -39,6 +40,19 @@ test(
     assert.equal(existsSync(root), false);
   },
 );
+
+test("the last release has each file that the benchmarks import, although files move", { skip }, async () => {
+  using earlier = new EarlierCommit(LAST_RELEASE);
+  const [page] = await questions(["workload_page"]);
+  const bench = join(earlier.addTo(page!).variants[0]!.load.root!, "bench");
+  // The files directly in the folder run in the checkout, unless a variant imports them.
+  const programs = (await pathsIn(bench)).filter((path) => /\/.*(?<!_test)\.ts$/.test(path));
+  const missing = programs.flatMap((path) =>
+    [...readFileSync(join(bench, path), "utf8").matchAll(/(?:from|import) ?\(?"(\.\.\/[^"]+)"/g)]
+      .filter(([, file]) => !existsSync(join(bench, path, "..", file))).map(([, file]) => `${path}: ${file}`)
+  );
+  assert.deepEqual(missing, []);
+});
 
 test("a commit that git does not have is refused", () => {
   assert.throws(

@@ -6,9 +6,7 @@
 import { readFileSync } from "node:fs";
 import process from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
-import { createConsulRegistry } from "../../engines/consul/registry/consul.ts";
-import { createKubernetesRegistry } from "../../engines/kubernetes/registry/kubernetes.ts";
-import { createZooKeeperRegistry } from "../../engines/zookeeper/registry/zookeeper.ts";
+import { BUILT_IN } from "../../preset.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { measure, percentiles, settings } from "../load.ts";
@@ -81,9 +79,16 @@ const withMuon: Watch = async (seen) => {
   }
 };
 
-function open(): Promise<Registry> {
-  if (engine === "zookeeper") return createZooKeeperRegistry({ address, clock: system.clock });
-  return (engine === "consul" ? createConsulRegistry : createKubernetesRegistry)({ address, system });
+const FACTORIES = {
+  consul: "createConsulRegistry",
+  kubernetes: "createKubernetesRegistry",
+  zookeeper: "createZooKeeperRegistry",
+};
+
+async function open(): Promise<Registry> {
+  // The table also finds the module in an earlier commit, where it has another path.
+  const create = Reflect.get(await BUILT_IN.plugins.registry[engine]!(), FACTORIES[engine]);
+  return await create(engine === "zookeeper" ? { address, clock: system.clock } : { address, system });
 }
 
 // A watch of ZooKeeper does not keep the process alive.

@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { parseRecord, type ServiceRecord } from "../../runtime/model/record/record.ts";
+import { parseRecord, type ServiceRecord } from "../../plugin.ts";
 
 /** Name of the service. */
 export const NAME = "bench.greeter";

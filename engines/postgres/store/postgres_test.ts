@@ -1,4 +1,4 @@
-/** What is special to PostgreSQL. The conformance suites are in `../../../os/store/servers_test.ts`. */
+/** What is special to PostgreSQL. The conformance suites are in `os/store/servers_test.ts`. */
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { chownSync, readFileSync, statSync, writeFileSync } from "node:fs";
