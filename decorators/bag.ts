@@ -9,7 +9,7 @@ import type { RecordOptions } from "../runtime/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
 import type { AnySchema } from "../runtime/model/schema/schema.ts";
-import type { UnknownOption } from "../runtime/util/suggest.ts";
+import type { UnknownOption } from "../runtime/util/unknown_options.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
 // Bun and Node do not have `Symbol.metadata` yet. Compiled code reads it when a decorated class is evaluated, which is

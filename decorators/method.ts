@@ -7,7 +7,7 @@
 import type { ErrorDeclarations } from "../runtime/model/declared_errors.ts";
 import type { Kind } from "../runtime/model/endpoint.ts";
 import { errorsProblem } from "../runtime/model/error_options.ts";
-import { unknownOptionsOf } from "../runtime/util/suggest.ts";
+import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
 import { given, type MethodNote, noteMember } from "./bag.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./route_types.ts";

@@ -6,7 +6,7 @@
 
 import type { ImplementedBy, ServiceDefinition } from "../runtime/model/definition.ts";
 import { namesEdition } from "../runtime/model/edition.ts";
-import { unknownOptionsOf } from "../runtime/util/suggest.ts";
+import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
 import { given, isStandard, notesOfClass, notesOfContext } from "./bag.ts";
 import type { ServiceOptions } from "./options.ts";
 import type { ServiceDecorator } from "./types.ts";

@@ -7,7 +7,7 @@
 import type { Topic } from "../runtime/model/context.ts";
 import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/model/event.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
-import { unknownOptionsOf } from "../runtime/util/suggest.ts";
+import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
 import { given, isStandard, noteMember, type SubscribeNote } from "./bag.ts";
 import type { SubscribeNameOptions, SubscribeTopicOptions } from "./options.ts";
 import type { Parsed, SubscribeDecoratorOf } from "./types.ts";

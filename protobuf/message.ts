@@ -20,7 +20,7 @@ import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
 import { fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
-import { warnOfNames } from "../runtime/util/suggest.ts";
+import { warnOfNames } from "../runtime/util/unknown_options.ts";
 import { binaryMarshal } from "./binary.ts";
 import { fileOf, registryOf } from "./files.ts";
 import { jsonSchemaOf } from "./json_schema.ts";

@@ -12,7 +12,7 @@ import { isOnlyBound } from "../runtime/model/resource.ts";
 import { BEARER, tokenScheme } from "../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../runtime/model/trace.ts";
 import { SILENT } from "../runtime/system/logger.ts";
-import { warnOfNames } from "../runtime/util/suggest.ts";
+import { warnOfNames } from "../runtime/util/unknown_options.ts";
 import { type FakeEvent, FakeEvents, type TopicOrName } from "./fake_events.ts";
 
 /** Options of {@link fakeContext}. Each member of a context replaces the fake's own. */
@@ -48,10 +48,8 @@ const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
  * ```
  */
 export function fakeContext(options: FakeContextOptions = {}): FakeContext {
-  // The options may be a copy of another fake, with its `published`.
   warnOfNames(options, {
     names: [
-      "published",
       "metadata",
       "resources",
       "client",
@@ -83,6 +81,7 @@ export function fakeContext(options: FakeContextOptions = {}): FakeContext {
       "trail",
     ],
     of: "fakeContext",
+    takesMore: true,
   });
   const { metadata, resources, ...members } = options;
   const { endpoint = "Test.Run", eventId } = options;

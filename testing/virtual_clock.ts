@@ -5,8 +5,8 @@
  */
 
 import type { Clock, Timer, TimerOptions } from "../runtime/system/clock.ts";
-import { warnOfNames } from "../runtime/util/suggest.ts";
 import { type HeapTimer, TimerHeap } from "../runtime/util/timer_heap.ts";
+import { warnOfNames } from "../runtime/util/unknown_options.ts";
 import { RealWork } from "./real_work.ts";
 import { realTurn } from "./turns.ts";
 
@@ -72,7 +72,11 @@ export class VirtualClock implements Clock {
       readonly waitForHandlers?: boolean;
     } = {},
   ) {
-    warnOfNames(options, { names: ["start", "settle", "waitForHandlers"], of: "VirtualClock" });
+    warnOfNames(options, {
+      names: ["start", "settle", "waitForHandlers"],
+      of: "VirtualClock",
+      takesMore: true,
+    });
     this.#now = options.start ?? 1_700_000_000_000;
     this.#settle = options.settle ?? microtasks;
     this.#handlers = options.waitForHandlers ? new RealWork() : undefined;

@@ -20,7 +20,7 @@ import type {
   System,
 } from "../runtime/system/platform.ts";
 import { type Random, seeded } from "../runtime/system/random.ts";
-import { warnOfNames } from "../runtime/util/suggest.ts";
+import { warnOfNames } from "../runtime/util/unknown_options.ts";
 import { EventLoop } from "./event_loop.ts";
 import { VirtualClock } from "./virtual_clock.ts";
 import { MicrotaskTurns } from "./turns.ts";
@@ -69,6 +69,7 @@ export function createVirtualSystem(options: VirtualSystemOptions = {}): Virtual
   warnOfNames(options, {
     names: ["clock", "seed", "network", "files", "env", "args", "hostname", "pid", "terminal"],
     of: "createVirtualSystem",
+    takesMore: true,
   });
   const { clock = new VirtualClock(), seed = 1 } = options;
   return {

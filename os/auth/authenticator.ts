@@ -14,7 +14,7 @@ import { tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { decodeAccount, eventCredentials } from "../../runtime/events/event_credentials.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { recordsOf } from "../nodes/places.ts";
 import { deepFreeze } from "../freeze.ts";
@@ -212,6 +212,7 @@ export class Authenticator implements Auth, Disposable {
   }
 
   async issue(account: NewAccount, options?: IssueOptions): Promise<string> {
+    warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "auth.issue" });
     const chosen = await this.#context.use(provider);
     if (chosen.issue === undefined) throw unsupported("issue tokens");

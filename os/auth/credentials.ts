@@ -11,7 +11,7 @@ import type { Resource, ResourceContext } from "../../runtime/model/resource.ts"
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { OWNER_PROOF, ownerProofs } from "../../runtime/system/owner_proof.ts";
 import { TokenSource } from "../../runtime/system/token_source.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkScopes, isOsService, type IssuedToken, TOKEN_TTL } from "./auth.ts";
 import { provider, unsupported } from "./provider.ts";
 

@@ -6,7 +6,7 @@
 
 import { valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
 import { authenticator } from "./authenticator.ts";
@@ -58,6 +58,7 @@ class StoreSessions implements Sessions {
   }
 
   async start(account: NewAccount, options?: IssueOptions): Promise<string> {
+    warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "sessions.start" });
     const { clock, entropy } = this.#context.system;
     const signer = await this.#signer();

@@ -7,7 +7,7 @@
 import { counted } from "../../runtime/client/detachment.ts";
 import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkName } from "../store/names.ts";
 import { LiveConfig } from "./live.ts";
 

@@ -10,7 +10,7 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { isSecret, redact, REDACTED } from "../../runtime/system/redact.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isPlainObject } from "../freeze.ts";
 import { stores } from "../kv/stores.ts";
 import { isUnavailable } from "../store/kv.ts";

@@ -9,7 +9,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { event } from "../outbox/waiting_event.ts";
 import { isPlainObject } from "../freeze.ts";
 import { Documents } from "../kv/documents.ts";

@@ -11,7 +11,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import {
   type Bucket,
   BucketCore,

@@ -13,7 +13,7 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { traceIdOf, TRACEPARENT } from "../../runtime/model/trace.ts";
 import { withoutCredentials } from "../../runtime/events/event_credentials.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import {
   checked,
   fields,

@@ -15,7 +15,7 @@ import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/s
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { topicOf } from "../outbox/waiting_event.ts";
 import { checkKeeps, COMPLETE } from "../store/abilities.ts";
 import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_types.ts";

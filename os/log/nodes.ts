@@ -8,7 +8,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecordedLine } from "../../runtime/model/span.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { followLines } from "../nodes/follow_lines.ts";
 import { nameOf, recordsOf } from "../nodes/places.ts";
 import {

@@ -12,7 +12,7 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import type { Timer } from "../../runtime/system/clock.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { askEach, nameOf, type Place, placesOf } from "../nodes/places.ts";
 import type { Monitor, NodeChange, NodeHealth, NodeStats, ServiceHealth } from "./monitor.ts";
 import { checkNode, type Finding, statsOf } from "./probe.ts";

@@ -22,7 +22,7 @@ import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
 import type {
   EmbeddedDatabase,

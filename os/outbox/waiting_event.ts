@@ -24,7 +24,7 @@ import {
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 
 /** Header with the name of the service that has written an event. Like all headers of this form, it stays in the outbox. */
 export const WRITER_HEADER = "Micro-Outbox-Service";

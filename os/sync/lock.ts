@@ -9,7 +9,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import { checkName, keyIn } from "../store/names.ts";
 import type { StoreCall } from "../kv/stores.ts";

@@ -7,7 +7,7 @@
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecentRequest, Span } from "../../runtime/model/span.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { nameOf, recordsOf } from "../nodes/places.ts";
 import {
   linesOf,

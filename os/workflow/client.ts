@@ -14,7 +14,7 @@ import { MuonError, ofCall } from "../../runtime/model/errors.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
 import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { memberOf } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus } from "./flow.ts";

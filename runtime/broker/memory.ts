@@ -9,7 +9,7 @@ import { MuonError } from "../model/errors.ts";
 import { outsideOfTime } from "../system/clock.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
-import { warnOfNames } from "../util/suggest.ts";
+import { warnOfNames } from "../util/unknown_options.ts";
 import { BROKER_ABILITIES } from "./abilities.ts";
 import type {
   Broker,
@@ -215,7 +215,11 @@ export interface MemoryBroker extends Broker {
  * ```
  */
 export function createMemoryBroker(options: MemoryBrokerOptions): MemoryBroker {
-  warnOfNames(options, { names: ["system", "bus", "log", "policy", "maxMessage"], of: "createMemoryBroker" });
+  warnOfNames(options, {
+    names: ["system", "bus", "log", "policy", "maxMessage"],
+    of: "createMemoryBroker",
+    takesMore: true,
+  });
   return new Memory(options);
 }
 

@@ -35,7 +35,7 @@ import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";
-import { warnOfNames } from "../util/suggest.ts";
+import { warnOfNames } from "../util/unknown_options.ts";
 import { withoutNull } from "../util/without_null.ts";
 import type { Parent } from "../server/server_call.ts";
 import { StatsTable } from "../model/stats_table.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { UnknownOption } from "../util/suggest.ts";
+import type { UnknownOption } from "../util/unknown_options.ts";
 import { type Edition, editionProblem, namesEdition } from "./edition.ts";
 import type { RecordOptions } from "./event.ts";
 import type { Context } from "./context.ts";

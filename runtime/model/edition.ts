@@ -74,15 +74,17 @@ export const ROWS = {
     asks: true,
     what: "cached does not say who shares a response.",
     write:
-      'Write by: () => "everyone", or return the user, as with by: (ctx) => accountOf(ctx)!.id after allow. The cache then starts empty.',
+      "Add by, and return all that the response depends on besides the input, such as the user, the tenant and the " +
+      "language. This covers the account: by: (ctx) => JSON.stringify(accountOf(ctx)). Only for public data, return a " +
+      "fixed text. The cache then starts empty.",
   },
   repeatedBy: {
     since: 2027,
     asks: true,
     what: "once does not say who may repeat a call.",
     write:
-      "Return the user and the tenant, as with compare: (ctx) => accountOf(ctx)!.id after allow. compare keeps the " +
-      "stored keys. With by, a call that is retried across the deployment runs again.",
+      "Add compare, and return the user, with the tenant if you have one: compare: (ctx) => accountOf(ctx)?.id. compare " +
+      "keeps the stored keys. With by, a call that is retried across the deployment runs again.",
   },
   runsOfAccounts: {
     since: 2027,
@@ -128,10 +130,10 @@ export function editionIn(metadata: Readonly<Record<string, string>>): HasEditio
 
 /**
  * Whether the option `edition` of a class or a definition is meant for muon. Programs may have an option of their own with this
- * name, such as `edition: "community"`.
+ * name, such as `edition: "community"` or `edition: 2`.
  */
 export function namesEdition({ edition }: { readonly edition?: unknown }): boolean {
-  return typeof edition === "number" || typeof edition === "string" && /^\d+$/.test(edition);
+  return (typeof edition === "number" || typeof edition === "string") && /^\d{4}$/.test(String(edition));
 }
 
 /** Returns what is wrong with the option `edition`, or `undefined` if it is valid. */

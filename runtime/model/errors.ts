@@ -4,7 +4,6 @@
  * @module
  */
 
-import { warnOfNames } from "../util/suggest.ts";
 import { declaredOf } from "./declared_detail.ts";
 import type { ErrorReason } from "./error_reason.ts";
 import { Metadata } from "./metadata.ts";
@@ -118,11 +117,6 @@ export class MuonError extends Error {
    * @throws {TypeError} If the status is not one of {@link STATUSES}.
    */
   constructor(status: Status, detail: string, options: MuonErrorOptions = {}) {
-    // The options may be a copy of another error's fields, with its `detail`.
-    warnOfNames(options, {
-      names: ["detail", "id", "code", "details", "where", "notProcessed", "notRun", "answered", "cause"],
-      of: "MuonError",
-    });
     if (!STATUSES.includes(status)) throw noStatus(status);
     const where = options.where ?? {};
     super(

@@ -10,13 +10,14 @@ import type { Caller } from "../model/context.ts";
 import { textOf } from "../model/errors.ts";
 import type { ResourceContext, ResourcePluginKind } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
-import { didYouMean, warnOfNames } from "../util/suggest.ts";
+import { didYouMean } from "../util/suggest.ts";
 import type { DialTlsOptions, System } from "../system/platform.ts";
 import type { Limits } from "../model/policy.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Strategy } from "../selector/selector.ts";
 import type { Transport } from "../transport/transport.ts";
 import { type OwnFlags, type OwnFlagValues, typeOfFlag } from "../model/custom_flags.ts";
+import { warnOfNames } from "../util/unknown_options.ts";
 
 /** What a plugin of each kind creates. */
 export interface PluginKinds {

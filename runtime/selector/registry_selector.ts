@@ -13,7 +13,7 @@ import type { Platform, RunInContext, System } from "../system/platform.ts";
 import { below } from "../system/random.ts";
 import { BROKER_SERVICE } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
-import { warnOfNames } from "../util/suggest.ts";
+import { warnOfNames } from "../util/unknown_options.ts";
 import { ejectionOf, type EjectionPolicy } from "./ejection.ts";
 import {
   decided,
@@ -97,6 +97,7 @@ export function createSelector(options: SelectorOptions): Selector {
   warnOfNames(options, {
     names: ["registry", "system", "strategy", "filters", "weights", "ejection", "subset", "idle", "log"],
     of: "createSelector",
+    takesMore: true,
   });
   return new RegistrySelector(options);
 }

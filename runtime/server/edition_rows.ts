@@ -9,7 +9,7 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
 import type { Guard } from "../model/interceptor.ts";
 import type { Logger } from "../system/log.ts";
-import { MISSPELT_OPTION } from "../util/suggest.ts";
+import { warnOfAllNames } from "../util/unknown_options.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 import type { Handled } from "./served.ts";
 
@@ -40,11 +40,13 @@ export function openRowsOf(service: string, served: readonly Handled[], process:
 }
 
 /**
- * Checks that services have answered the questions of their editions.
+ * Checks that services have answered the questions of their editions. Functions belong to no class, so from the first class
+ * with the edition on, they warn of every unknown option.
  *
  * @throws {TypeError} With all open questions, and the line to add for each.
  */
 export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
+  if (definitions.some((definition) => applies("knownOptions", definition))) warnOfAllNames();
   const questions = definitions.flatMap((definition) =>
     concernsOf(definition, {}).filter(({ row }) => ROWS[row].asks && applies(row, definition))
       .map(({ row, at }) => `\n  - ${definition.name}, ${at}: ${ROWS[row].what} ${ROWS[row].write}`)
@@ -55,7 +57,14 @@ export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
 /** Logs the unknown options of a service that are close to known ones. The others may be the program's own. */
 export function warnOfMisspeltOptions({ name, unknownOptions = [] }: ServiceDefinition, log: Logger): void {
   for (const { at, option, meant } of unknownOptions) {
-    if (meant !== undefined) log.warn(MISSPELT_OPTION, { service: name, at, option, meant });
+    if (meant !== undefined) {
+      log.warn("an unknown option has no effect, and is probably misspelt", {
+        service: name,
+        at,
+        option,
+        meant,
+      });
+    }
   }
 }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { warnOfNames } from "../util/suggest.ts";
+import { warnOfNames } from "../util/unknown_options.ts";
 
 /** A timer that can be cancelled. */
 export interface Timer {
@@ -102,7 +102,7 @@ export function sleep(
   ms: number,
   options: TimerOptions & { readonly signal?: AbortSignal | undefined } = {},
 ): Promise<void> {
-  warnOfNames(options, { names: ["background", "routine", "signal"], of: "sleep" });
+  warnOfNames(options, { names: ["background", "routine", "signal"], of: "sleep", takesMore: true });
   const { signal, background = false, routine } = options;
   return untilTimer(
     (done) => clock.after(ms, done, routine ? { background, routine } : { background }),

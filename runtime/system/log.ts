@@ -6,7 +6,7 @@
 
 import { isError, messageOf, textOf } from "../model/errors.ts";
 import { isoTime } from "../util/iso_time.ts";
-import { warnOfNames } from "../util/suggest.ts";
+import { warnOfNames } from "../util/unknown_options.ts";
 import { mergeFields } from "./log_fields.ts";
 import { guardLogger, type LogLine } from "./log_guard.ts";
 import {

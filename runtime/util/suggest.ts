@@ -45,56 +45,6 @@ export function didYouMean(word: string, words: readonly string[]): string {
   return found === undefined ? "" : `; did you mean ${JSON.stringify(found)}?`;
 }
 
-/** The warning for an unknown option that is close to a known one. */
-export const MISSPELT_OPTION = "an unknown option has no effect, and is probably misspelt";
-
-/** An option that muon does not know. */
-export interface UnknownOption {
-  /** Its name. */
-  readonly option: string;
-  /** The known name that is close to it. @default {none is close} */
-  readonly meant?: string | undefined;
-}
-
-/** Returns the unknown names in an object. */
-export function unknownOptionsOf(given: object, names: readonly string[]): UnknownOption[] {
-  return Object.keys(given).filter((key) => !names.includes(key))
-    .map((option) => ({ option, meant: nearest(option, names) }));
-}
-
-/** The most unknown options that a process looks at. A program may pass objects with any keys. */
-const MOST_SEEN = 1_000;
-const seenOptions = new Set<string>();
-
-/** Makes the compiler demand the names that a list lacks. */
-type Complete<T, Name> = [keyof T & string] extends [Name] ? unknown
-  : { readonly missing: Exclude<keyof T & string, Name> };
-
-/**
- * Warns once on the console of each unknown option that is close to a known one. It is for functions that have always
- * ignored unknown options, which may be the program's own; most of them run before there is a log. A new function refuses
- * unknown options with `checkNames`.
- *
- * @param given The options. An instance of a class is not looked at, as a context may stand for `{ signal }`.
- * @param known `of`: name of the function. `names`: all its options.
- */
-export function warnOfNames<T extends object, const Name extends string>(
-  given: T | undefined,
-  { names, of }: { readonly names: readonly Name[]; readonly of: string } & Complete<T, NoInfer<Name>>,
-): void {
-  if (typeof given !== "object" || given === null || given.constructor?.name !== "Object") return;
-  for (const option of Object.keys(given)) {
-    if (
-      names.includes(option as Name) || seenOptions.size >= MOST_SEEN || seenOptions.has(`${of} ${option}`)
-    ) continue;
-    seenOptions.add(`${of} ${option}`);
-    const question = didYouMean(option, names);
-    if (question !== "") {
-      console.warn(`muon: the unknown option ${JSON.stringify(option)} of ${of} has no effect${question}`);
-    }
-  }
-}
-
 /**
  * Describes the first unknown name in an object, for an error message; `undefined` if all names are known.
  *
@@ -108,7 +58,7 @@ export function unknownName(
   given: object,
   { names, of }: { readonly names: readonly string[]; readonly of?: string },
 ): string | undefined {
-  const name = unknownOptionsOf(given, names)[0]?.option;
+  const name = Object.keys(given).find((key) => !names.includes(key));
   if (name === undefined) return undefined;
   return `${JSON.stringify(name)}${of === undefined ? "" : ` of ${of}`}; there are ${names.join(", ")}${
     didYouMean(name, names)

@@ -1,10 +1,10 @@
-/** Functions outside of a class have no edition. They warn of an unknown option that is close to a known one. */
+/** Functions belong to no class, so they only warn of unknown options. The last test changes the whole process. */
 // test: own process
 import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { after, test } from "node:test";
 import * as z from "zod";
-import { connect, jsonLogger, MuonError, SILENT, system } from "../../mod.ts";
+import { connect, createService, jsonLogger, SILENT, system } from "../../mod.ts";
 import {
   auth,
   config,
@@ -43,6 +43,8 @@ async function warningsOf(use) {
 
 const MISTAKES = {
   "uniqe unique": () => table("users", User, { uniqe: ["email"] }),
+  "tlt ttl": () => notes.set("a", "b", { tlt: 1_000 }),
+  "scope scopes in an account": () => mesh.use(auth).issue({ id: "ada", scope: ["a"] }),
   "tll ttl": () => notes.set("a", "b", { tll: 1_000 }),
   "keepTTL keepTtl": () => notes.update("a", () => "c", { keepTTL: true }),
   "revison revision": () => notes.delete("a", { revison: 1 }),
@@ -62,7 +64,6 @@ const MISTAKES = {
     sql.exec("ROLLBACK");
   },
   "folow follow": () => mesh.read("placed", { folow: false }),
-  "detials details": () => new MuonError("aborted", "no", { detials: [] }),
   "levle level": () => jsonLogger(() => {}, { levle: "warn" }),
   "fallbak fallback": () => staticFiles(".", { fallbak: "index.html" }),
   "exposed expose": async () => await (await createGateway({ mesh, exposed: "shop" }))[Symbol.asyncDispose](),
@@ -85,9 +86,23 @@ test("a name that is close to none may be the program's own, and a context may s
     singal = 1;
   }
   const warnings = await warningsOf(async () => {
-    table("users", User, { description: "All users" });
-    new MuonError("aborted", "again", { ...new MuonError("aborted", "no") });
+    table("users", User, { description: "All users", indices: [] });
     await using _lease = await mesh.use(lock("weekly")).acquire(new Caller());
   });
   assert.deepEqual(warnings, []);
+});
+
+test("once a service with the edition has started, every unknown name gets a warning, also an earlier one", async () => {
+  const warnings = await warningsOf(async () => {
+    await using service = createService({ ...inMemory(), name: "shop", edition: 2027, log: SILENT });
+    await service.start();
+    await notes.set("a", "b", { expires: 5 });
+    await mesh.use(auth).issue({ id: "ada", email: "ada@example.com" }, { expiresIn: 5 });
+  });
+  assert.deepEqual(warnings.map((line) => /"(\w+)" of (\S+)/.exec(line).slice(1).join(" ")), [
+    "description table",
+    "indices table",
+    "expires bucket.set",
+    "expiresIn auth.issue",
+  ]);
 });

@@ -5,7 +5,8 @@ import { describe, test } from "node:test";
 import * as z from "zod";
 import { edge } from "../../edge.ts";
 import { createService, definitionOf, Method, Service, Subscribe } from "../../mod.ts";
-import { allow, cached, once, outbox, Workflow } from "../../os/mod.ts";
+import { accountOf, allow, auth, cached, once, outbox, Workflow } from "../../os/mod.ts";
+import { ROWS } from "../../runtime/model/edition.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 
@@ -56,7 +57,7 @@ describe("with the edition", () => {
       /option "interceptor" of @Service\("\w+"\) \(did you mean "interceptors"\?\): .* Correct its name/,
       /option "colour" of @Method at member "rate": /,
       /option "group" of @Subscribe at member "mail": /,
-      /member "rate": cached .* by: \(\) => "everyone"/,
+      /member "rate": cached .* by: \(ctx\) => /,
       /member "pay": once .* compare: /,
       /subscription to "placed": .* queue: "NAME" or everyNode: true/,
       /subscription to "paid": /,
@@ -72,6 +73,42 @@ describe("with the edition", () => {
 
   test("the edge refuses the same questions when its module loads", () => {
     assert.throws(() => edge(undecided({ edition })), /member "rate": cached.*member "pay": once/s);
+  });
+
+  test("the suggested lines give no caller the response of another, with allow and with a guard of the program", async () => {
+    const suggested = (row) =>
+      new Function("accountOf", `return ${/\(ctx\) => .*?(?=\. )/.exec(ROWS[row].write)}`)(accountOf);
+    const who = (ctx) => accountOf(ctx)?.claims.tenant ?? ctx.metadata.get("user");
+    const guard = (next) => (call) => call.metadata.has("user") ? next(call) : assert.fail();
+    const [by, compare] = [suggested("sharedBy"), suggested("repeatedBy")];
+    @Service("shop", { edition })
+    class Shop {
+      @Method({ interceptors: [allow("*"), cached({ ttl: 60_000, by })] })
+      tenant(_, ctx) {
+        return who(ctx);
+      }
+
+      @Method({ interceptors: [guard, cached({ ttl: 60_000, by })] })
+      user(_, ctx) {
+        return who(ctx);
+      }
+
+      @Method({ interceptors: [guard, once({ compare })] })
+      pay(_, ctx) {
+        return who(ctx);
+      }
+    }
+    await using service = process().handle(Shop);
+    await service.start();
+    const shop = service.client("shop");
+    for (const name of ["acme", "globex"]) {
+      const token = await service.use(auth).issue({ id: "1", claims: { tenant: name } });
+      assert.equal(await shop.tenant(undefined, { metadata: { authorization: `Bearer ${token}` } }), name);
+      assert.equal(await shop.user(undefined, { metadata: { user: name } }), name);
+    }
+    const pay = (user) => shop.pay(undefined, { metadata: { user }, idempotencyKey: "one" });
+    assert.equal(await pay("ada"), "ada");
+    await assert.rejects(pay("bob"), { status: "invalid_argument" });
   });
 
   test("each kind of answer lets the service start", async () => {
@@ -171,7 +208,7 @@ describe("the option edition", () => {
   };
 
   test("must be known", async () => {
-    for (const unknown of [2026, 2028, "2027", NaN]) {
+    for (const unknown of [2026, 2028, "2027"]) {
       const message = /edition must be the number 2027: current value is/;
       assert.throws(() => definitionOf(classWith({ edition: unknown })), message);
       assert.throws(
@@ -182,11 +219,12 @@ describe("the option edition", () => {
     }
   });
 
-  test("may be a program's own option if it is no number, which gets a warning", async () => {
+  test("may be a program's own option if it is no year, which gets a warning", async () => {
     await using service = process().handle(classWith({ edition: "community" }));
     await service.start();
     assert.equal((await service.call("shop", "Debug.Describe", {})).edition, undefined);
     assert.match(service.lines.join(), /option=edition meant="edition: 2027"/);
+    assert.equal(definitionOf(classWith({ edition: 2 })).edition, undefined);
   });
 
   test("passes to a subclass, so that its base class keeps the defaults that it relies on", () => {

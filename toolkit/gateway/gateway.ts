@@ -6,7 +6,7 @@
 
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
-import { warnOfNames } from "../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import {
   type BareAnswer,
   type BareRequest,

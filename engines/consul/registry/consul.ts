@@ -17,7 +17,7 @@ import type { Registry } from "../../../runtime/registry/registry.ts";
 import { Skipped } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { ConsulClient } from "../client/consul.ts";
 import { ConsulWatches } from "../client/watches.ts";
 import { Agents } from "./agents.ts";
@@ -69,6 +69,7 @@ export async function createConsulRegistry(options: ConsulRegistryOptions): Prom
   warnOfNames(options, {
     names: ["address", "namespace", "tls", "system", "stays", "log"],
     of: "createConsulRegistry",
+    takesMore: true,
   });
   const { address, namespace, tls, system, stays, log } = options;
   const client = await ConsulClient.open({

@@ -17,7 +17,7 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { looseText, utf8 } from "../../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { ETCD_FLAGS, EtcdClient, type EtcdOptions, type EtcdPair } from "../client/etcd.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
@@ -62,6 +62,7 @@ export function createEtcdRegistry(options: EtcdRegistryOptions): Registry {
   warnOfNames(options, {
     names: ["namespace", "stays", "log", "address", "username", "password", "fetch", "clock"],
     of: "createEtcdRegistry",
+    takesMore: true,
   });
   const { namespace, clock, log = SILENT } = options;
   return createPolledRegistry(new EtcdBackend(options), { namespace, clock, log, poll: POLL });

@@ -16,7 +16,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { Names, type PubSubAddress, pubSubAddress } from "./address.ts";
 import { PubSubLetters } from "./letters.ts";
 import { CODES, PubSubLink, type Subscription, unless } from "./link.ts";
@@ -82,6 +82,7 @@ export async function createGooglePubSubBroker(
   warnOfNames(options, {
     names: ["address", "namespace", "system", "log", "retry", "maxMessage", "lease"],
     of: "createGooglePubSubBroker",
+    takesMore: true,
   });
   const { system, log = SILENT, retry, maxMessage } = options;
   const address = pubSubAddress(options.address);

@@ -22,7 +22,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { DEFAULT_ADDRESS, type KafkaAddress, kafkaAddress } from "./address.ts";
 import { Births } from "./births.ts";
 import { Cluster, type Topic } from "./cluster.ts";
@@ -121,6 +121,7 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
       "lease",
     ],
     of: "createKafkaBroker",
+    takesMore: true,
   });
   const { tls, system, log = SILENT, retry, maxMessage } = options;
   const address = kafkaAddress(options.address ?? DEFAULT_ADDRESS);

@@ -22,7 +22,7 @@ import type { Registry } from "../../../runtime/registry/registry.ts";
 import { Skipped } from "../../../runtime/registry/skipped.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import {
   KubernetesClient,
   type KubernetesObject,
@@ -80,6 +80,7 @@ export async function createKubernetesRegistry(options: KubernetesRegistryOption
   warnOfNames(options, {
     names: ["address", "namespace", "system", "stays", "log"],
     of: "createKubernetesRegistry",
+    takesMore: true,
   });
   const { address, namespace, system, stays, log } = options;
   const client = await KubernetesClient.open({ address, system, stays, options: OPTIONS });

@@ -17,7 +17,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import { checkSize, checkSubject, NAMESPACES, prefixOf, readMessage } from "./message.ts";
 
@@ -58,7 +58,11 @@ export interface NatsBroker extends Broker {
  * ```
  */
 export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
-  warnOfNames(options, { names: ["nats", "namespace", "system", "log", "policy"], of: "createNatsBroker" });
+  warnOfNames(options, {
+    names: ["nats", "namespace", "system", "log", "policy"],
+    of: "createNatsBroker",
+    takesMore: true,
+  });
   return createBroker(natsDriver(options), options) as NatsBroker;
 }
 

@@ -11,7 +11,7 @@ import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { text } from "../../../runtime/util/bytes.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
 import { createPolledRegistry, type PolledBackend } from "../../../runtime/registry/polled.ts";
 import type { Registry } from "../../../runtime/registry/registry.ts";
@@ -59,7 +59,11 @@ export interface NatsRegistryOptions {
  * ```
  */
 export function createNatsRegistry(options: NatsRegistryOptions): Registry {
-  warnOfNames(options, { names: ["nats", "namespace", "clock", "log", "poll"], of: "createNatsRegistry" });
+  warnOfNames(options, {
+    names: ["nats", "namespace", "clock", "log", "poll"],
+    of: "createNatsRegistry",
+    takesMore: true,
+  });
   const { namespace, clock, log = SILENT, poll = POLL } = options;
   return createPolledRegistry(new NatsBackend({ ...options, log, poll }), { namespace, clock, log, poll });
 }

@@ -32,7 +32,7 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { type Access, loadNsq } from "./connection.ts";
 import { NsqLetters } from "./letters.ts";
 import { allNsqd, lookUp, type LookupOptions } from "./lookup.ts";
@@ -109,6 +109,7 @@ export async function createNsqBroker(options: NsqBrokerOptions): Promise<Broker
   warnOfNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retry", "lease"],
     of: "createNsqBroker",
+    takesMore: true,
   });
   const { system: { clock, platform } } = options;
   const address = parseNsqAddress(options.address ?? "127.0.0.1");

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/place.ts";
@@ -97,6 +97,7 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
   warnOfNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retention", "lease", "retry", "maxMessage"],
     of: "createPostgresBroker",
+    takesMore: true,
   });
   const { system, namespace, tls, log = SILENT, retention, retry, maxMessage = MAX_MESSAGE } = options;
   const { clock, platform } = system;

@@ -24,7 +24,7 @@ import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { connectRabbitMq, parseRabbitMqAddress, silenceOf } from "../client/rabbitmq.ts";
 import { Browser } from "./browser.ts";
 import { Directory } from "./directory.ts";
@@ -97,6 +97,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   warnOfNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retry", "maxMessage", "lease"],
     of: "createRabbitMqBroker",
+    takesMore: true,
   });
   const { namespace, tls, system, log = SILENT, retry, maxMessage } = options;
   const { clock, entropy, platform } = system;

@@ -18,7 +18,7 @@ import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { RedisAddress } from "../client/address.ts";
 import { RedisLink } from "../client/redis.ts";
 import { queuesOf } from "./backlog.ts";
@@ -94,6 +94,7 @@ export async function createRedisBroker(options: RedisBrokerOptions): Promise<Re
   warnOfNames(options, {
     names: ["address", "namespace", "tls", "system", "log", "retention", "retry", "maxMessage", "lease"],
     of: "createRedisBroker",
+    takesMore: true,
   });
   const { address, namespace, tls, system, log = SILENT, retry, maxMessage } = options;
   // A script needs all its keys on one node. Each namespace has a slot of its own, so they spread over the shards.

@@ -5,7 +5,7 @@
  */
 
 import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine/address.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import {
   type Ensemble,
   openEnsemble,
@@ -73,7 +73,11 @@ export interface ZooKeeperRegistryOptions {
  * ```
  */
 export async function createZooKeeperRegistry(options: ZooKeeperRegistryOptions): Promise<Registry> {
-  warnOfNames(options, { names: ["address", "namespace", "clock", "log"], of: "createZooKeeperRegistry" });
+  warnOfNames(options, {
+    names: ["address", "namespace", "clock", "log"],
+    of: "createZooKeeperRegistry",
+    takesMore: true,
+  });
   const { address = "127.0.0.1", namespace, clock, log } = options;
   const ensemble = await openEnsemble(parseAddress(address, FORM), clock);
   // All watches share one connection.

@@ -10,7 +10,7 @@ import { MuonError } from "../../model/errors.ts";
 import type { Protocol } from "../../system/host.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { LIMITS } from "../../model/policy.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import type {
   Broker,
   Delivery,
@@ -100,6 +100,7 @@ export function createHttpBroker(options: HttpBrokerOptions): HttpBroker {
       "chosen",
     ],
     of: "createHttpBroker",
+    takesMore: true,
   });
   return new Http(options);
 }

@@ -7,7 +7,7 @@
 import { concat } from "../../util/bytes.ts";
 import { SILENT } from "../../system/log.ts";
 import type { DenoKvEntry, DenoKvKey } from "../../system/kv_store.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { groupOfName } from "../stored/format.ts";
@@ -52,6 +52,7 @@ export function createDenoKvRegistry(options: DenoKvRegistryOptions): Registry {
   warnOfNames(options, {
     names: ["system", "kv", "address", "namespace", "poll", "timeout", "log"],
     of: "createDenoKvRegistry",
+    takesMore: true,
   });
   const { system: { clock, platform }, namespace, poll, log = SILENT } = options;
   const store = new DenoKvRecordStore(options);

@@ -13,7 +13,7 @@ import { type Logger, SILENT } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
 import { looseText } from "../../util/bytes.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { createFollowedRegistry, type FollowedBackend } from "../followed.ts";
 import { foreignRecord } from "../foreign.ts";
 import type { Registry } from "../registry.ts";
@@ -50,7 +50,11 @@ export interface DnsRegistryOptions {
  * ```
  */
 export async function createDnsRegistry(options: DnsRegistryOptions): Promise<Registry> {
-  warnOfNames(options, { names: ["address", "namespace", "system", "log"], of: "createDnsRegistry" });
+  warnOfNames(options, {
+    names: ["address", "namespace", "system", "log"],
+    of: "createDnsRegistry",
+    takesMore: true,
+  });
   const { namespace, system: { clock, platform }, log = SILENT } = options;
   const address = parseDnsAddress(options.address, namespace);
   if (platform.dns === undefined) {

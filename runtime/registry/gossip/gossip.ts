@@ -19,7 +19,7 @@ import type { Platform, System } from "../../system/platform.ts";
 import { StartError } from "../../system/start_error.ts";
 import { fromBase64, utf8 } from "../../util/bytes.ts";
 import { nameIn } from "../../system/namespace.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { LocalRing } from "./local_ring.ts";
 import { type GossipRegistry, RingRegistry } from "./registry.ts";
 import { Envelope } from "./wire/envelope.ts";
@@ -80,6 +80,7 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   warnOfNames(options, {
     names: ["system", "seeds", "address", "advertise", "keys", "label", "namespace", "insecure", "log"],
     of: "createGossipRegistry",
+    takesMore: true,
   });
   const { system, namespace, log = SILENT } = options;
   const label = nameIn(namespace, options.label ?? "");

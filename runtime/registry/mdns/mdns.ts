@@ -12,7 +12,7 @@ import type { Datagrams, DatagramSource, System } from "../../system/platform.ts
 import { below } from "../../system/random.ts";
 import { mergeRecords } from "../../model/record/record_set.ts";
 import { sameRecord, type ServiceRecord } from "../../model/record/record.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { RecordHub } from "../hub.ts";
 import { checkDeregistration, checkRegistration, SHARED_ID } from "../registration.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "../registry.ts";
@@ -81,6 +81,7 @@ export function createMdnsRegistry(options: MdnsRegistryOptions): Registry {
   warnOfNames(options, {
     names: ["system", "namespace", "timeout", "poll", "log", "zlib"],
     of: "createMdnsRegistry",
+    takesMore: true,
   });
   return new MdnsRegistry(options);
 }

@@ -10,7 +10,7 @@
 import { MuonError } from "../../model/errors.ts";
 import type { ServiceRecord } from "../../model/record/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { CHANNEL } from "./channel.ts";
@@ -37,6 +37,7 @@ export function createMuonRegistry(options: MuonRegistryOptions): Registry {
   warnOfNames(options, {
     names: ["poll", "address", "readers", "system", "namespace", "token", "login", "tls", "log"],
     of: "createMuonRegistry",
+    takesMore: true,
   });
   const { system: { clock }, namespace, poll, log } = options;
   const servers = new Servers(options);

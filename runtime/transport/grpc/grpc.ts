@@ -12,8 +12,8 @@ import { definePlugin } from "../../plugin/plugin.ts";
 import { clockInContext } from "../../system/async_context.ts";
 import type { HttpStream, Peer, RequestHead } from "../../system/host.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
-import { warnOfNames } from "../../util/suggest.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { speaksOf } from "../speaks.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
 import type { GrpcContext } from "./context.ts";
@@ -50,7 +50,7 @@ export interface GrpcOptions {
  * ```
  */
 export function createGrpcTransport(options: GrpcOptions): Transport {
-  warnOfNames(options, { names: ["system", "limits", "tls"], of: "createGrpcTransport" });
+  warnOfNames(options, { names: ["system", "limits", "tls"], of: "createGrpcTransport", takesMore: true });
   const { system, limits: given, tls } = options;
   const { platform, entropy } = system;
   const clock = clockInContext(system);

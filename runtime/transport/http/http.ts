@@ -10,7 +10,7 @@ import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
 import type { DialOptions, Transport } from "../transport.ts";
@@ -78,6 +78,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
   warnOfNames(options, {
     names: ["system", "limits", "contentTypes", "cors", "origins", "advertised", "tls", "fetch"],
     of: "createHttpTransport",
+    takesMore: true,
   });
   const { clock, platform } = options.system;
   const limits = limitsOf(options.limits);

@@ -7,7 +7,7 @@
 import type { Clock, Timer } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { MessageSocket, Peer } from "../../system/host.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import type { Listener, Transport } from "../transport.ts";
 import { socketPair } from "./socket_pair.ts";
@@ -75,6 +75,7 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
   warnOfNames(options, {
     names: ["network", "schedule", "system", "limits", "wire", "node", "agent", "onConnection", "onLink"],
     of: "createMemoryTransport",
+    takesMore: true,
   });
   const { system, network = new MemoryNetwork() } = options;
   const schedule = options.schedule ?? ((deliver: () => void) => system.platform.endOfTurn(deliver));

@@ -12,8 +12,8 @@ import { authorityOf } from "../../system/host_port.ts";
 import type { System } from "../../system/platform.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
 import type { Node } from "../../model/record/record.ts";
-import { warnOfNames } from "../../util/suggest.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import type { Transport } from "../transport.ts";
 import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
@@ -58,6 +58,7 @@ export function createMucpTransport(options: MucpOptions): Transport {
   warnOfNames(options, {
     names: ["system", "limits", "fetch", "fetchFor", "separateFetchFor"],
     of: "createMucpTransport",
+    takesMore: true,
   });
   const { clock, entropy } = options.system;
   const limits: Limits = limitsOf(options.limits);

@@ -9,7 +9,7 @@ import type { RequestHead } from "../../system/host.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import { asksForSocket } from "../../system/protocol_router.ts";
 import type { DialTlsOptions } from "../../system/platform.ts";
-import { warnOfNames } from "../../util/suggest.ts";
+import { warnOfNames } from "../../util/unknown_options.ts";
 import { SLACK } from "../muon_v1/limits.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import { tlsFor } from "../node_tls.ts";
@@ -70,6 +70,7 @@ export function createWsTransport(options: WsOptions): Transport {
       "system",
     ],
     of: "createWsTransport",
+    takesMore: true,
   });
   const { system, tls } = options;
   const maker = new ConnectionFactory(options);

@@ -8,7 +8,7 @@
 import { randomUUID } from "node:crypto";
 import { type Mesh, MuonError } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { eventCredentials, isCredential, VOUCHED } from "../../process/command_line.ts";
 import { utf8 } from "../../serving/rest.ts";
 import type { GatewayHandler } from "../handler.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { EndpointDescription, ServiceRecord } from "../../../plugin.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import type { Catalog } from "../../inspect/catalog.ts";
 import { fieldsOf, isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { type HttpRoute, Shape, utf8 } from "../../serving/rest.ts";

@@ -7,7 +7,7 @@
 import { type Logger, MuonError } from "../../../mod.ts";
 import { isWebServer } from "../../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../../plugin.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { pathOfUrl, refuseBodyOfGet, ROUTES_ONLY } from "../../serving/rest.ts";
 import type { Exposure } from "../../inspect/exposure.ts";
 import { isReady, preferReady } from "../../../runtime/model/record/readiness.ts";

@@ -5,7 +5,7 @@
  */
 
 import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
-import { warnOfNames } from "../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { type BareAnswer, type BareRequest, pathOfUrl } from "../../serving/rest.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { assetsFolder } from "../static/assets_folder.ts";

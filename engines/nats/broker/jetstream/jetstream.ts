@@ -23,7 +23,7 @@ import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../../runtime/system/log.ts";
-import { warnOfNames } from "../../../../runtime/util/suggest.ts";
+import { warnOfNames } from "../../../../runtime/util/unknown_options.ts";
 import { CODES, JetStreamApi } from "../../client/jetstream.ts";
 import { connectNats, type Nats } from "../../client/nats.ts";
 import { checkSize, checkSubject } from "../message.ts";
@@ -108,6 +108,7 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
   warnOfNames(options, {
     names: ["nats", "namespace", "system", "log", "retention", "replicas", "lease", "retry"],
     of: "createJetStreamBroker",
+    takesMore: true,
   });
   try {
     const jetstream = await openJetStream(options.nats, options.namespace);
