@@ -1,0 +1,97 @@
+/** Each row of the edition, with and without it, in a process, in a binary, on workerd and in memory. */
+// test: once
+// test: heavy
+import assert from "node:assert/strict";
+import { after, describe, test } from "node:test";
+import { ROWS } from "../../runtime/model/edition.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
+import { nameOf } from "../fixtures/edition/services.ts";
+import { PLACES } from "./places.ts";
+
+const COLUMNS = ["without", "with"];
+
+/** The refusal that has this question and no other. */
+const asks = (row, at) =>
+  `is refused: With an edition, muon does not guess:\n  - ${nameOf(row, "with")}, ${at}: ` +
+  `${ROWS[row].what} ${ROWS[row].write}`;
+
+/** What the service of each row does. The name of a place has what differs there. */
+const EXPECTED = {
+  blockOnFault: { without: "failed and refunded", with: "blocked and charged" },
+  ownLane: { without: "writes to the common lane", with: "writes to its own lane" },
+  durableQueue: {
+    without: "handles events",
+    with: /^is refused: .* which the edition makes durable, and the http broker .* write durable: false/,
+    // The broker is that of `muon os`, which the Worker does not know at its start. So its probe `/healthz` fails.
+    "on workerd": { with: /^is refused: .*the http broker .* cannot make a subscription durable/ },
+  },
+  expiringStream: { without: "outlasts its token", with: /^ends with unauthenticated: .*it has expired/ },
+  closedEdge: {
+    without: "serves its route, and another method responds with 200",
+    with: "serves its route, and another method responds with 403",
+  },
+  knownOptions: {
+    without: "ignores the option",
+    with: asks("knownOptions", 'option "inptu" of @Method at member "observe" (did you mean "input"?)'),
+  },
+  sharedBy: { without: "repeats its response", with: asks("sharedBy", 'member "count"') },
+  repeatedBy: { without: "repeats its response", with: asks("repeatedBy", 'member "count"') },
+  runsOfAccounts: { without: "shows bob the run of ada", with: asks("runsOfAccounts", 'member "order"') },
+  receivers: { without: "handles events", with: asks("receivers", 'subscription to "receivers-with"') },
+};
+
+async function observe(reach, row, column) {
+  const name = nameOf(row, column);
+  const send = await reach(name);
+  if ("refusal" in send) return `is refused: ${send.refusal}`;
+  const seen = await until(async () => {
+    const response = await send(`/${name}`);
+    const text = await response.text();
+    assert.ok(response.ok, `${name} responds with ${response.status}: ${text}`);
+    return JSON.parse(text || "null");
+  }, { what: `an observation of ${name}` });
+  if (row !== "closedEdge") return seen;
+  const init = { method: "POST", headers: { "content-type": "application/json" }, body: "{}" };
+  const response = await send(`/${name}.Shop/Inner`, init);
+  await response.text();
+  return `${seen}, and another method responds with ${response.status}`;
+}
+
+test("the table of this test has each row of the edition", () => {
+  assert.deepEqual(Object.keys(EXPECTED).sort(), Object.keys(ROWS).sort());
+});
+
+const stack = new AsyncDisposableStack();
+after(() => stack.disposeAsync());
+
+/** Observes all cells at the same time, because a stream takes 8 s to show that it stays open. */
+function observeAll() {
+  const cells = new Map();
+  for (const [where, start] of Object.entries(PLACES)) {
+    const started = start(stack);
+    for (const row of Object.keys(EXPECTED)) {
+      for (const column of COLUMNS) {
+        const seen = started.then((reach) => observe(reach, row, column));
+        seen.catch(() => {}); // The test of the cell reports it.
+        cells.set(`${where} ${row} ${column}`, seen);
+      }
+    }
+  }
+  return cells;
+}
+
+let cells;
+for (const where of Object.keys(PLACES)) {
+  describe(where, () => {
+    for (const [row, expected] of Object.entries(EXPECTED)) {
+      for (const column of COLUMNS) {
+        test(`${row} ${column} the edition`, { timeout: realLimit(240_000) }, async () => {
+          const seen = await (cells ??= observeAll()).get(`${where} ${row} ${column}`);
+          const wanted = expected[where]?.[column] ?? expected[column];
+          if (wanted instanceof RegExp) assert.match(seen, wanted);
+          else assert.equal(seen, wanted);
+        });
+      }
+    }
+  });
+}

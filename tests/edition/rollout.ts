@@ -1,0 +1,200 @@
+/**
+ * Moves three nodes under load to the edition, one at a time, and back.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { cpSync } from "node:fs";
+import { join } from "node:path";
+import { DatabaseSync } from "node:sqlite";
+import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+import postgres from "postgres";
+import { connect, type Mesh, SILENT } from "../../mod.ts";
+import { workflows } from "../../os/mod.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
+import { LAST_RELEASE } from "../../tools/releases.ts";
+import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
+import { startServer } from "../../tools/servers/server.ts";
+import type { Shop } from "../fixtures/edition/shop.ts";
+import { type Spawned, spawnOn } from "../support/processes.ts";
+import { release } from "../support/releases.ts";
+import { directory } from "../support/sqlite_brokers.ts";
+
+type Engine = "sqlite" | "postgres";
+type Row = Record<string, string | number>;
+
+const SHOP = "tests/fixtures/edition/shop.ts";
+const KEYS = ["ada", "bob", "eve"];
+/** Runs that the nodes with the edition cannot finish: the step with the fault, and the run that it blocks. */
+const FAULTY = [
+  { id: "own-fault", faultIn: "send", workflow: "fulfil", blocked: "own-fault" },
+  { id: "child-fault", faultIn: "wrap", workflow: "pack", blocked: "child-fault-parcel" },
+] as const;
+
+/** The shop's database, and the variables with which a node also uses its engine as broker and store. */
+async function databaseOf(engine: Engine, folder: string, stack: AsyncDisposableStack) {
+  let query: (text: string) => Promise<Row[]>;
+  let variables: Record<string, string>;
+  if (engine === "sqlite") {
+    variables = { DATABASE: join(folder, "shop.db") };
+    const sql = stack.adopt(new DatabaseSync(variables.DATABASE!), (sql) => sql.close());
+    sql.exec("PRAGMA busy_timeout = 60000; PRAGMA journal_mode = WAL");
+    query = (text) => Promise.resolve(sql.prepare(text).all() as Row[]);
+  } else {
+    const { url } = stack.use(await startServer("postgres"));
+    variables = { DATABASE: url, MUON_BROKER: url, MUON_KV: url };
+    const sql = stack.adopt(postgres(url, { max: 1 }), (sql) => sql.end());
+    query = async (text) => [...await sql.unsafe(text)];
+  }
+  const position = `position ${engine === "sqlite" ? "INTEGER" : "serial"} PRIMARY KEY`;
+  await query("CREATE TABLE orders (key text, number int, node text, lane text, PRIMARY KEY (key, number))");
+  await query(`CREATE TABLE shipments (${position}, key text, number int, node text)`);
+  await query("CREATE TABLE effects (run text, step text, key text, node text)");
+  return { query, variables };
+}
+
+/** Places the orders of each key one after the other, and starts runs, until it is stopped. All calls can be repeated. */
+function steadyLoad(mesh: Mesh) {
+  const shop = mesh.client<Shop>("shop");
+  const { fulfil } = workflows<Shop>(mesh, "shop");
+  let isOver = false;
+  const repeat = async (pause: number, call: (number: number) => Promise<unknown>): Promise<number> => {
+    let count = 0;
+    for (; !isOver; count++) {
+      await until(() => call(count).then(() => true), { despiteErrors: true });
+      await sleep(pause);
+    }
+    return count;
+  };
+  const counts = Promise.all([
+    repeat(250, (amount) => fulfil(`run-${amount}`).start({ amount })),
+    ...KEYS.map((key) => repeat(40, (number) => shop.place({ key, number }))),
+  ]);
+  counts.catch(() => {}); // `stop` reports it.
+  return {
+    async stop() {
+      isOver = true;
+      const [runs, ...orders] = await counts;
+      return { runs, orders };
+    },
+  };
+}
+
+/** @param earlier The source of the nodes without the edition. */
+async function rollOutAndBack(engine: Engine, earlier: string): Promise<void> {
+  await using stack = new AsyncDisposableStack();
+  const { path } = stack.use(directory());
+  const { query, variables } = await databaseOf(engine, path, stack);
+  const registryAddress = join(path, "registry");
+  const home = { TMPDIR: path, XDG_STATE_HOME: path, XDG_RUNTIME_DIR: path };
+  const programs: Spawned[] = [];
+  const state = (): string => programs.map(({ stderr }) => stderr).join("\n");
+  const start = async (name: string, hasEdition: boolean): Promise<Spawned> => {
+    const cwd = hasEdition ? ROOT : earlier;
+    const own = { NODE: name, EDITION: hasEdition ? "2027" : "", MUON_SERVER_ADDRESS: "127.0.0.1:0" };
+    const env = { ...home, ...variables, ...own, MUON_REGISTRY_ADDRESS: registryAddress };
+    const node = stack.use(spawnOn(currentRuntime(), join(cwd, SHOP), { cwd, env }));
+    programs.push(node);
+    await node.ready(/muon: shop/);
+    return node;
+  };
+  const count = async (rows: string): Promise<number> =>
+    Number((await query(`SELECT count(*) AS count FROM ${rows}`))[0]!.count);
+  const grows = async (rows: string, by: number): Promise<void> => {
+    const wanted = await count(rows) + by;
+    await until(async () => await count(rows) >= wanted, { what: `${by} more of ${rows}`, state });
+  };
+
+  const nodes: Spawned[] = [];
+  for (const at of [0, 1, 2]) nodes.push(await start(`before-${at}`, false));
+  const mesh = stack.use(
+    await connect({
+      registryAddress,
+      broker: "memory",
+      selector: "roundrobin",
+      environment: false,
+      log: SILENT,
+    }),
+  );
+  const flows = workflows<Shop>(mesh, "shop");
+  const load = steadyLoad(mesh);
+  stack.defer(async () => void await load.stop().catch(() => {}));
+  const worksWith = (name: string) =>
+    Promise.all([
+      grows(`orders WHERE node = '${name}'`, 10),
+      grows("shipments", 30),
+      grows("effects WHERE step = 'send'", 2),
+    ]);
+  const replaceAll = async (phase: string, hasEdition: boolean): Promise<void> => {
+    for (const [at, node] of nodes.entries()) {
+      assert.equal(await node.stop(), 0, node.stderr);
+      nodes[at] = await start(`${phase}-${at}`, hasEdition);
+      await worksWith(`${phase}-${at}`);
+    }
+  };
+  const stateOf = (workflow: "fulfil" | "pack", id: string): Promise<string> =>
+    until(async () => (await flows[workflow](id).status()).state, { despiteErrors: true });
+
+  await worksWith("before-2");
+  await replaceAll("edition", true);
+  await Promise.all(FAULTY.map(async ({ id, faultIn, workflow, blocked }) => {
+    await until(() => flows.fulfil(id).start({ amount: 7, faultIn }).then(() => true), {
+      despiteErrors: true,
+    });
+    await until(async () => ["blocked", "failed"].includes(await stateOf(workflow, blocked)), { state });
+    assert.notEqual(await stateOf(workflow, blocked), "failed");
+  }));
+  await replaceAll("after", false);
+  for (const { workflow, blocked } of FAULTY) {
+    // After a minute, muon tries a blocked run again by itself, so it may have ended.
+    await until(async () => {
+      if (await stateOf(workflow, blocked) !== "blocked") return true;
+      await flows[workflow](blocked).resume();
+    }, { despiteErrors: true, state });
+  }
+  const { runs, orders } = await load.stop();
+
+  const amounts = new Map<string, number>(FAULTY.map(({ id }) => [id, 7]));
+  for (let amount = 0; amount < runs; amount++) amounts.set(`run-${amount}`, amount);
+  for (const [id, amount] of amounts) {
+    assert.equal(await flows.fulfil(id).result({ timeout: realLimit(60_000) }), 2 * amount + 1, id);
+  }
+  // A step may be repeated with its key. A second key would be a second run, and a further name an undo.
+  const effects = await query("SELECT DISTINCT run, step, key FROM effects");
+  assert.deepEqual(
+    effects.map(({ run, step }) => `${run} ${step}`).sort(),
+    [...amounts.keys()].flatMap((id) => [`${id} charge`, `${id}-parcel wrap`, `${id} send`]).sort(),
+  );
+
+  await until(async () => await count("shipments") >= await count("orders"), { what: "all events", state });
+  for (const [at, key] of KEYS.entries()) {
+    const numbersIn = async (table: string, order: string) =>
+      (await query(`SELECT number FROM ${table} WHERE key = '${key}' ORDER BY ${order}`)).map((row) =>
+        row.number
+      );
+    const placed = Array.from({ length: orders[at]! }, (_, number) => number);
+    assert.deepEqual(await numbersIn("orders", "number"), placed, `the orders of ${key}`);
+    assert.deepEqual(await numbersIn("shipments", "position"), placed, `the events of ${key}`);
+  }
+  // Without this, the events might never have changed their lane.
+  const lanes = await query("SELECT DISTINCT node, lane FROM orders");
+  assert.deepEqual(
+    [...new Set(lanes.map(({ node, lane }) => `${String(node).split("-")[0]} ${lane}`))].sort(),
+    ["after common", "before common", "edition own"],
+  );
+  await until(async () => await count("muon_outbox WHERE topic = 'placed'") === 0, { state });
+}
+
+/** Tests the way to the edition and back, from the current source and from the last release. */
+export function testRollout(engine: Engine, skip: string | false = false): void {
+  const old = release(LAST_RELEASE);
+  const name = `on ${engine}, three nodes move to the edition and back, and lose no event and no run`;
+  const timeout = realLimit(600_000);
+  test(name, { skip, timeout }, () => rollOutAndBack(engine, ROOT));
+  test(`${name}, if the nodes without it run ${old.commit}`, { skip: skip || old.skip, timeout }, () => {
+    cpSync(join(ROOT, SHOP), join(old.folder, SHOP));
+    return rollOutAndBack(engine, old.folder);
+  });
+}
