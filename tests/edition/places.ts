@@ -77,7 +77,7 @@ export const PLACES: Readonly<Record<string, Place>> = {
         if (probe.ok) return send;
         if (!text.includes("not subscribed")) return { refusal: text };
         const options = { address: url, timeout: realLimit(60_000) };
-        const { deaf } = await system.os.call<{ deaf: Record<string, string> }>(
+        const { deaf = {} } = await system.os.call<{ deaf?: Record<string, string> }>(
           name,
           "Debug.Health",
           {},
