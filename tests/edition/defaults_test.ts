@@ -248,6 +248,7 @@ describe("the edge", () => {
     });
     assert.equal(await statuses(mixed.internal, "new"), "200,200,200");
     assert.equal(await statuses(mixed, "new", await proofOf(SECRET)), "200,200,200");
+    assert.equal(await statuses(serve(New), "new", await proofOf(SECRET)), "200,200,200");
     assert.equal(await statuses(mixed, "new", await proofOf(`${SECRET}!`)), "200,403,403");
     assert.equal(await statuses(mixed, "old", await proofOf(`${SECRET}!`)), "200,200,200");
   });

@@ -1,0 +1,47 @@
+/** A service is told only of the rows that concern it. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { definitionOf, Method, Service, Subscribe } from "../../mod.ts";
+import { allow } from "../../os/mod.ts";
+import { openRowsOf } from "../../runtime/server/edition_rows.ts";
+
+function rowsOf(name, classes, process = {}) {
+  const served = classes.map((one) => ({ definition: definitionOf(one), implementation: {} }));
+  return openRowsOf(name, served, process).map(({ row, at }) => `${row}: ${at}`);
+}
+
+@Service("feed")
+class Feed {
+  @Method({ http: "GET /news" })
+  async *routed() {}
+
+  @Method({ interceptors: [(next) => next] })
+  async *unguarded() {}
+
+  @Method({ http: "GET /latest", interceptors: [allow("*")] })
+  unary() {}
+}
+
+@Service("mailer")
+class Mailer {
+  @Subscribe("changed", { everyNode: true })
+  forget() {}
+}
+
+test("the expiry concerns only streams that may get a token, from a route or a guard", () => {
+  assert.deepEqual(rowsOf("feed", [Feed]), ['expiringStream: member "routed"']);
+  assert.deepEqual(rowsOf("feed", [Feed], { interceptors: [allow("*")] }), [
+    'expiringStream: member "routed"',
+    'expiringStream: member "unguarded"',
+  ]);
+});
+
+test("a service gets no row of its neighbour, and no row of a queue that it lacks", () => {
+  assert.deepEqual(rowsOf("mailer", [Feed, Mailer]), []);
+});
+
+test("the row of the edge concerns only a service with methods", () => {
+  const process = { editionRows: ["closedEdge"] };
+  assert.deepEqual(rowsOf("mailer", [Mailer], process), []);
+  assert.equal(rowsOf("feed", [Feed], process).at(-1), "closedEdge: edge");
+});
