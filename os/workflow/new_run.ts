@@ -4,6 +4,7 @@
  * @module
  */
 
+import { applies } from "../../runtime/model/edition.ts";
 import { validate } from "../../runtime/model/schema/schema.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
@@ -56,7 +57,7 @@ export async function inputOf(
 
 /** Prepares the commit that stores a run. The commit is refused if the run exists, or its gate has changed. */
 export async function creating(
-  { workflow: { settings: { version } }, gates, runs, system: { clock } }: EngineParts,
+  { workflow: { settings: { version } }, edition, gates, runs, system: { clock } }: EngineParts,
   { id, gate, account, parent, ...run }: NewRun,
 ): Promise<Creation> {
   const entering = gate === undefined ? undefined : await gates.entering(gate, id);
@@ -69,6 +70,7 @@ export async function creating(
     inbox: [],
     unclaimed: true,
     account,
+    ...applies("blockOnFault", { edition }) && { onFault: "block" },
     ...(parent !== undefined || isOwned(id)) && { parent, format: 2 },
   };
   const facts = [{ ...run.fact, time }];

@@ -58,8 +58,8 @@ export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void
 /** Returns the option `onFault` of a run. A child without the option would otherwise fail a parent that has it. */
 export function onFaultOf(
   parts: EngineParts,
-  { parent }: Head,
+  { parent, onFault }: Head,
 ): "block" | "fail" | undefined {
-  return parts.workflow.settings.onFault ?? parent?.onFault ??
+  return parts.workflow.settings.onFault ?? parent?.onFault ?? onFault ??
     (applies("blockOnFault", parts) ? "block" : undefined);
 }

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { DatabaseSync } from "node:sqlite";
 import { describe, test } from "node:test";
 import { edge } from "../../edge.ts";
-import { createService, Method, Service, SILENT, Subscribe } from "../../mod.ts";
+import { createService, Method, MuonError, Service, SILENT, Subscribe } from "../../mod.ts";
 import { allow, auth, outbox } from "../../os/mod.ts";
 import { UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 import { EDGE_PROOF, EdgeKey } from "../../runtime/system/edge_key.ts";
@@ -41,6 +41,20 @@ describe("a long outage", () => {
       assert.deepEqual([await world.state(run(), 20 * MINUTE), ...effects], expected);
     });
   }
+});
+
+test("a run that began with the edition also blocks on a node without it, unless that has onFault", async () => {
+  await using world = new WorkflowWorld();
+  const order = (_, flow) =>
+    flow.step("ship", () => Promise.reject(new MuonError("unimplemented", "not yet")));
+  const states = [];
+  for (const [options, service] of [[{}, { edition }], [{}, {}], [{ onFault: "fail" }, {}]]) {
+    const { run, stop } = await world.node(order, options, { service });
+    await (states.length === 0 ? run().start() : run().resume());
+    states.push(await world.state(run(), 20 * MINUTE));
+    await stop();
+  }
+  assert.deepEqual(states, ["blocked", "blocked", "failed"]);
 });
 
 describe("the lane of an outbox", () => {

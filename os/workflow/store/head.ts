@@ -65,6 +65,8 @@ export interface Head extends Explanation {
   readonly started: number;
   /** The account that has started the run. Preview 4 has not noted it. */
   readonly account?: string | undefined;
+  /** Set if the run began with the edition, so that it keeps this default on a node without the edition. */
+  readonly onFault?: "block" | undefined;
   /** How often the run has restarted. @default {0} */
   readonly restarts?: number | undefined;
   /** In a run that has restarted, the version at its start. A restore may take the run back there. */
