@@ -37,16 +37,18 @@ export interface NodeAnswer<T> {
 export async function eachNode<T>(
   line: CommandLine<{ readonly timeout: { readonly type: "duration"; readonly help: string } }>,
   records: readonly ServiceRecord[],
-  { endpoint, signal, warm = false }: {
+  { endpoint, signal, warm = false, patience = PATIENCE }: {
     readonly endpoint: string;
     readonly signal: AbortSignal;
     /** Whether a second call is timed, as the first one connects. */
     readonly warm?: boolean;
+    /** How long a node has to answer if there is no `--timeout`, in ms. */
+    readonly patience?: number;
   },
 ): Promise<readonly NodeAnswer<T>[]> {
   const mesh = await line.caller();
   const { clock } = line.system;
-  const timeout = line.flags.timeout ?? PATIENCE;
+  const timeout = line.flags.timeout ?? patience;
   return await askEach(placesOf(records), async ({ record, node }) => {
     const call = () => mesh.call<T>(record.name, endpoint, undefined, { ...toNode(node), timeout, signal });
     let started = clock.now();

@@ -4,7 +4,7 @@ import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
 import { isLoopback, parseAddress } from "../../process/command_line.ts";
 import { checked, defineCommand, interrupted, type Io, wrongUse } from "../command.ts";
-import { hintAtEdition } from "../dev/edition_hint.ts";
+import { EditionHint } from "../dev/edition_hint.ts";
 import { findEntries, NAME_ENTRIES, requireEntries } from "../dev/entries.ts";
 import type { DevServers } from "../dev/servers.ts";
 import { type DevEvent, NO_SERVICE, Supervisor } from "../dev/supervisor.ts";
@@ -65,7 +65,7 @@ export default defineCommand({
     using watcher = new Watcher();
     await watcher.add({ files, folders: [process.cwd()] });
     const workspace = new Workspace(watcher, { folder: process.cwd(), runtimeArgs: line.afterDashes });
-    const started = new Map<string, string>();
+    const editionHint = new EditionHint(io, line);
     await using supervisor = new Supervisor({
       registry,
       clock: line.system.clock,
@@ -75,8 +75,8 @@ export default defineCommand({
       output: io.json ? 2 : 1,
       brokenFile: (file) => workspace.brokenFile(file),
       report(event) {
-        if (event.event === "ready") started.set(event.id, event.file);
         report(io, event, { isGuess: named.length === 0 });
+        if (event.event === "ready") editionHint.consider(event);
       },
     });
     await Promise.all([...files.map((file) => supervisor.replace(file)), workspace.track(files)]);
@@ -95,8 +95,6 @@ export default defineCommand({
       await Promise.race([Promise.all([site.start(), workspace.track([site.file])]), interrupted(io)]);
     }
     if (servers !== undefined) reportServers(io, servers);
-    // The hint must neither delay the first restart nor end the command.
-    hintAtEdition(io, line, started).catch(() => {});
     for (let changed: readonly string[] = [];;) {
       try {
         if (changed.length === 0) changed = await watcher.next(io.signal);

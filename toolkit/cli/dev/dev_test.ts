@@ -108,7 +108,7 @@ test("muon dev replaces a service without losing a call, keeps it if the new one
   for (const pid of pids) assert.throws(() => process.kill(pid, 0), `process ${pid} still runs`);
 });
 
-test("muon dev says in one line which services the edition would change", async () => {
+test("muon dev says in one line that the edition would change a service", async () => {
   await using cleanup = new AsyncDisposableStack();
   const folder = await realpath(await mkdtemp(join(tmpdir(), "muon-dev-")));
   cleanup.defer(() => rm(folder, { recursive: true, force: true }));
@@ -118,9 +118,9 @@ test("muon dev says in one line which services the edition would change", async 
     `import { run, Service, Subscribe } from "${pathToFileURL(join(ROOT, "mod.ts"))}";
 @Service("mail") class Mail { @Subscribe("placed") send() {} }
 @Service("bills") class Bills { @Subscribe("placed") write() {} }
-@Service("audit", { edition: 2027 }) class Audit { @Subscribe("placed", { queue: "audit" }) note() {} }
+@Service("audit", { edition: 2027 }) class Audit { @Subscribe("placed", { queue: "audit", durable: false }) note() {} }
 @Service("cache") class Cache { @Subscribe("placed", { everyNode: true }) clear() {} }
-await run([Mail, Bills, Audit, Cache]);
+await run([Audit, Cache, Mail, Bills]);
 `,
   );
   const onDeno = currentRuntime() === "deno" ? ["--", `--config=${join(ROOT, "deno.json")}`] : [];
@@ -131,6 +131,6 @@ await run([Mail, Bills, Audit, Cache]);
   cleanup.defer(async () => void await muon.stop("SIGINT"));
   await until(() => muon.stderr.includes("no edition"));
   assert.deepEqual(muon.stderr.split("\n").filter((line) => line.includes("edition")), [
-    "bills and 1 more have no edition. See what it would change: muon check main.ts",
+    "A service has no edition. See what it would change: muon check main.ts",
   ]);
 });
