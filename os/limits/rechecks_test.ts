@@ -107,6 +107,10 @@ for (const limits of [{ concurrency: 1 }, { concurrency: 1, rate: 100 }]) {
     const runs = most("a2");
     await Promise.all([node.service.stop(), world.clock.advance(2 * MINUTE)]);
     assert.equal(runs, 1);
+    // The event never comes again, so its entry must expire.
+    assert.notDeepEqual(notes(world), []);
+    await world.clock.advance(60 * MINUTE);
+    assert.deepEqual(notes(world), []);
   });
 }
 
