@@ -125,7 +125,7 @@ export class Keepalive extends WheelTimer {
   /** Sends a PING, or reports the peer as dead. */
   fire(): void {
     this.#confirming?.resolve();
-    const { clock, options, greeted } = this.#context;
+    const { clock, wheel, options, greeted } = this.#context;
     if (!greeted) return this.#context.dead(`no HELLO came within ${options.patience} ms`);
     // The timer is late, so this machine was asleep. New calls wait until it is clear that the connection still works.
     if (clock.now() - this.at > LATE && this.#context.doubt()) return;
@@ -134,14 +134,17 @@ export class Keepalive extends WheelTimer {
     }
     this.#probing = false;
     this.#silent = this.heard ? 0 : this.#silent + 1;
-    if (this.#silent >= 2) {
-      return this.#context.dead(`nothing came for ${this.#silent * options.ping} ms, not even for a PING`);
+    const { checks, step, timeout } = scheduleOf(options);
+    if (this.#silent >= checks) {
+      return this.#context.dead(`nothing came for ${timeout} ms, not even for a PING`);
     }
+    const due = this.#pinged + options.ping;
+    if (this.heard && step < options.ping && this.at < due) return wheel.set(this, due);
     this.heard = false;
     this.#ping();
   }
 
-  #ping(wait = this.#confirming === undefined ? this.#context.options.ping : CONFIRM): void {
+  #ping(wait = this.#confirming === undefined ? scheduleOf(this.#context.options).step : CONFIRM): void {
     const { clock, wheel, sender } = this.#context;
     sender.trim();
     const payload = new Uint8Array(8);
@@ -151,4 +154,15 @@ export class Keepalive extends WheelTimer {
     sender.ping(payload, false);
     wheel.set(this, this.#pinged + wait);
   }
+}
+
+/**
+ * Divides the time that the peer has for an answer into checks. There are at least two, because after this process was
+ * blocked, the timer fires before the socket is read.
+ */
+function scheduleOf(
+  { ping, pingTimeout: timeout = 2 * ping }: WireOptions,
+): { readonly checks: number; readonly step: number; readonly timeout: number } {
+  const checks = Math.max(2, Math.ceil(timeout / ping));
+  return { checks, step: timeout / checks, timeout };
 }

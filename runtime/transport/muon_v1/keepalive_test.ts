@@ -33,6 +33,29 @@ describe("keepalive", () => {
     assert.equal(pair.dialler.wire.closed!.code, 1001);
   });
 
+  for (const [ping, pingTimeout] of [[10_000, 5_000], [1_000, 7_000]]) {
+    test(`with a PING every ${ping} ms, the peer has ${pingTimeout} ms to send something`, async () => {
+      const pair = new TestPair({ dialler: { ping, pingTimeout } });
+      await pair.settle();
+      let pings = 0;
+      for (let ms = 0; ms < 3 * ping - 500; ms += 500) {
+        await pair.clock.advance(500);
+        const sent = pair.dialler.take();
+        pings += kinds(sent).filter((kind) => kind === frames.PING).length;
+        for (const message of sent) pair.listener.session.receive(message);
+        await pair.settle();
+      }
+      assert.equal(pings, 2);
+      await pair.clock.advance(500 + pingTimeout - 1);
+      assert.equal(pair.dialler.session.over, false);
+      await pair.clock.advance(1);
+      assert.match(
+        (await pair.dialler.session.closed)!.detail,
+        new RegExp(`nothing came for ${pingTimeout} ms`),
+      );
+    });
+  }
+
   test("a client that slept until its service gave it up has its next call fail as not processed", async () => {
     const awake = new VirtualClock();
     const client = new TestEnd(new VirtualClock(), { dialler: true });

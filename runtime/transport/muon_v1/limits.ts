@@ -99,6 +99,8 @@ export interface WireOptions extends Pick<Limits, "maxMessage" | "maxMetadata" |
   readonly highWater: number;
   /** Time between PINGs, in ms. @default {15_000} */
   readonly ping: number;
+  /** Time after a PING in which the peer must send something, in ms. @default {twice `ping`} */
+  readonly pingTimeout?: number;
   /** How long to wait for the peer's HELLO, and for the peer to close the connection, in ms. @default {5_000} */
   readonly patience: number;
 }
@@ -124,6 +126,7 @@ export const WIRE: Required<WireOptions> = {
   batchBytes: 32_768,
   highWater: 262_144,
   ping: 15_000,
+  pingTimeout: 30_000,
   patience: 5_000,
 };
 
@@ -160,6 +163,7 @@ export function wireOptions(
     reassembly: Math.max(WIRE.reassembly, 4 * maxMessage),
     held: Math.max(held, 16 * maxMessage),
     unsent: Math.max(held, 16 * maxMessage),
+    pingTimeout: 2 * (overrides.ping ?? WIRE.ping),
   };
   for (const name of Object.keys(WIRE) as (keyof WireOptions)[]) {
     const value = overrides[name];
