@@ -205,12 +205,17 @@ export class Attempt implements ReplySink, CalledMethod {
     this.#uncount = undefined;
     const at = this.answered ??= this.#now();
     const duration = at - this.#began;
-    if (error !== undefined || this.answers === undefined) return pick?.done({ error, duration, at });
+    if (error !== undefined) return pick?.done({ error, duration, at, stops: this.#nodeStops });
+    if (this.answers === undefined) return pick?.done({ error, duration, at });
     // The node is busy with the call until the stream ends.
     this.answers.trailer.then(
       () => pick?.done({ duration }),
-      (error) => pick?.done({ error: MuonError.from(error), duration }),
+      (error) => pick?.done({ error: MuonError.from(error), duration, stops: this.#nodeStops }),
     );
+  }
+
+  get #nodeStops(): boolean {
+    return this.#plan.client.connections.stops(this.node);
   }
 
   /** The node to connect to. A program behind `muon sidecar` has no `Debug` endpoints: its sidecar serves them. */

@@ -130,6 +130,11 @@ export class ConnectionPool implements AsyncDisposable {
     return chosen?.connection;
   }
 
+  /** Whether the node has announced its stop on the connection that it had last, which may be closed by now. */
+  stops(node: Node): boolean {
+    return this.#byNode.get(node)?.connection.peerStops === true;
+  }
+
   #first(node: Node, name: string | undefined): Pooled | undefined {
     let pooled = name === undefined ? this.#byNode.get(node) : undefined;
     if (pooled === undefined || pooled.closing || !pooled.connection.accepting) {

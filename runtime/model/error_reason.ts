@@ -34,6 +34,8 @@ export type ErrorReason =
   | "address_in_use"
   /** No server responded at the start. */
   | "server_down"
+  /** The node refuses a call because it stops. */
+  | "stopping"
   /** A server no longer has the changes since the version that a watch asks for. */
   | "version_too_old"
   /** The command line has a flag that does not exist. */

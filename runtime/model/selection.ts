@@ -21,9 +21,11 @@ export interface Candidate {
   readonly latency: number;
   /**
    * Time on the steady clock, in ms, until which the node is ejected because calls to it failed; 0 if it is not. After
-   * timeouts during which it answered other calls, that applies only to the endpoints that timed out.
+   * timeouts, that may apply only to the endpoints that timed out.
    */
   readonly ejectedUntil: number;
+  /** Whether its last answer was an error that is not the caller's fault, such as `internal`. @default {false} */
+  readonly failing?: boolean | undefined;
   /** Why the node is not ready: the names of its failing checks. @default {it is ready} */
   readonly unready?: string | undefined;
 }

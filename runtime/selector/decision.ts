@@ -174,7 +174,7 @@ export function decided(
       address: candidate.node.address,
       version: candidate.service.version,
       leftOutBy: excludedBy(candidate),
-      ...(isEjected(candidate, call, now) ? { ejectedFor: Math.ceil(candidate.ejectedUntil - now) } : {}),
+      ...(ejectedFor(candidate, call, now) > 0 ? { ejectedFor: ejectedFor(candidate, call, now) } : {}),
       ...(candidate.unready === undefined ? {} : { unready: candidate.unready }),
       ...(weight === undefined ? {} : { weight: weight(candidate) }),
       ...(zeroBy?.(candidate) === undefined ? {} : { zeroBy: zeroBy(candidate)! }),
@@ -184,8 +184,10 @@ export function decided(
   };
 }
 
-function isEjected(candidate: Candidate, { endpoint }: PickContext, now: number): boolean {
-  return candidate.ejectedUntil > now && (!(candidate instanceof NodeState) || candidate.ejectsFor(endpoint));
+/** For how much longer a node is ejected for a call, in ms; 0 or less if it is not. */
+function ejectedFor(candidate: Candidate, { endpoint }: PickContext, now: number): number {
+  const until = candidate instanceof NodeState ? candidate.ejectedUntilFor(endpoint) : candidate.ejectedUntil;
+  return Math.ceil(until - now);
 }
 
 /** Why a strategy could not choose a node: a filter's name, or why others were preferred; empty: it could. */
@@ -207,7 +209,7 @@ export function excludedBy(
   const [preferred = candidate] = how.from;
   if (!hasEndpoint(candidate, call.endpoint) && hasEndpoint(preferred, call.endpoint)) return "endpoint";
   if (call.fits !== undefined && call.fits(candidate.service) !== true) return "schema";
-  if (call.ejection !== false && isEjected(candidate, call, how.now)) return "ejected";
+  if (call.ejection !== false && ejectedFor(candidate, call, how.now) > 0) return "ejected";
   if (candidate.unready !== undefined && preferred.unready === undefined) return "unready";
   if (call.tried.includes(candidate.node.id)) return "tried";
   return how.weight(candidate) === 0 ? "weight" : "subset";

@@ -55,3 +55,51 @@ export function ejectionOf(given: Partial<EjectionPolicy> | false | null | undef
   }
   return { consecutiveFailures, baseTime, maxTime };
 }
+
+/**
+ * The failures in a row of a node, or of one of its methods, and the ejection that they cause. An answer ends the row,
+ * and its owner then drops this object. All times are in ms, on the steady clock.
+ */
+export class Failures {
+  /** When the first of the calls began. */
+  readonly since: number;
+  /** When the ejection ends; 0 if there has been none. */
+  until = 0;
+  readonly #policy: EjectionPolicy;
+  #count = 0;
+  #ejections = 0;
+
+  constructor(policy: EjectionPolicy, since: number) {
+    this.#policy = policy;
+    this.since = since;
+  }
+
+  /** Length of the latest ejection. */
+  get time(): number {
+    const { baseTime, maxTime } = this.#policy;
+    return Math.min(maxTime, baseTime * 2 ** (this.#ejections - 1));
+  }
+
+  /** Returns whether a call that begins now is the probe. Then the ejection goes on, so that no other call follows. */
+  startProbe(now: number): boolean {
+    if (this.#ejections === 0 || now < this.until) return false;
+    this.until = now + this.time;
+    return true;
+  }
+
+  /**
+   * Counts a failure, and returns whether an ejection begins. Calls that were in flight at an ejection say nothing new.
+   *
+   * @param call `isProbe`: what {@link Failures.startProbe} returned. `isEnough`: whether this one failure ejects.
+   */
+  add(now: number, call: { readonly isProbe: boolean; readonly isEnough: boolean }): boolean {
+    const { consecutiveFailures } = this.#policy;
+    const ejects = this.#ejections > 0
+      ? call.isProbe
+      : ++this.#count >= consecutiveFailures || (call.isEnough && consecutiveFailures !== Infinity);
+    if (!ejects) return false;
+    this.#ejections++;
+    this.until = now + this.time;
+    return true;
+  }
+}

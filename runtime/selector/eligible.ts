@@ -75,13 +75,14 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
     if (node.node.metadata[LACKS] !== undefined && !hasEndpoint(node, call.endpoint)) {
       score &= ~LISTS_ENDPOINT;
     }
-    if (
-      node.ejectedUntil > 0 && ejection !== false && node.ejectsFor(call.endpoint) &&
-      node.ejectedUntil > (time ??= now())
-    ) {
+    const ejectedUntil = node.ejectedUntil > 0 && ejection !== false
+      ? node.ejectedUntilFor(call.endpoint)
+      : 0;
+    if (ejectedUntil > 0 && ejectedUntil > (time ??= now())) {
       score &= ~NOT_EJECTED;
-      if (!node.wasOnlySlow) score &= ~REACHABLE_AND_READY;
-      until = Math.min(until, node.ejectedUntil);
+      const isUnreachable = node.unreachableUntil > time;
+      if (isUnreachable) score &= ~REACHABLE_AND_READY;
+      until = Math.min(until, isUnreachable ? node.unreachableUntil : ejectedUntil);
     }
     if (node.unready !== undefined) score &= ~(READY | REACHABLE_AND_READY);
     if (tried.length > 0 && tried.includes(node.node.id)) score &= ~NOT_TRIED;

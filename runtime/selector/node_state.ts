@@ -4,11 +4,11 @@
  * @module
  */
 
-import { isMisdirected, isRefused, type MuonError, type Status } from "../model/errors.ts";
+import { givenReason, isMisdirected, isRefused, type MuonError, type Status } from "../model/errors.ts";
 import { UNREADY } from "../model/record/readiness.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { Clock } from "../system/clock.ts";
-import type { EjectionPolicy } from "./ejection.ts";
+import { type EjectionPolicy, Failures } from "./ejection.ts";
 import type { Candidate, Outcome } from "./selector.ts";
 
 /** Time constant of a node's latency, in ms: a response this long ago has 37 % of its first weight. */
@@ -17,8 +17,8 @@ export const LATENCY_WINDOW = 10_000;
 const AT_ONCE = 1 - Math.exp(-1 / LATENCY_WINDOW);
 /** Latency, in ms, of a node whose first calls fail in its handler. */
 const FAILING = 1_000;
-/** Most endpoints for which a node is ejected one by one. If more time out, it is ejected for all. */
-const MAX_SLOW = 64;
+/** Most methods of a node whose timeouts are counted. With more, the method that was added first is forgotten. */
+export const MAX_SLOW = 64;
 
 /** One version of a service. */
 export interface Version {
@@ -34,6 +34,28 @@ export interface Ejected {
   readonly ms: number;
   /** The failure that was one too many. */
   readonly error: MuonError;
+  /** How long that call took, in ms. */
+  readonly duration: number;
+  /** The method that is ejected, unless the whole node is. */
+  readonly endpoint: string | undefined;
+  /**
+   * What is known: the node has said that it `stops`; calls to it `fail`; it is `slower` than another node; or calls have
+   * had `timeouts` that no other node is known to avoid, so they may only have had too little time.
+   */
+  readonly finding: "stops" | "fail" | "slower" | "timeouts";
+}
+
+/** A call that got no answer from its handler. */
+interface FailedCall extends Pick<Ejected, "error" | "duration"> {
+  readonly endpoint: string;
+}
+
+/** Which ejections a call probes: that of the node, that of its method, or both. */
+export interface Probe {
+  /** Whether it probes the node. */
+  readonly node: boolean;
+  /** Whether it probes its method. */
+  readonly method: boolean;
 }
 
 /** What a {@link NodeState} reports to, and what it needs from there. */
@@ -42,8 +64,8 @@ export interface NodeGroup {
   readonly clock: Clock;
   /** When a node is ejected. */
   readonly ejection: EjectionPolicy;
-  /** How many nodes there are. */
-  readonly size: number;
+  /** All nodes. */
+  readonly all: readonly NodeState[];
   /** A call to one of the nodes begins. */
   callBegan(): void;
   /** A call has ended, to a node that mostly takes `latency` ms. */
@@ -57,13 +79,13 @@ export interface NodeGroup {
 /**
  * A node that may be picked, and its health.
  *
- * A node is ejected when as many calls in a row fail as {@link EjectionPolicy} says, because the connection broke or no
- * response came in time; at the first failure, if it refuses calls and there is another node. When the time is over, one
- * call probes it. While that call is in flight no other follows, and if it fails, the node is ejected for twice as long.
- * Any other response, a handler's error included, shows that the node is alive.
+ * Lost connections count for the node, and any answer, a handler's error included, ends that row of failures. Timeouts count
+ * for their method, and only an answer of that method ends their row. A timeout also counts for the node if the node has
+ * answered nothing during the call.
  *
- * If the node answers other calls while a call times out, the fault may be that of one method. While all failures are such
- * timeouts, the node is ejected only for the endpoints that have had one.
+ * A node or a method is ejected when its row is as long as {@link EjectionPolicy} says. A node that refuses calls is ejected
+ * at once if there is another node. When the time is over, one call probes it. While that call is in flight no other
+ * follows, and if it fails, the next ejection is twice as long.
  */
 export class NodeState implements Candidate {
   node: Node;
@@ -73,15 +95,17 @@ export class NodeState implements Candidate {
   readonly rank: number;
   inflight = 0;
   ejectedUntil = 0;
-  /** Whether the node was last ejected because a call timed out, and not because it could not be reached. */
-  wasOnlySlow = false;
+  failing = false;
   /** Why the node is not ready, if it was asked because its record cannot say so. */
   probedUnready: string | undefined = undefined;
   readonly #group: NodeGroup;
-  #failures = 0;
-  #ejections = 0;
-  /** The endpoints of the failures in a row, if these were all timeouts of a node that answered other calls. */
-  #slow: Set<string> | undefined = undefined;
+  #failures: Failures | undefined = undefined;
+  /** The timeouts by endpoint. A healthy node has no map, so its calls need no look-up. */
+  #timeouts: Map<string, Failures> | undefined = undefined;
+  /** Whether the node was last ejected because a call timed out, and not because it could not be reached. */
+  #wasOnlySlow = false;
+  /** Whether the node has said that it stops, since its last answer. */
+  #stops = false;
   #latency = 0;
   #responses = 0;
   #respondedAt = -Infinity;
@@ -122,94 +146,120 @@ export class NodeState implements Candidate {
     return since <= 0 ? this.#latency : this.#latency * Math.exp(-since / LATENCY_WINDOW);
   }
 
-  /** Whether {@link NodeState.ejectedUntil} applies to calls of an endpoint. */
-  ejectsFor(endpoint: string): boolean {
-    return this.#slow?.has(endpoint) ?? true;
+  /** Until when the node is ejected because it could not be reached, in ms on the steady clock; 0 if it is not. */
+  get unreachableUntil(): number {
+    return this.#wasOnlySlow ? 0 : this.#failures?.until ?? 0;
   }
 
-  /** Counts a call to the node. Returns whether that call probes an ejected node. */
-  begin(endpoint: string): boolean {
+  /** Until when the node is ejected for calls of an endpoint, in ms on the steady clock; 0 if it is not. */
+  ejectedUntilFor(endpoint: string): number {
+    return Math.max(this.#failures?.until ?? 0, this.#timeouts?.get(endpoint)?.until ?? 0);
+  }
+
+  /** Counts a call to the node. Returns what that call probes, if anything. */
+  begin(endpoint: string): Probe | undefined {
     this.inflight++;
     this.#group.callBegan();
-    if (this.#ejections === 0 || !this.ejectsFor(endpoint)) return false;
+    if (this.ejectedUntil === 0) return undefined;
     const now = this.#group.clock.now();
-    if (now < this.ejectedUntil) return false;
-    this.ejectedUntil = now + this.#ejectionTime();
-    this.#group.healthChanged();
-    return true;
+    const node = this.#failures?.startProbe(now) ?? false;
+    const method = this.#timeouts?.get(endpoint)?.startProbe(now) ?? false;
+    if (!node && !method) return undefined;
+    this.#ejectionChanged();
+    return { node, method };
   }
 
   /** Takes the outcome of a call. `probe` is what {@link NodeState.begin} returned. */
-  end({ error, duration, at }: Outcome, probe: boolean, endpoint: string): void {
+  end({ error, duration, at, stops }: Outcome, probe: Probe | undefined, endpoint: string): void {
     this.inflight--;
     this.#group.callEnded(this.#latency);
     if (error === undefined) {
-      this.#alive();
+      this.failing = false;
       this.#observe(duration, at);
-      this.#answeredAt = this.#respondedAt;
-      return;
+      return this.#answered(endpoint);
     }
     const failed = isNodeFailure(error);
     // Without a response, the latency is at least as long as the call took.
     if ((failed || error.status === "canceled") && duration > this.#latency) this.#observe(duration, at);
     if (error.status === "canceled") return;
-    if (!failed) {
-      this.#alive();
-      // A node that fails fast must not look fast, or it would attract calls.
-      const atLeast = this.#latency || (CALLER_ERRORS.has(error.status) ? 0 : FAILING);
-      this.#observe(Math.max(duration, atLeast), at);
-      this.#answeredAt = this.#respondedAt;
-      return;
+    if (failed) {
+      this.#stops ||= stops === true || givenReason(error) === "stopping";
+      return this.#failed({ error, duration, endpoint }, probe);
     }
-    const began = (at ?? this.#group.clock.now()) - duration;
-    this.#blame(error.status === "deadline_exceeded" && this.#answeredAt > began ? endpoint : undefined);
-    if (this.#ejections > 0) {
-      // Calls that were in flight when the node was ejected say nothing new, unless a slow node is gone now.
-      if (probe) this.#eject(error);
-      else if (this.wasOnlySlow && error.status !== "deadline_exceeded") {
-        this.wasOnlySlow = false;
-        this.#group.healthChanged();
-      }
-    } else if (++this.#failures >= this.#group.ejection.consecutiveFailures || this.#isGone(error)) {
-      this.#eject(error);
+    this.failing = !CALLER_ERRORS.has(error.status);
+    // A node that fails fast must not look fast, or it would attract calls.
+    this.#observe(Math.max(duration, this.#latency || (this.failing ? FAILING : 0)), at);
+    this.#answered(endpoint);
+  }
+
+  #answered(endpoint: string): void {
+    this.#answeredAt = this.#respondedAt;
+    if (this.#failures === undefined && this.#timeouts === undefined) return;
+    const wasEjected = this.ejectedUntilFor(endpoint) > 0;
+    this.#failures = undefined;
+    this.#stops = false;
+    this.#timeouts?.delete(endpoint);
+    if (this.#timeouts?.size === 0) this.#timeouts = undefined;
+    if (wasEjected) this.#ejectionChanged();
+  }
+
+  #failed(call: FailedCall, probe: Probe | undefined): void {
+    const { error, duration, endpoint } = call;
+    const { clock, ejection, all } = this.#group;
+    const now = clock.now();
+    const began = now - duration;
+    const isTimeout = error.status === "deadline_exceeded";
+
+    const method = isTimeout ? this.#timeoutsOf(endpoint, began) : undefined;
+    const ejectsMethod = method?.add(now, { isProbe: probe?.method ?? false, isEnough: false });
+    const node = isTimeout && this.#answeredAt > began
+      ? undefined
+      : this.#failures ??= new Failures(ejection, began);
+    // One refusal is enough where there is another node: each further call would lose time here.
+    const isEnough = isRefused(error) && all.length > 1;
+    const ejectsNode = node?.add(now, { isProbe: probe?.node ?? false, isEnough });
+
+    // A node that was ejected as slow may turn out to be gone.
+    const isGoneNow = this.#wasOnlySlow && !isTimeout;
+    if (ejectsNode || isGoneNow) this.#wasOnlySlow = isTimeout;
+    if (ejectsNode || ejectsMethod || isGoneNow) this.#ejectionChanged();
+    if (ejectsNode) this.#report(node!, call);
+    else if (ejectsMethod) this.#report(method!, call);
+  }
+
+  #report(row: Failures, { error, duration, endpoint }: FailedCall): void {
+    let finding: Ejected["finding"] = this.#stops ? "stops" : "fail";
+    if (error.status === "deadline_exceeded") {
+      finding = this.#group.all.some((other) => other.#doesBetter(endpoint, row.since))
+        ? "slower"
+        : "timeouts";
     }
+    const only = row === this.#failures ? undefined : endpoint;
+    this.#group.ejected(this, { ms: row.time, error, duration, endpoint: only, finding });
   }
 
-  /** Notes that a failure concerns one endpoint, or the whole node. */
-  #blame(endpoint: string | undefined): void {
-    if (this.#failures === 0) this.#slow = new Set();
-    const slow = this.#slow;
-    if (slow === undefined || (endpoint !== undefined && slow.has(endpoint))) return;
-    if (endpoint !== undefined && slow.size < MAX_SLOW) slow.add(endpoint);
-    else this.#slow = undefined;
-    if (this.#ejections > 0) this.#group.healthChanged();
+  #timeoutsOf(endpoint: string, since: number): Failures {
+    const timeouts = this.#timeouts ??= new Map<string, Failures>();
+    let row = timeouts.get(endpoint);
+    if (row !== undefined) return row;
+    timeouts.set(endpoint, row = new Failures(this.#group.ejection, since));
+    if (timeouts.size > MAX_SLOW) {
+      timeouts.delete(timeouts.keys().next().value!);
+      this.#ejectionChanged();
+    }
+    return row;
   }
 
-  /** One refusal is enough where there is another node: each further call would lose time here. */
-  #isGone(error: MuonError): boolean {
-    const { size, ejection } = this.#group;
-    return isRefused(error) && size > 1 && ejection.consecutiveFailures !== Infinity;
+  /** Whether the node has answered since a time, and its last call of an endpoint has not timed out. */
+  #doesBetter(endpoint: string, since: number): boolean {
+    return this.#answeredAt >= since && this.#timeouts?.has(endpoint) !== true;
   }
 
-  #eject(error: MuonError): void {
-    this.#ejections++;
-    this.wasOnlySlow = error.status === "deadline_exceeded";
-    const ms = this.#ejectionTime();
-    this.ejectedUntil = this.#group.clock.now() + ms;
-    this.#group.healthChanged();
-    this.#group.ejected(this, { ms, error });
-  }
-
-  #ejectionTime(): number {
-    const { baseTime, maxTime } = this.#group.ejection;
-    return Math.min(maxTime, baseTime * 2 ** (this.#ejections - 1));
-  }
-
-  #alive(): void {
-    this.#failures = 0;
-    if (this.#ejections === 0) return;
-    this.#ejections = 0;
-    this.ejectedUntil = 0;
+  #ejectionChanged(): void {
+    this.ejectedUntil = this.#failures?.until ?? 0;
+    for (const { until } of this.#timeouts?.values() ?? []) {
+      this.ejectedUntil = Math.max(this.ejectedUntil, until);
+    }
     this.#group.healthChanged();
   }
 

@@ -24,7 +24,7 @@ import {
   type SkippedRecords,
 } from "./decision.ts";
 import { drawClass, type Eligible } from "./eligible.ts";
-import { type Ejected, NodeState } from "./node_state.ts";
+import { type Ejected, NodeState, type Probe } from "./node_state.ts";
 import type {
   Candidate,
   Decision,
@@ -361,16 +361,24 @@ class RegistrySelector implements Selector {
     }
   }
 
-  #ejected({ node: { id, address }, service: { name: service } }: Candidate, { ms, error }: Ejected): void {
-    this.ejections.set(service, (this.ejections.get(service) ?? 0) + 1);
-    this.#log.warn("node ejected, as calls to it fail", {
+  #ejected({ node: { id, address }, service: { name: service } }: Candidate, why: Ejected): void {
+    const { ms, error: { status, detail }, duration, endpoint, finding } = why;
+    const fields = {
       service,
       node: id,
       address,
+      ...(endpoint === undefined ? {} : { endpoint }),
       ms,
-      status: error.status,
-      detail: error.detail,
-    });
+      status,
+      detail,
+      ...(status === "deadline_exceeded" ? { waited: Math.round(duration) } : {}),
+    };
+    if (finding === "stops") return this.#log.debug("node left out, as it stops", fields);
+    if (finding === "timeouts") {
+      return this.#log.debug("node left out after timeouts, but no other node is known to do better", fields);
+    }
+    this.ejections.set(service, (this.ejections.get(service) ?? 0) + 1);
+    this.#log.warn(`node ejected, as calls to it ${finding === "fail" ? "fail" : "time out"}`, fields);
   }
 
   #drop(service: string, watch: ServiceWatch): void {
@@ -448,7 +456,7 @@ class RegistrySelector implements Selector {
 class NodePick implements Picked {
   readonly candidate: NodeState;
   readonly #endpoint: string;
-  readonly #probe: boolean;
+  readonly #probe: Probe | undefined;
   #open = true;
 
   constructor(candidate: NodeState, endpoint: string) {

@@ -486,38 +486,3 @@ test("the option ejection sets when nodes are ejected, and false disables it", a
     });
   }
 });
-
-// The conformance suite does not ask for this, because the selectors that users have written eject whole nodes.
-test("timeouts eject a node that answers other calls only for the endpoints that have had them", async () => {
-  const clock = new VirtualClock();
-  const system = { clock, random: seeded(5) };
-  await using registry = createMemoryRegistry({ system });
-  await using selector = createSelector({ registry, system });
-  for (const id of ["a", "b"]) await registry.register(record("1", id), { ttl: 6_000_000 });
-  await selector.ready("greeter");
-  const filters = [{ name: "only a", keep: ({ node }) => node.id === "a" }];
-  const failAt = (endpoint, status) =>
-    selector.pick(pickContext("greeter", { endpoint, filters }))
-      .done({ duration: 1_000, error: new MuonError(status, "failed") });
-  const answer = (error?: MuonError) =>
-    selector.pick(pickContext("greeter", { filters })).done({ duration: 1, error });
-  const endpoints = ["Greeter.Slow", "Greeter.Later", "Greeter.Healthy"];
-  const leftOutFor = () =>
-    endpoints.filter((endpoint) =>
-      selector.explain(pickContext("greeter", { endpoint })).nodes[0]!.leftOutBy === "ejected"
-    );
-  answer();
-  for (let i = 0; i < 3; i++) failAt("Greeter.Slow", "deadline_exceeded");
-  assert.deepEqual(leftOutFor(), ["Greeter.Slow"]);
-  failAt("Greeter.Later", "deadline_exceeded");
-  assert.deepEqual(leftOutFor(), ["Greeter.Slow", "Greeter.Later"]);
-  failAt("Greeter.Slow", "unavailable");
-  assert.deepEqual(leftOutFor(), endpoints, "a broken connection concerns all");
-  await clock.advance(60_000);
-  answer(new MuonError("not_found", "no such row", { answered: true }));
-  for (let i = 0; i < 3; i++) failAt("Greeter.Later", "deadline_exceeded");
-  assert.deepEqual(leftOutFor(), ["Greeter.Later"], "earlier failures are forgotten");
-  await clock.advance(1_000);
-  failAt("Greeter.Later", "deadline_exceeded");
-  assert.deepEqual(leftOutFor(), endpoints, "a node that has answered nothing during a call may be frozen");
-});

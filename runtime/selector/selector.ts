@@ -17,6 +17,8 @@ export interface Outcome {
   readonly duration: number;
   /** When it ended, in ms on the steady clock. @default {now} */
   readonly at?: number;
+  /** Whether the node of a failed call had announced its stop on the connection. @default {false} */
+  readonly stops?: boolean;
 }
 
 /** A node that was picked for a call. */

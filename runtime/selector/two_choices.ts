@@ -12,7 +12,8 @@ import { below, type Random } from "../system/random.ts";
 import type { Candidate } from "./selector.ts";
 
 /**
- * The better of two random candidates.
+ * The better of two random candidates. A node that fails fast has few calls in flight, and would win most comparisons. So
+ * a failing node gets a call only if it was drawn first, which is at most its even share.
  *
  * @param from At least one candidate.
  * @param choice `cost`: the lower, the better; any of the two where it is the same.
@@ -25,5 +26,6 @@ export function betterOfTwo(
   if (from.length === 1) return from[first]!;
   // Any other one.
   const second = (first + 1 + below(random, from.length - 1)) % from.length;
+  if (from[second]!.failing === true) return from[first]!;
   return cost(from[second]!) < cost(from[first]!) ? from[second]! : from[first]!;
 }

@@ -230,6 +230,8 @@ export interface Connection extends AsyncDisposable {
   readonly greeting?: Promise<void>;
   /** Whether new calls can be made. False after the other side began to shut down, or the connection was closed. */
   readonly accepting: boolean;
+  /** Whether the other side has announced that it stops. It stays so after the close. @default {false} */
+  readonly peerStops?: boolean;
   /** Resolves when the connection is closed; with an error if it broke. */
   readonly closed: Promise<MuonError | undefined>;
   /**

@@ -71,6 +71,14 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "The test expects about.html at /about without web. That second path passed the guards that programs of " +
       "eefecb9 have on the page's own path.",
   },
+  {
+    file: "runtime/selector/registry_selector_test.ts",
+    test: "timeouts eject a node that answers other calls only for the endpoints that have had them",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects one count of failures for a node and all its methods, so that one failure extends an ejection. " +
+      "Each method now has its own count, because answers of other methods kept a hanging method from being ejected.",
+  },
 ];
 
 /** The accepted changes of golden files, sorted by file and line. */

@@ -114,6 +114,10 @@ export class GrpcConnection implements Connection, CallCarrier {
     return this.#http2.retired && !this.peerIsMuon;
   }
 
+  get peerStops(): boolean {
+    return this.#http2.retired && this.peerIsMuon;
+  }
+
   #closing(): MuonError {
     if (this.renewed) return renewalError(ID);
     return new MuonError("unavailable", "the connection accepts no more calls", {

@@ -6,7 +6,7 @@
 
 import { readBody, tooLarge } from "../../util/body.ts";
 import type { Clock } from "../../system/clock.ts";
-import { MuonError, type Where } from "../../model/errors.ts";
+import { givenReason, MuonError, type Where, withReason } from "../../model/errors.ts";
 import { neverConnected, whyFetchFailed } from "../../system/fetch.ts";
 import type { Peer } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
@@ -110,8 +110,9 @@ export class HttpConnection implements Connection, OutboundHost {
     }
     if (response.status === 503) {
       const body = await readBody(response, ERROR_BODY);
-      const { detail, id } = errorOfBody(body, response, where);
-      throw new MuonError("unavailable", detail, { id, where, notProcessed: true });
+      const said = errorOfBody(body, response, where);
+      const error = new MuonError("unavailable", said.detail, { id: said.id, where, notProcessed: true });
+      throw withReason(error, givenReason(said));
     }
     await response.body?.cancel();
     const limit = (name: string) => {

@@ -26,6 +26,7 @@ import {
   type Status,
   STATUSES,
   type Where,
+  withReason,
   withReceivedReason,
 } from "../../model/errors.ts";
 import { readJson, readRawJson } from "../../util/json.ts";
@@ -218,12 +219,12 @@ function errorOfHost(parsed: unknown, where: Where): MuonError | undefined {
   const { status, detail, id }: Record<string, unknown> = Object(parsed);
   if (!isStatus(status) || typeof detail !== "string") return undefined;
   const options = { id: typeof id === "string" ? id : "muon.http", where, answered: true };
-  return id === "muon.host" && status === "not_found"
-    ? new MuonError("unimplemented", detail, { ...options, code: 404, notProcessed: true })
-    : new MuonError(status, detail, {
-      ...options,
-      notProcessed: id === "muon.host" && status === "unavailable",
-    });
+  if (id === "muon.host" && status === "not_found") {
+    return new MuonError("unimplemented", detail, { ...options, code: 404, notProcessed: true });
+  }
+  const stops = id === "muon.host" && status === "unavailable";
+  const error = new MuonError(status, detail, { ...options, notProcessed: stops });
+  return withReason(error, stops ? "stopping" : undefined);
 }
 
 /** Returns a detail with the bytes of its protobuf message, or with its value if muon sent JSON. */

@@ -8,7 +8,7 @@ import { type Reading, readSized } from "../../util/body.ts";
 import { gunzip } from "../../util/compression.ts";
 import { type Clock, QuietPeriod } from "../../system/clock.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../../system/cors.ts";
-import { MuonError, type Status } from "../../model/errors.ts";
+import { MuonError, type Status, withReason } from "../../model/errors.ts";
 import { isPromise } from "../../util/async.ts";
 import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
@@ -150,7 +150,8 @@ export class HttpServer implements ServedProtocol {
     const asked = { request, peer, route, given, arrived, headers };
     if (!allowed) return this.#refuse(asked, this.#cors.refusal(page, "muon.http"));
     if (this.#draining) {
-      return this.#refuse(asked, refusal("unavailable", "this node stops and takes no further calls"));
+      const error = refusal("unavailable", "this node stops and takes no further calls");
+      return this.#refuse(asked, withReason(error, "stopping"));
     }
     if (request.method === "POST") return this.#post(asked);
     if (request.method === "GET") return this.#get(asked, path);

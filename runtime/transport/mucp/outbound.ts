@@ -255,11 +255,13 @@ function errorOf(
     const error = readError(words() || `HTTP ${status}`, { id: "muon.mucp", where });
     // muon's host responds like this during a drain, before any handler runs.
     if (status === 503) {
-      return new MuonError("unavailable", error.detail, {
+      const stops = error.id === "muon.host";
+      const refusal = new MuonError("unavailable", error.detail, {
         id: error.id,
         where,
-        notProcessed: error.id === "muon.host",
+        notProcessed: stops,
       });
+      return withReason(refusal, stops ? "stopping" : undefined);
     }
     const text = `the node does not speak mucp: it responded with HTTP ${status}: ${error.detail}`;
     if (status === 404) {

@@ -101,6 +101,10 @@ export class MuonConnection implements Connection {
     return this.#session.accepting;
   }
 
+  get peerStops(): boolean {
+    return this.#session.peerStops;
+  }
+
   get closed(): Promise<MuonError | undefined> {
     return this.#session.closed;
   }

@@ -245,6 +245,11 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     return this.sender.peer.agent;
   }
 
+  /** Whether the peer has announced an orderly shutdown. */
+  get peerStops(): boolean {
+    return this.#farewell?.orderly === true;
+  }
+
   /** Returns the error for new calls, if none can be made. */
   get refusing(): MuonError | undefined {
     if (this.accepting) return undefined;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError } from "../../model/errors.ts";
+import { MuonError, withReason } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { Clock } from "../../system/clock.ts";
@@ -99,7 +99,12 @@ export class RequestServer {
   #check({ headers, body }: TransportRequest): Metadata {
     const { limits } = this.#options;
     const id = "muon.transport";
-    if (this.#draining) throw new MuonError("unavailable", "The service stops", { id, notProcessed: true });
+    if (this.#draining) {
+      throw withReason(
+        new MuonError("unavailable", "The service stops", { id, notProcessed: true }),
+        "stopping",
+      );
+    }
     if (isBytes(body) && body.length > limits.maxMessage) {
       throw tooLarge(body.length, { limit: limits.maxMessage, what: "input", id });
     }
