@@ -21,6 +21,7 @@ const FILES: Readonly<Record<string, string>> = {
   site: "tools/site/main.ts",
   exports: "tools/check/write_exports.ts",
   bench: "bench/main.ts",
+  "bench:network": "bench/network/main.ts",
   simulate: "tools/simulate/main.ts",
   servers: "tools/servers/main.ts",
 };

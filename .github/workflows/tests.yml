@@ -68,6 +68,7 @@ jobs:
         # The groups of tools/test/groups.ts. A test compares the two lists.
         group:
           - platforms
+          - network
           - cassandra
           - cloudflare
           - consul
