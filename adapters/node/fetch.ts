@@ -63,14 +63,14 @@ const made = new Map<string, Fetch>();
  * ```
  */
 export function fetchWithNode(
-  { ca, cert, key, serverNames = [] }: PeerTlsOptions,
+  { ca, cert, key, serverNames = [], onlyServerNames = false }: PeerTlsOptions,
   { background = false, socket, sockets }: {
     readonly background?: boolean;
     readonly socket?: string;
     readonly sockets?: number;
   } = {},
 ): Fetch {
-  const name = JSON.stringify([ca, cert, key, serverNames, background, socket]);
+  const name = JSON.stringify([ca, cert, key, serverNames, onlyServerNames, background, socket]);
   let fetch = sockets === undefined ? made.get(name) : undefined;
   if (fetch === undefined) {
     const options: AgentOptions = {
@@ -84,7 +84,7 @@ export function fetchWithNode(
     const create = (): Agents => {
       const agents = {
         "http:": new (process.getBuiltinModule("node:http").Agent)(options),
-        "https:": createHttpsAgent(options, { ca, cert, key, serverNames }),
+        "https:": createHttpsAgent(options, { ca, cert, key, serverNames, onlyServerNames }),
       };
       for (const agent of Object.values(agents)) agent.getName = nameOf;
       return { ...agents, background, socket };

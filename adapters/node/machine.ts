@@ -162,6 +162,7 @@ function machinePlatform(
     datagrams,
     peers: async () => (await import("./peers.ts")).machinePeers,
     dns: async (servers, options) => (await import("./dns.ts")).createDns(servers, options),
+    lookUpHost: async (name) => await (await import("./host_lookup.ts")).lookUpHost(name),
     env,
     envNames: own.envNames ?? (() => Object.keys(process.env)),
     parseArgs,

@@ -27,7 +27,7 @@ import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
 import { type CalledMethod, isCrowded } from "./extra_connections.ts";
 import { encodeInput, pump } from "./inputs.ts";
 import type { Answers } from "./pending_call.ts";
-import { knowsAnother } from "./pick_node.ts";
+import { hasOneNode, knowsAnother } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
 import { countUnanswered } from "./unanswered_calls.ts";
 
@@ -233,16 +233,16 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   #connect(): Promise<Connection> {
-    const { client: { connections }, options } = this.#plan;
+    const { connections } = this.#plan.client;
     const { tried = [], signal } = this.#call;
     if (isNear(this.#pick)) return this.#pick.connection();
     return connections.connect(this.#peer, {
       name: this.#transport,
       method: this,
       signal,
-      elsewhere: options?.address === undefined
-        ? () => knowsAnother(this.#plan, [...tried, this.node.id])
-        : undefined,
+      elsewhere: hasOneNode(this.#plan)
+        ? undefined
+        : () => knowsAnother(this.#plan, [...tried, this.node.id]),
     });
   }
 

@@ -19,6 +19,7 @@ import type { Selector } from "../selector/selector.ts";
 import { TimerWheel } from "../util/timer_wheel.ts";
 import { traceIdOf, traces } from "../model/trace.ts";
 import type { CallHandler, Transport } from "../transport/transport.ts";
+import type { BalancedAddresses } from "./balanced_addresses.ts";
 import { spanOf } from "./call_span.ts";
 import { siteOf } from "./callers.ts";
 import { ClientCall } from "./client_call.ts";
@@ -37,6 +38,8 @@ export interface RpcClientOptions {
   readonly system: System;
   /** Picks a node for each attempt. */
   readonly selector: Selector;
+  /** Picks nodes for addresses with `dns+`. @default {the platform resolves their names when it connects} */
+  readonly balanced?: BalancedAddresses | undefined;
   /** Transports, in order of preference. */
   readonly transports: readonly Transport[];
   /** Codecs for inputs and responses, by content type. */
@@ -85,6 +88,7 @@ export class RpcClient implements AsyncDisposable {
       use: options.use ?? noResources,
       system,
       selector: options.selector,
+      balanced: options.balanced,
       connections: new ConnectionPool(options.transports, {
         clock: system.clock,
         run: this.#run,

@@ -32,7 +32,7 @@ import { errorForCaller } from "./callers.ts";
 import type { CallPlan } from "./client_core.ts";
 import type { MadeCall } from "./made_calls.ts";
 import { canceled } from "./pending_call.ts";
-import { knowsAnother, pickLater, pickNow } from "./pick_node.ts";
+import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
 import { FailedAttempts, mayRetry } from "./retries.ts";
 import { choosesNode, type Route, whereOf } from "./target.ts";
 
@@ -262,13 +262,13 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
 
   /** Waits until the call may be repeated. Throws the call's error if it may not. */
   async #beforeRetry(error: MuonError): Promise<void> {
-    const { client: { calls, policy, selector, system }, options, target } = this.#plan;
+    const { client: { calls, policy, system }, options, target } = this.#plan;
     const attempt = this.#current;
     const moves = isRenewal(error);
     // The selector holds nothing against a node whose call was canceled.
     attempt?.end(moves ? canceled() : error);
     if (error.status === "unauthenticated") await options?.credentials?.refused?.();
-    const direct = options?.address !== undefined;
+    const direct = hasOneNode(this.#plan);
     const harmless = mayRetry(error, this.#route?.idempotent === true);
     const keyed = this.#route?.keyed === true && this.metadata.has(IDEMPOTENCY_KEY);
     if (
@@ -297,7 +297,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     // The caller still waits for the response, so the process must not end in the meantime.
     system.clock.after(wait, pause.resolve, { background: false });
     await untilAborted(pause.promise, this.signal);
-    if (refused && !direct) await untilAborted(selector.refresh(target.service), this.signal);
+    const selector = refused ? selectorOf(this.#plan) : undefined;
+    if (selector !== undefined) await untilAborted(selector.refresh(target.service), this.signal);
   }
 
   /** Returns the call's error after its last attempt has failed. */

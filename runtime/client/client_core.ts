@@ -16,6 +16,7 @@ import type { TimerWheel } from "../util/timer_wheel.ts";
 import type { Connection } from "../transport/transport.ts";
 import type { OpenSpan } from "../model/span.ts";
 import type { Traced } from "../model/trace.ts";
+import type { BalancedAddresses } from "./balanced_addresses.ts";
 import type { Site } from "./callers.ts";
 import type { MadeCalls } from "./made_calls.ts";
 import type { ConnectionPool } from "./connection_pool.ts";
@@ -39,6 +40,8 @@ export interface ClientCore {
   readonly system: System;
   /** Picks a node for each attempt. */
   readonly selector: Selector;
+  /** Picks nodes for addresses with `dns+`. `undefined`: the platform resolves their names, as those of other addresses. */
+  readonly balanced: BalancedAddresses | undefined;
   /** Open connections, shared by all calls. */
   readonly connections: ConnectionPool;
   /** Codecs for inputs and responses, by content type. */

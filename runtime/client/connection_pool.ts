@@ -7,7 +7,7 @@
 
 import type { Clock, Timer } from "../system/clock.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
-import { SERVER_NAMES } from "../model/record/foreign_nodes.ts";
+import { AUTHORITY, SERVER_NAMES } from "../model/record/foreign_nodes.ts";
 import { UNKNOWN_PROTOCOL } from "../model/record/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { RunInContext } from "../system/platform.ts";
@@ -427,5 +427,5 @@ function keyOf({ address, metadata }: Node, transport: Transport): string {
   const name = protocol === "grpc-web" ? protocol : transport.name;
   // A certificate that was accepted for the names of one service says nothing about another service.
   const tls = secure === "true" ? `tls ${metadata[SERVER_NAMES] ?? ""} ` : "";
-  return `${name} ${silent}${tls}${address}`;
+  return `${name} ${silent}${tls}${address} ${metadata[AUTHORITY] ?? ""}`;
 }

@@ -7,6 +7,7 @@
 import { MuonError } from "../model/errors.ts";
 import { isHostPort } from "../system/host_port.ts";
 import { redact } from "../system/log.ts";
+import { AUTHORITY, UNLISTED } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 import type { Pick } from "../selector/selector.ts";
 
@@ -26,10 +27,21 @@ const SCHEMES: Readonly<
   wss: { transport: "ws", port: 443, secure: true },
 };
 
-/** Returns the scheme of an address in lower case, or `undefined` if it has none. */
+/** The transports that can send another name than the address that they dial. */
+const WITH_AUTHORITY: ReadonlySet<string> = new Set(["muon.v1", "ws", "http", "grpc"]);
+
+/** Begins an address whose calls are balanced over all IP addresses of its name. */
+const BALANCED = /^dns\+(?=[\w-]+:\/\/)/i;
+
+/** Whether the calls to an address are balanced over all IP addresses of its name. */
+export function isBalanced(address: string): boolean {
+  return BALANCED.test(address);
+}
+
+/** Returns the scheme of an address in lower case and without `dns+`, or `undefined` if it has none. */
 function schemeOf(address: string): string | undefined {
   const end = address.indexOf("://");
-  return end < 0 ? undefined : address.slice(0, end).toLowerCase();
+  return end < 0 ? undefined : address.slice(isBalanced(address) ? "dns+".length : 0, end).toLowerCase();
 }
 
 /** Returns the transport for the scheme of an address, or `undefined` if it has no scheme. */
@@ -44,46 +56,55 @@ export function transportOfAddress(address: string | undefined): string | undefi
  *
  * @param given `host:port`, `https://host`, `wss://host:port`, or another `<transport>://host:port`.
  * @param transport The call option `transport`.
- * @throws {MuonError} `invalid_argument` if the address has another form.
+ * @param authority The call option `authority`.
+ * @throws {MuonError} `invalid_argument` if the address has another form, or its transport cannot do what is asked.
  *
  * @example
  * ```ts
  * pickOfAddress("https://greeter.example.com").candidate.node.address; // "greeter.example.com:443"
  * ```
  */
-export function pickOfAddress(given: string, transport?: string): Pick {
+export function pickOfAddress(given: string, transport?: string, authority?: string): Pick {
   const scheme = schemeOf(given);
   const known = scheme === undefined ? undefined : SCHEMES[scheme];
-  let address = scheme === undefined ? given : given.slice(scheme.length + 3);
+  let address = scheme === undefined ? given : given.slice(given.indexOf("://") + 3);
   if (known !== undefined) {
     address = address.replace(/\/$/, "");
     if (!/:\d+$/.test(address)) address += `:${known.port}`;
   }
   if (!isHostPort(address) && scheme !== "memory") {
-    const path = known !== undefined && /^[^/?#@]+[/?#]/.test(address)
+    const advice = scheme === "dns"
+      ? "; for all addresses of a name, write dns+grpc://host:port or dns+grpcs://host:port"
+      : known !== undefined && /^[^/?#@]+[/?#]/.test(address)
       ? "; leave out the path, endpoints are found by their names"
       : "";
-    throw new MuonError(
-      "invalid_argument",
+    throw invalid(
       `Address must be host:port, or a URL as https://greeter.example.com: current value is ${
         JSON.stringify(redact(given))
-      }${path}`,
-      {
-        id: "muon.client",
-        notProcessed: true,
-      },
+      }${advice}`,
     );
+  }
+  const muon = transport ?? transportOfAddress(given) ?? "muon.v1";
+  if (!WITH_AUTHORITY.has(muon) && (authority !== undefined || isBalanced(given))) {
+    const what = authority === undefined ? "An address with dns+" : 'The option "authority"';
+    throw invalid(`${what} needs the transport grpc, http or ws: current value is "${muon}"`);
   }
   const node: Node = {
     id: given,
     address,
     metadata: {
-      muon: transport ?? transportOfAddress(given) ?? "muon.v1",
+      muon,
       [DIRECT]: "true",
+      ...(authority === undefined ? {} : { [AUTHORITY]: authority }),
       ...(known?.secure === true ? { secure: "true" } : {}),
       ...(known?.protocol === undefined ? {} : { protocol: known.protocol }),
     },
   };
-  const service: ServiceRecord = { name: "", version: "", metadata: {}, endpoints: [], nodes: [node] };
+  const metadata = { [UNLISTED]: "true" };
+  const service: ServiceRecord = { name: "", version: "", metadata, endpoints: [], nodes: [node] };
   return { candidate: { node, service, inflight: 0, latency: 0, ejectedUntil: 0 }, done() {} };
+}
+
+function invalid(detail: string): MuonError {
+  return new MuonError("invalid_argument", detail, { id: "muon.client", notProcessed: true });
 }

@@ -4,9 +4,11 @@
  * @module
  */
 
+import { AUTHORITY } from "../model/record/foreign_nodes.ts";
 import type { Node } from "../model/record/record.ts";
 import type { Clock } from "../system/clock.ts";
 import { EDGE_NODE, EDGE_PROOF, EdgeKey, PROOF_AGE } from "../system/edge_key.ts";
+import { isHostPort } from "../system/host_port.ts";
 import type { DialOptions } from "../transport/transport.ts";
 import { DIRECT } from "./direct_address.ts";
 
@@ -25,11 +27,14 @@ export function edgeProofs(secret: string, clock: Clock): HeadersFor {
   const key = new EdgeKey(secret, clock);
   return ({ address, metadata }) => {
     if (metadata[EDGE_NODE] === undefined && metadata[DIRECT] === undefined) return undefined;
+    // The service checks the proof against the host of the request.
+    const host = metadata[DIRECT] === undefined ? address : metadata[AUTHORITY] ?? address;
+    const called = isHostPort(host) ? host : `${host}:${metadata.secure === "true" ? 443 : 80}`;
     let [headers, since] = [{}, -Infinity];
     return async () => {
       const now = clock.wall();
       if (Math.abs(now - since) < REUSE) return headers;
-      headers = { [EDGE_PROOF]: await key.proofFor(address) };
+      headers = { [EDGE_PROOF]: await key.proofFor(called) };
       since = now;
       return headers;
     };

@@ -8,10 +8,10 @@
 import { MuonError } from "../model/errors.ts";
 import { DATABASES, isDatabase } from "../model/record/foreign_nodes.ts";
 import type { PickContext } from "../model/selection.ts";
-import type { Pick } from "../selector/selector.ts";
+import type { Pick, Selector } from "../selector/selector.ts";
 import { untilAborted } from "../util/async.ts";
 import type { CallPlan } from "./client_core.ts";
-import { pickOfAddress } from "./direct_address.ts";
+import { isBalanced, pickOfAddress } from "./direct_address.ts";
 
 /** Ids of the nodes on which the call has failed. */
 type Tried = readonly string[] | undefined;
@@ -19,7 +19,11 @@ type Tried = readonly string[] | undefined;
 /** Picks a node. Returns `undefined` if the call has to wait, for the registry or for the schemas of a version. */
 export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
   const { client: { selector, near }, options, target } = plan;
-  if (options?.address !== undefined) return pickOfAddress(options.address, options.transport);
+  if (options?.address !== undefined) {
+    return hasOneNode(plan)
+      ? pickOfAddress(options.address, options.transport, options.authority)
+      : plan.client.balanced!.pickNow(options, contextAtAddress(plan, tried));
+  }
   const nearby = near?.(contextOf(plan, tried));
   if (nearby !== undefined) return nearby;
   if (selector.ready(target.service) !== undefined || unchecked(plan) !== undefined) return undefined;
@@ -28,6 +32,9 @@ export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
 
 /** Waits for what {@link pickNow} needs, then picks a node. Rejects if the signal is aborted. */
 export async function pickLater(plan: CallPlan, tried: Tried, signal: AbortSignal): Promise<Pick> {
+  if (plan.options?.address !== undefined) {
+    return await plan.client.balanced!.pickLater(plan.options, contextAtAddress(plan, tried), signal);
+  }
   const ready = plan.client.selector.ready(plan.target.service);
   if (ready !== undefined) await untilAborted(ready, signal);
   for (let checked = unchecked(plan); checked !== undefined; checked = unchecked(plan)) {
@@ -38,7 +45,20 @@ export async function pickLater(plan: CallPlan, tried: Tried, signal: AbortSigna
 
 /** Whether the selector knows another node for the call. */
 export function knowsAnother(plan: CallPlan, tried: Tried): boolean {
-  return plan.client.selector.untried(contextOf(plan, tried));
+  const context = plan.options?.address === undefined
+    ? contextOf(plan, tried)
+    : contextAtAddress(plan, tried);
+  return selectorOf(plan)?.untried(context) ?? false;
+}
+
+/** Whether the call's address names a single node, so that no selector has a say. */
+export function hasOneNode({ client, options }: CallPlan): boolean {
+  return options?.address !== undefined && (client.balanced === undefined || !isBalanced(options.address));
+}
+
+/** Returns the selector that picks the nodes of the call, if there is one. */
+export function selectorOf({ client, options }: CallPlan): Selector | undefined {
+  return options?.address === undefined ? client.selector : client.balanced?.selector(options);
 }
 
 function pickKnown(plan: CallPlan, tried: Tried): Pick {
@@ -71,6 +91,11 @@ function contextOf({ options, added, span, target }: CallPlan, tried: Tried): Pi
   const context = added === undefined ? given : withAdded(given, added);
   if (span === undefined) return context;
   return { ...context, explain: span.explain, sharesDecision: options?.explain === undefined };
+}
+
+/** The filters and weights of interceptors, and the check of versions, are meant for the records of the registry. */
+function contextAtAddress(plan: CallPlan, tried: Tried): PickContext {
+  return { ...contextOf({ ...plan, added: undefined }, tried), fits: undefined };
 }
 
 function withAdded(context: PickContext, added: NonNullable<CallPlan["added"]>): PickContext {

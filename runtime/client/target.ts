@@ -21,6 +21,7 @@ import {
 import type { PickContext } from "../model/selection.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
+import { isAuthority } from "../system/host_port.ts";
 import type { RequestHeader } from "../transport/transport.ts";
 import { unknownName } from "../util/suggest.ts";
 import { withoutNull } from "../util/without_null.ts";
@@ -256,6 +257,7 @@ export function checkOptions(options: CallOptions): CallOptions {
   }
   const { compression, httpGet, retries, strategy, ejection, filters, weights, signal } = options;
   checkText("address", options.address);
+  if (options.authority !== undefined) checkAuthority(options);
   checkText("contentType", options.contentType);
   checkText("transport", options.transport);
   if (options.idempotencyKey !== undefined && !isIdempotencyKey(options.idempotencyKey)) {
@@ -305,6 +307,15 @@ export function checkOptions(options: CallOptions): CallOptions {
   return options;
 }
 
+function checkAuthority({ authority, address }: CallOptions): void {
+  if (typeof authority !== "string" || !isAuthority(authority)) {
+    throw new TypeError(
+      `Call option "authority" must be host or host:port: current value is ${valueText(authority)}`,
+    );
+  }
+  if (address === undefined) throw new TypeError(`Call option "authority" needs the option "address"`);
+}
+
 function checkText(name: string, value: unknown): void {
   if (value === undefined || typeof value === "string") return;
   throw new TypeError(`Call option "${name}" must be a string: current value is ${valueText(value)}`);
@@ -319,6 +330,7 @@ const EVERY: Readonly<Record<keyof CallOptions, true>> = {
   retries: true,
   idempotencyKey: true,
   address: true,
+  authority: true,
   filters: true,
   weights: true,
   strategy: true,

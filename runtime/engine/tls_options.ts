@@ -28,9 +28,10 @@ export function isIpHost(host: string): boolean {
 /** Returns options that accept a certificate for the host, or for any of `serverNames`. IPv6 may have brackets. */
 export function nodeTlsOptions(
   host: string,
-  { ca, cert, key, serverNames = [] }: PeerTlsOptions,
+  { ca, cert, key, serverNames = [], onlyServerNames }: PeerTlsOptions,
 ): NodeTlsOptions {
-  const accepted = [...serverNames, host.replace(/^\[|\]$/g, "")];
+  const accepted = (onlyServerNames ? serverNames : [...serverNames, host])
+    .map((name) => name.replace(/^\[|\]$/g, ""));
   // Node sends no name by itself, and refuses an IP address as one.
   const servername = accepted.find((name) => !isIpHost(name));
   const options = { ca, cert, key, ...(servername === undefined ? {} : { servername }) };

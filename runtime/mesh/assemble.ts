@@ -4,6 +4,7 @@
  * @module
  */
 
+import { BalancedAddresses } from "../client/balanced_addresses.ts";
 import { Compatibility } from "../client/compatibility.ts";
 import type { Codec } from "../codec/codec.ts";
 import { createCodecs, loadCodec } from "../codec/default_codecs.ts";
@@ -14,8 +15,11 @@ import { isConfigured } from "../plugin/plugin.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { byOwnWeight } from "../selector/weights.ts";
 import { createStrategy } from "../selector/strategies.ts";
+import { captureContext } from "../system/async_context.ts";
+import { outsideOfTime } from "../system/clock.ts";
 import { nameIn } from "../system/namespace.ts";
 import type { Transport } from "../transport/transport.ts";
+import { loadOnce } from "../util/async.ts";
 import { sharedBy } from "../util/shared.ts";
 import { placeName } from "../events/broker_name.ts";
 import type { Components } from "./components.ts";
@@ -26,6 +30,8 @@ import { TRACE_PAYLOADS } from "../model/span.ts";
 import { Payloads } from "../tracing/payloads.ts";
 import { Recorder } from "../tracing/recorder.ts";
 import { scopeRunner } from "../system/scopes.ts";
+
+const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
 
 /**
  * Creates all parts of a mesh or a service.
@@ -53,20 +59,33 @@ export async function assemble(
         await parts.create("codec", typeof codec === "string" ? await loadCodec(codec, limits) : codec),
       );
     }
-    const selector = parts.own(createSelector({
+    const balancing = {
       system,
-      registry,
       strategy: typeof options.selector === "string"
         ? createStrategy(options.selector, system.random)
         : await parts.create("selector", options.selector),
       log,
+      ...(options.ejection === undefined ? {} : { ejection: options.ejection }),
+      ...(options.subset === undefined ? {} : { subset: options.subset }),
+    };
+    const selector = parts.own(createSelector({
+      ...balancing,
+      registry,
       filters: options.filters ?? [],
       weights: registry.weighted
         ? [...new Set([byOwnWeight(), ...options.weights ?? []])]
         : options.weights ?? [],
-      ...(options.ejection === undefined ? {} : { ejection: options.ejection }),
-      ...(options.subset === undefined ? {} : { subset: options.subset }),
     }));
+    const run = captureContext(system.platform);
+    const balanced = system.platform.lookUpHost && parts.own(
+      new BalancedAddresses(async () => {
+        const { createNameSelector } = await outsideOfTime(system.clock, loadResolvedName());
+        // A strategy keeps its state by service, and several addresses may have the same service.
+        const strategy = typeof options.selector === "string" ? options.selector : balancing.strategy;
+        // A selector outlives the call that needs it first, and must not inherit its async context.
+        return (named) => run(createNameSelector, named, { ...balancing, strategy });
+      }),
+    );
     const broker = options.broker ?? {
       plugin: await loadPlugin(builtIn.plugins.broker[builtIn.brokerFor(registry, system.platform)]!),
       settings: { address: options.brokerAddress },
@@ -85,6 +104,7 @@ export async function assemble(
       inScope: withScope && scopeRunner(withScope, { platform: system.platform, log }),
       registry,
       selector,
+      balanced,
       transports,
       broker: made,
       brokerName: () =>

@@ -5,6 +5,7 @@
  */
 
 import type { Broker } from "../broker/broker.ts";
+import type { BalancedAddresses } from "../client/balanced_addresses.ts";
 import type { Compatibility, CompatibilityOptions } from "../client/compatibility.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Credentials } from "../model/call.ts";
@@ -37,6 +38,8 @@ export interface Components {
   readonly registry: Registry;
   /** Chooses the node for a call. */
   readonly selector: Selector;
+  /** Chooses the node for an address with `dns+`. @default {the platform resolves the name when it connects} */
+  readonly balanced?: BalancedAddresses | undefined;
   /** Transports, the preferred one first. */
   readonly transports: readonly Transport[];
   /** Carries events. */

@@ -98,6 +98,7 @@ export class MeshCore implements Mesh, Outgoing {
       system,
       codecs,
       selector: components.selector,
+      balanced: components.balanced,
       transports: components.transports,
       headersFor: secret ? edgeProofs(secret, system.clock) : undefined,
       policy: policyOf(options.policy, { use }),

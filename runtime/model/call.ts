@@ -42,9 +42,17 @@ export interface CallOptions {
   readonly idempotencyKey?: string;
   /**
    * Address to call directly, without registry and selector: `host:port` for muon.v1, or with a scheme such as
-   * `mucp://` for another protocol.
+   * `mucp://` for another protocol. With `dns+` before the scheme, as in `dns+grpc://payments:50051`, calls are balanced
+   * over all IP addresses of the name.
    */
   readonly address?: string;
+  /**
+   * `host` or `host:port` that a call with `address` sends as `:authority` or `Host`. With TLS, the server's certificate
+   * must have this name.
+   *
+   * @default {the host and port of the address}
+   */
+  readonly authority?: string;
   /** Filters that exclude nodes, in addition to the default filters. */
   readonly filters?: readonly Filter[];
   /** Weights that set how many calls each node gets, in addition to the default weights. */

@@ -61,8 +61,12 @@ export function separateFetchOf(
 export function withServerNames(
   tls: PeerTlsOptions | undefined,
   serverNames: readonly string[],
+  { only = false } = {},
 ): PeerTlsOptions {
-  return Object.create(tls ?? null, { serverNames: { value: serverNames } });
+  return Object.create(tls ?? null, {
+    serverNames: { value: serverNames },
+    onlyServerNames: { value: only },
+  });
 }
 
 const responses = new WeakMap<ReadableStream, Response>();

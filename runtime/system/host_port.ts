@@ -23,6 +23,11 @@ export function isHostPort(address: string): boolean {
   return HOST_PORT.test(address);
 }
 
+/** Whether a text is a host name or IP address, with or without a port. */
+export function isAuthority(text: string): boolean {
+  return (isHostPort(text) || isHostPort(`${text}:1`)) && URL.canParse(`http://${text}`);
+}
+
 /**
  * Returns a node's address for use in a URL.
  *

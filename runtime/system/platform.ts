@@ -162,6 +162,8 @@ export interface PeerTlsOptions extends DialTlsOptions {
    * first name. @default {none}
    */
   readonly serverNames?: readonly string[];
+  /** Whether a certificate for the host that is dialled is refused, unless it has one of these names. @default {false} */
+  readonly onlyServerNames?: boolean;
 }
 
 /** Keys and certificates to check, in PEM. */
@@ -260,6 +262,11 @@ export interface Platform {
   peers?(): Promise<Peers>;
   /** Creates a client of these DNS servers, each `ip:port`; without any, of the machine's. @default {there is none} */
   dns?(servers: readonly string[], options?: DnsOptions): Promise<Dns>;
+  /**
+   * Returns the IP addresses of a host name, with the hosts file and the search domains: those of IPv4, or else those of
+   * IPv6. A name that does not exist has none. Rejects if no server can tell. @default {names cannot be looked up}
+   */
+  lookUpHost?(name: string): Promise<readonly string[]>;
   /** Returns an environment variable. */
   env(name: string): string | undefined;
   /** Returns the names of all environment variables; none without the permission to read them all. @default {none} */

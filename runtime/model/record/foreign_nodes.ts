@@ -15,6 +15,11 @@ export const UNKNOWN_PROTOCOL = "unknown";
 /** Key of a node's metadata: the names that its certificate may have instead of its address, with commas. */
 export const SERVER_NAMES = "muon_server_names";
 
+/**
+ * Key of a node's metadata: its `:authority` and `Host`, instead of its address. Its certificate must have that name.
+ */
+export const AUTHORITY = "muon.authority";
+
 /** How the names of the records of databases begin. */
 export const DATABASES = "go.micro.db.";
 

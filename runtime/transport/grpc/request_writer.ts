@@ -6,6 +6,7 @@
 
 import { indexedField } from "../../http2/fields.ts";
 import { MuonError } from "../../model/errors.ts";
+import { AUTHORITY } from "../../model/record/foreign_nodes.ts";
 import type { Node } from "../../model/record/record.ts";
 import { TRACEPARENT } from "../../model/trace.ts";
 import type { HeaderField } from "../../system/host.ts";
@@ -48,7 +49,8 @@ export class RequestWriter {
 
   constructor({ address, metadata }: Node, maxMetadata: number) {
     const scheme = metadata.secure === "true" ? "https" : "http";
-    this.#origin = [POST, indexedField(":scheme", scheme), indexedField(":authority", address)];
+    const authority = metadata[AUTHORITY] ?? address;
+    this.#origin = [POST, indexedField(":scheme", scheme), indexedField(":authority", authority)];
     this.#maxMetadata = maxMetadata;
   }
 

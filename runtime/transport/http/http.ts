@@ -9,8 +9,10 @@
 import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
+import { MuonError } from "../../model/errors.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
 import { warnOfNames } from "../../util/unknown_options.ts";
+import { authorityUrlOf } from "../node_authority.ts";
 import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
 import type { DialOptions, Transport } from "../transport.ts";
@@ -90,7 +92,15 @@ export function createHttpTransport(options: HttpOptions): Transport {
   return {
     name: "http",
     speaks: (node) => (node.metadata.muon ?? "").split(",").some((name) => name.trim() === NAME),
-    async dial(node, { signal, headers, extra } = {}) {
+    async dial(node, { signal, headers: more, extra } = {}) {
+      const host = authorityUrlOf(node)?.host;
+      // A standard `fetch` drops the header silently.
+      if (host !== undefined && (options.fetch !== undefined || platform.fetchWith === undefined)) {
+        const detail =
+          `The fetch of this client cannot send the Host ${host} to another address: call ${host} itself`;
+        throw new MuonError("unimplemented", detail, { id: "muon.http", notProcessed: true });
+      }
+      const headers = host === undefined ? more : async () => ({ ...await more?.(), host });
       const scheme = node.metadata.secure === "true" ? "https" : "http";
       const tls = tlsFor(node, options.tls);
       const own = separates && extra !== undefined ? extraRoom(extra) : undefined;

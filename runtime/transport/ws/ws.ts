@@ -12,6 +12,7 @@ import type { DialTlsOptions } from "../../system/platform.ts";
 import { warnOfNames } from "../../util/unknown_options.ts";
 import { SLACK } from "../muon_v1/limits.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
+import { authorityUrlOf } from "../node_authority.ts";
 import { tlsFor } from "../node_tls.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
@@ -80,7 +81,9 @@ export function createWsTransport(options: WsOptions): Transport {
     name: "ws",
     speaks: (node) => (node.metadata.muon ?? "").split(",").some((name) => name.trim() === NAME),
     async dial(node, { signal, accept, extra, headers: more } = {}) {
-      const headers = more === undefined ? options.headers : { ...options.headers, ...await more() };
+      let headers = more === undefined ? options.headers : { ...options.headers, ...await more() };
+      const host = authorityUrlOf(node)?.host;
+      if (host !== undefined) headers = { ...headers, host };
       const scheme = node.metadata.secure === "true" ? "wss" : "ws";
       const socket = await system.platform.dialWebSocket(`${scheme}://${authorityOf(node)}/`, {
         protocol: NAME,

@@ -1,0 +1,28 @@
+/**
+ * The name under which a node is asked, where that is not its address.
+ *
+ * @module
+ */
+
+import { MuonError } from "../model/errors.ts";
+import { AUTHORITY } from "../model/record/foreign_nodes.ts";
+import type { Node } from "../model/record/record.ts";
+import { isAuthority } from "../system/host_port.ts";
+
+/**
+ * Returns a node's authority as the URL of its root, or `undefined` if it has none besides its address.
+ *
+ * @throws {MuonError} `unavailable`, if it is invalid. Anybody on the network may have sent a record.
+ */
+export function authorityUrlOf({ id, address, metadata }: Node): URL | undefined {
+  const authority = metadata[AUTHORITY];
+  if (authority === undefined) return undefined;
+  if (isAuthority(authority)) {
+    return new URL(`${metadata.secure === "true" ? "https" : "http"}://${authority}`);
+  }
+  throw new MuonError("unavailable", `The node's authority is no host:port: ${JSON.stringify(authority)}`, {
+    id: "muon.client",
+    notProcessed: true,
+    where: { node: id, address },
+  });
+}
