@@ -13,6 +13,7 @@ import { exhausted } from "./errors.ts";
 import { OVERHEAD, type WireOptions } from "./limits.ts";
 import { Reassembly } from "./reassembly.ts";
 import type { Sender } from "./sender.ts";
+import { WindowBudget, WindowGrowth } from "./stream_window.ts";
 
 /**
  * Short stream messages are not copied, so each keeps a whole socket message in memory. When a connection keeps more
@@ -35,6 +36,8 @@ export interface HoldingConnection {
 export class Holdings {
   /** Counts the messages that wait for their readers. */
   readonly backlog: Backlog;
+  /** How much the windows of the streams may grow. */
+  readonly windows: WindowBudget;
   #partial = 0;
   #kept = 0;
   readonly #limits: Pick<WireOptions, "reassembly" | "held">;
@@ -46,11 +49,12 @@ export class Holdings {
    * @param options `backlog`: that of other connections, if this one shares their limit `held`.
    */
   constructor(
-    limits: Pick<WireOptions, "reassembly" | "held">,
+    limits: Pick<WireOptions, "reassembly" | "held"> & Partial<Pick<WireOptions, "window">>,
     options: { readonly connection?: HoldingConnection; readonly backlog?: Backlog | undefined } = {},
   ) {
     this.#limits = limits;
     this.#connection = options.connection;
+    this.windows = new WindowBudget(limits);
     this.backlog = options.backlog ?? new Backlog(limits.held);
     this.backlog.sources.add(this.#holders);
   }
@@ -128,6 +132,8 @@ export interface InboxContext {
   readonly clock: Clock;
   /** When the last one arrived, in ms on the steady clock. */
   readonly now: number;
+  /** Round-trip time to the peer, in ms. @default {it is not known} */
+  readonly rtt?: number | undefined;
 }
 
 /** Number of read messages after which they are removed from the queue's array. */
@@ -164,6 +170,8 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   #owed = 0;
   /** Credit for parts from a legacy peer that is held back until the messages before them are read. */
   #deferred = 0;
+  /** Created with the first credit to a distant peer. */
+  #growth: WindowGrowth | undefined;
   /** Parts of an incomplete message. */
   #parts: Reassembly | undefined;
 
@@ -193,7 +201,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     if (this.#closed) return undefined;
     const { legacy } = this.#context.sender.peer;
     if (this.#parts === undefined || legacy) {
-      const { window } = this.#context.options;
+      const window = this.#context.options.window + (this.#growth?.bytes ?? 0);
       if (this.#spent >= window) return exhausted(`the peer sent beyond its credit of ${window} bytes`);
       this.#spent += OVERHEAD;
     }
@@ -254,6 +262,7 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     if (this.#closed) return;
     this.#closed = true;
     this.#error = error;
+    this.#growth?.close();
     if (this.#parts !== undefined) this.#context.holdings.gathered(this.#parts.length);
     this.#parts = undefined;
     if (this.#kept > 0) this.#copy();
@@ -382,9 +391,17 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
     this.#owed += cost;
     const { sender, options } = this.#context;
     if (this.#owed * 2 < options.window) return;
+    const credit = this.#creditFor(this.#owed);
     this.#spent -= this.#owed;
-    sender.credit(this.#id, this.#owed);
+    if (credit > 0) sender.credit(this.#id, credit);
     this.#owed = 0;
+  }
+
+  #creditFor(read: number): number {
+    const { holdings: { windows }, clock, rtt } = this.#context;
+    if (!windows.isDistant(rtt)) return read;
+    const now = clock.now();
+    return (this.#growth ??= new WindowGrowth(windows, now)).creditFor(read, now);
   }
 
   #release(bytes: number): void {
