@@ -43,6 +43,8 @@ const RETRANSMIT = { min: 200, max: 120_000 };
 export class NetworkFaults {
   readonly #options: NetworkFaultsOptions;
   readonly #partitions = new Set<ReadonlySet<string>>();
+  /** The processes and machines whose connections were forgotten, each time. */
+  readonly #forgotten: ReadonlySet<string>[] = [];
   #conditions: Required<NetworkConditions> = { latency: [0.1, 1], loss: 0, duplication: 0 };
 
   /** Creates a fast network that loses nothing. */
@@ -77,6 +79,11 @@ export class NetworkFaults {
     return () => void this.#partitions.delete(side);
   }
 
+  /** Loses all further packets of the connections that these processes or machines have with others now. */
+  forget(names: readonly string[]): void {
+    this.#forgotten.push(new Set(names));
+  }
+
   /** Sends a datagram. It may be lost, arrive twice, or overtake another one. */
   datagram(from: EventLoop, to: EventLoop, data: Uint8Array, arrive: () => void): void {
     const { clock, random, arrived } = this.#options;
@@ -94,10 +101,12 @@ export class NetworkFaults {
   channel(from: EventLoop, to: EventLoop): Channel {
     const { clock, arrived } = this.#options;
     const queue: { readonly due: number; readonly data: Uint8Array | string; arrive(): void }[] = [];
+    const opened = this.#forgotten.length;
     const schedule = () =>
       clock.after(Math.max(0, queue[0]!.due - clock.now()), () => attempt(RETRANSMIT.min));
     const attempt = (wait: number) => {
-      if (to.crashed) return void queue.splice(0);
+      const isForgotten = this.#forgotten.slice(opened).some((side) => separates(side, from, to));
+      if (to.crashed || isForgotten) return void queue.splice(0);
       if (this.#loses(from, to)) {
         return void clock.after(wait, () => attempt(Math.min(2 * wait, RETRANSMIT.max)));
       }
@@ -118,11 +127,12 @@ export class NetworkFaults {
   }
 
   #loses(from: EventLoop, to: EventLoop): boolean {
-    for (const side of this.#partitions) {
-      if ((side.has(from.name) || side.has(from.machine)) !== (side.has(to.name) || side.has(to.machine))) {
-        return true;
-      }
-    }
+    for (const side of this.#partitions) if (separates(side, from, to)) return true;
     return this.#options.random.next() < this.#conditions.loss;
   }
+}
+
+/** Whether exactly one of two processes is among these processes and machines. */
+function separates(side: ReadonlySet<string>, from: EventLoop, to: EventLoop): boolean {
+  return (side.has(from.name) || side.has(from.machine)) !== (side.has(to.name) || side.has(to.machine));
 }

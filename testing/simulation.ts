@@ -153,14 +153,30 @@ export class Simulation {
    * @throws {RangeError} If no process or machine has one of the names.
    */
   partition(...names: readonly string[]): () => void {
-    const unknown = names.find((name) => !this.#names.has(name) && !this.#disks.has(name));
-    if (unknown !== undefined) throw new RangeError(`No process or machine is called "${unknown}"`);
+    this.#checkNames(names);
     const heal = this.#faults.partition(names);
     this.note(`partition ${names.join(", ")}`);
     return () => {
       heal();
       this.note(`heal ${names.join(", ")}`);
     };
+  }
+
+  /**
+   * Silences the open connections between processes or machines and all others for good, as a NAT does that loses its
+   * table. New connections work.
+   *
+   * @throws {RangeError} If no process or machine has one of the names.
+   */
+  forgetConnections(...names: readonly string[]): void {
+    this.#checkNames(names);
+    this.#faults.forget(names);
+    this.note(`forget the connections of ${names.join(", ")}`);
+  }
+
+  #checkNames(names: readonly string[]): void {
+    const unknown = names.find((name) => !this.#names.has(name) && !this.#disks.has(name));
+    if (unknown !== undefined) throw new RangeError(`No process or machine is called "${unknown}"`);
   }
 
   /** Stops the virtual time until real work has ended, such as an `import()` or a call of `crypto.subtle`. */

@@ -106,7 +106,7 @@ export class VirtualNetwork {
     const asked = new URL(url);
     const { pathname, search } = asked;
     const address = addressOf(asked);
-    const { host, route } = await this.#reach(url, { loop, signal });
+    const { host, route } = await this.#reach(url, { loop, signal, upgrades: true });
     const sent = new Map([["upgrade", "websocket"], ["sec-websocket-protocol", protocol]]);
     for (const [name, value] of Object.entries(headers)) sent.set(name.toLowerCase(), value);
     const found = host.mounts.socket({
@@ -128,9 +128,9 @@ export class VirtualNetwork {
     return link.dialler;
   }
 
-  /** Opens a connection for HTTP/2 to a host on this network. */
+  /** Opens a connection for HTTP/2 to a host on this network. The host accepts it even while its process is blocked. */
   async dialSocket(address: string, { signal }: DialSocketOptions, loop?: EventLoop): Promise<ByteSocket> {
-    const { host, route } = await this.#reach(`tcp://${address}`, { loop, signal });
+    const { host, route } = await this.#reach(`tcp://${address}`, { loop, signal, upgrades: false });
     const link = new Link(route ?? this.#turns, "");
     this.#open(link, { address, host, route }, (peer) => {
       if (host.http2 === undefined) link.listener.close();
@@ -142,11 +142,15 @@ export class VirtualNetwork {
   /** Waits until a host has accepted a connection. */
   async #reach(
     url: string,
-    options: { readonly loop: EventLoop | undefined; readonly signal: AbortSignal | undefined },
+    options: {
+      readonly loop: EventLoop | undefined;
+      readonly signal: AbortSignal | undefined;
+      readonly upgrades: boolean;
+    },
   ): Promise<{ readonly host: VirtualHost; readonly route: Route | undefined }> {
     const address = addressOf(new URL(url));
     const { listener: host, route } = await this.#connect(address, options) ?? {};
-    if (route !== undefined) await untilAborted(upgrade(route, url), options.signal);
+    if (route !== undefined && options.upgrades) await untilAborted(upgrade(route, url), options.signal);
     if (host !== undefined && !host.draining && !route?.server.crashed) return { host, route };
     throw new MuonError("unavailable", `cannot connect to ${url}: connection refused`, {
       id: "muon.platform",

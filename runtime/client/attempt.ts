@@ -9,12 +9,14 @@ import { isDebug } from "../model/definition.ts";
 import { MuonError, ofCall } from "../model/errors.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { Node } from "../model/record/record.ts";
+import { renewalError } from "../model/renewal.ts";
 import type { Traced } from "../model/trace.ts";
 import type { Pick } from "../selector/selector.ts";
 import type {
   CallHandle,
   ClientStream,
   Connection,
+  Finding,
   ReplySink,
   RequestHeader,
 } from "../transport/transport.ts";
@@ -27,7 +29,7 @@ import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
 import { type CalledMethod, isCrowded } from "./extra_connections.ts";
 import { encodeInput, pump } from "./inputs.ts";
 import type { Answers } from "./pending_call.ts";
-import { hasOneNode, knowsAnother } from "./pick_node.ts";
+import { knowsAnother } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
 import { countUnanswered } from "./unanswered_calls.ts";
 
@@ -47,11 +49,20 @@ export interface AttemptedCall {
   readonly signal: AbortSignal;
   /** Why the call ended early, if it did. */
   readonly ended: MuonError | undefined;
+  /** Whether the call would be retried if its connection broke now. */
+  readonly mayRunAgain: boolean;
   /** Receives the output after {@link Attempt.send}. */
   succeeded(output: unknown): void;
   /** Receives the error after {@link Attempt.send}. */
   failed(error: MuonError): void;
 }
+
+/** Why a call leaves a silent connection. */
+const WHY_STRANDED: Readonly<Record<Finding, string>> = {
+  gone: "its host accepts no connections",
+  cut_off: "the node reads nothing from it",
+  unknown: "the registry has removed the node",
+};
 
 /** An attempt at a node that was picked for it. */
 export class Attempt implements ReplySink, CalledMethod {
@@ -69,6 +80,8 @@ export class Attempt implements ReplySink, CalledMethod {
   inputUsed = false;
   /** When the response arrived, in ms on the steady clock. */
   answered: number | undefined = undefined;
+  /** Whether the attempt was given up at a silent connection. */
+  isStranded = false;
   readonly #plan: CallPlan;
   readonly #call: AttemptedCall;
   readonly #began: number;
@@ -190,6 +203,18 @@ export class Attempt implements ReplySink, CalledMethod {
     this.#failed(error);
   }
 
+  /** Gives the attempt up if the next one would do better. Otherwise the call waits, because a cut may heal. */
+  stranded(finding: Finding, mayHaveRun: boolean): void {
+    const isLost = finding === "gone" || this.#pick?.isRemoved === true;
+    if (finding !== "cut_off" && !(isLost && this.#mayLeave())) return;
+    if (mayHaveRun && !this.#plan.client.endsWhenGone && !this.#call.mayRunAgain) return;
+    this.isStranded = true;
+    const detail = `the connection to ${this.#peer.address} is silent, and ${WHY_STRANDED[finding]}`;
+    this.#handle?.cancel(
+      new MuonError("unavailable", detail, { id: "muon.client", notProcessed: !mayHaveRun }),
+    );
+  }
+
   /** Ends the attempt on both sides. */
   cancel(error: MuonError): void {
     this.#handle?.cancel(error);
@@ -234,16 +259,31 @@ export class Attempt implements ReplySink, CalledMethod {
 
   #connect(): Promise<Connection> {
     const { connections } = this.#plan.client;
-    const { tried = [], signal } = this.#call;
+    const { signal } = this.#call;
     if (isNear(this.#pick)) return this.#pick.connection();
     return connections.connect(this.#peer, {
       name: this.#transport,
       method: this,
       signal,
-      elsewhere: hasOneNode(this.#plan)
-        ? undefined
-        : () => knowsAnother(this.#plan, [...tried, this.node.id]),
+      elsewhere: () => {
+        this.#avoid();
+        return this.#mayLeave();
+      },
     });
+  }
+
+  /** Whether the call need not wait for this node. */
+  #mayLeave(): boolean {
+    if (this.#plan.client.endsWhenGone) return true;
+    const { tried = [] } = this.#call;
+    return knowsAnother(this.#plan, [...tried, this.node.id]);
+  }
+
+  /** Lets calls prefer other nodes until this one answers. Returns `false` if that changes nothing. */
+  #avoid(): boolean {
+    const { client: { connections }, options } = this.#plan;
+    return options?.ejection !== false &&
+      this.#pick?.avoid?.(connections.silenceOf(this.#peer, this.#transport)) === true;
   }
 
   #head(connection: Connection, timeout: number): RequestHeader {
@@ -255,6 +295,9 @@ export class Attempt implements ReplySink, CalledMethod {
         notProcessed: true,
       });
     }
+    if (connection.silent === true && this.#avoid() && this.#mayLeave()) {
+      throw renewalError("muon.client");
+    }
     const { contentType, marshal } = encodingOf(this.#plan, connection);
     this.#marshal = marshal;
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
@@ -265,6 +308,7 @@ export class Attempt implements ReplySink, CalledMethod {
       contentType,
       timeout: timeout === Infinity ? 0 : timeout,
       metadata: this.#credentials?.with(metadata) ?? metadata,
+      namespaces: client.namespacesFor(this.node),
     }, options);
   }
 

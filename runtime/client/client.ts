@@ -15,6 +15,7 @@ import { type Logger, SILENT } from "../system/log.ts";
 import type { RunInContext, System } from "../system/platform.ts";
 import { fixedPolicy, type PolicyProvider } from "../model/policy_provider.ts";
 import type { SpanRecorder } from "../model/span.ts";
+import type { AskOptions } from "../selector/readiness_probes.ts";
 import type { Selector } from "../selector/selector.ts";
 import { TimerWheel } from "../util/timer_wheel.ts";
 import { traceIdOf, traces } from "../model/trace.ts";
@@ -29,6 +30,7 @@ import type { HeadersFor } from "./edge_proofs.ts";
 import { MadeCalls, type MadeStats } from "./made_calls.ts";
 import { PendingCall } from "./pending_call.ts";
 import { checkOptions, type Target } from "./target.ts";
+import { wantedNamespaces } from "./wanted_namespaces.ts";
 
 export type { CallParent } from "./client_core.ts";
 
@@ -40,6 +42,8 @@ export interface RpcClientOptions {
   readonly selector: Selector;
   /** Picks nodes for addresses with `dns+`. @default {the platform resolves their names when it connects} */
   readonly balanced?: BalancedAddresses | undefined;
+  /** The namespace in which the selector finds nodes; `-` for none. @default {calls may run in any} */
+  readonly namespace?: string | undefined;
   /** Transports, in order of preference. */
   readonly transports: readonly Transport[];
   /** Codecs for inputs and responses, by content type. */
@@ -88,6 +92,7 @@ export class RpcClient implements AsyncDisposable {
       use: options.use ?? noResources,
       system,
       selector: options.selector,
+      namespacesFor: wantedNamespaces(options.namespace),
       balanced: options.balanced,
       connections: new ConnectionPool(options.transports, {
         clock: system.clock,
@@ -157,14 +162,13 @@ export class RpcClient implements AsyncDisposable {
 
   /**
    * Calls one node without an input, for muon's own purposes. Interceptors, policies, metrics and the selector do not see it.
-   *
-   * @param timeout In ms.
    */
-  ask<T>(target: Target, candidate: Candidate, timeout: number): PendingCall<T> {
+  ask<T>(target: Target, candidate: Candidate, { timeout, endsWhenGone }: AskOptions): PendingCall<T> {
     const pending = new PendingCall<T>(this.#unobserved, undefined);
     const client: ClientCore = {
       ...this.#core,
       near: () => ({ candidate, done() {} }),
+      endsWhenGone,
       policy: fixedPolicy(undefined),
       calls: new MadeCalls({ log: SILENT, clock: this.#core.system.clock }),
       aroundCall: undefined,

@@ -112,6 +112,13 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     return this.#failed?.nodes;
   }
 
+  get mayRunAgain(): boolean {
+    const { client: { policy }, options } = this.#plan;
+    const { endpoint, idempotent, keyed } = this.#route!;
+    if (!idempotent && !(keyed && this.metadata.has(IDEMPOTENCY_KEY))) return false;
+    return (this.#failed?.retries ?? 0) < (options?.retries ?? policy.call(this.service, endpoint).retries);
+  }
+
   get traceparent(): string | undefined {
     return this.metadata.get(TRACEPARENT);
   }
@@ -287,7 +294,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     const free = attempt !== undefined && failed.add(attempt.node, error) && refused && !direct &&
       knowsAnother(this.#plan, failed.nodes);
     const allowed = free || failed.retries < (options?.retries ?? retries);
-    if (!allowed || !calls.retry(this.#made, error)) {
+    if (!allowed || !calls.retry(this.#made, error, attempt?.isStranded)) {
       if (attempt !== undefined) failed.attempts.pop();
       throw this.#final(error);
     }

@@ -23,6 +23,7 @@ import type { ConnectionPool } from "./connection_pool.ts";
 import type { PendingCall } from "./pending_call.ts";
 import type { SignalCalls } from "./signal_calls.ts";
 import type { Target } from "./target.ts";
+import type { WantedNamespaces } from "./wanted_namespaces.ts";
 
 /** A node in this process, and the connection to it. */
 export interface NearPick extends Pick {
@@ -34,6 +35,8 @@ export interface NearPick extends Pick {
 export interface ClientCore {
   /** Picks a node ahead of the selector: one in this process while the process stops, or the node that muon asks. */
   near: ((call: PickContext) => NearPick | Pick | undefined) | undefined;
+  /** Whether a call fails as soon as its node turns out to be gone, although it has no other. @default {false} */
+  readonly endsWhenGone?: boolean;
   /** Returns a resource, for interceptors. */
   readonly use: Invocation["use"];
   /** Clock, random numbers and platform. */
@@ -42,6 +45,8 @@ export interface ClientCore {
   readonly selector: Selector;
   /** Picks nodes for addresses with `dns+`. `undefined`: the platform resolves their names, as those of other addresses. */
   readonly balanced: BalancedAddresses | undefined;
+  /** Returns the namespaces in which a call to a node may run. */
+  readonly namespacesFor: WantedNamespaces;
   /** Open connections, shared by all calls. */
   readonly connections: ConnectionPool;
   /** Codecs for inputs and responses, by content type. */

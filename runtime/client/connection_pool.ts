@@ -6,14 +6,17 @@
  */
 
 import type { Clock, Timer } from "../system/clock.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
+import { MuonError } from "../model/errors.ts";
 import { AUTHORITY, SERVER_NAMES } from "../model/record/foreign_nodes.ts";
 import { UNKNOWN_PROTOCOL } from "../model/record/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { RunInContext } from "../system/platform.ts";
 import type { Node } from "../model/record/record.ts";
-import type { CallHandler, Connection, DialOptions, Transport } from "../transport/transport.ts";
+import type { CallHandler, Connection, DialOptions, Silence, Transport } from "../transport/transport.ts";
+import { Connect, CONNECT_TICK, type ConnectOptions, noConnectionWithin } from "./connect.ts";
+import { explainDialError } from "./dial_errors.ts";
 import type { HeadersFor } from "./edge_proofs.ts";
+import { Examination } from "./examination.ts";
 import { type CalledMethod, chooseConnection, isCrowded, type OwnedConnection } from "./extra_connections.ts";
 
 /** Time in ms after which a call stops waiting for a connection, if there is another node. */
@@ -23,20 +26,30 @@ export const CONNECTION_IDLE = 300_000;
 /** Time in ms for which no extra connection to a node is opened after one has failed. */
 export const EXTRA_PAUSE = 1_000;
 
-interface Dialling {
-  readonly connection: Promise<Connection>;
-  readonly controller: AbortController;
-  waiting: number;
+/** A node, and the transport that reaches it. */
+interface Way {
+  readonly node: Node;
+  readonly transport: Transport;
+}
+
+/** A connect that calls share. */
+interface Opening {
+  readonly connect: Connect;
+  /** Resolves with the node's first connection, when the new one is in the pool. */
+  readonly done: Promise<Connection>;
 }
 
 interface Pooled extends OwnedConnection {
   readonly key: string;
+  readonly way: Way;
   /** Until when no extra connection is opened beside it, in ms on the steady clock. */
   aloneUntil: number;
   /** Whether a call used it since the last check for idle connections. */
   used: boolean;
-  /** Whether it is being closed because it was idle. */
+  /** Whether it is being closed, because it was idle or has been replaced. */
   closing: boolean;
+  /** The examination of its last silence. */
+  examination: Examination | undefined;
 }
 
 /** Options of a {@link ConnectionPool}. */
@@ -67,7 +80,8 @@ export class ConnectionPool implements AsyncDisposable {
    */
   readonly #byNode = new WeakMap<Node, Pooled>();
   readonly #all = new Set<Pooled>();
-  readonly #dialling = new Map<string, Dialling>();
+  readonly #connects = new Map<string, Opening>();
+  readonly #connectOptions: ConnectOptions;
   #idleTimer: Timer | undefined;
   #closed = false;
 
@@ -75,6 +89,8 @@ export class ConnectionPool implements AsyncDisposable {
   constructor(transports: readonly Transport[], options: ConnectionPoolOptions) {
     this.#transports = transports;
     this.#options = options;
+    // A process that accepts calls stays alive anyway.
+    this.#connectOptions = { clock: options.clock, lingers: options.accept !== undefined };
   }
 
   /**
@@ -147,11 +163,11 @@ export class ConnectionPool implements AsyncDisposable {
   }
 
   /**
-   * Returns an open connection to a node, or opens one. Concurrent calls share one attempt, and may fill the connection:
+   * Returns an open connection to a node, or opens one. Concurrent calls share one connect, and may fill the connection:
    * if it {@link isCrowded}, ask {@link ConnectionPool.open} again. After a failure, the next call tries again.
    *
-   * @param options `name` and `method`: as for {@link ConnectionPool.open}. `signal`: stops waiting. `elsewhere`: whether the call
-   * could use another node; if so, this rejects when connecting takes too long.
+   * @param options `name` and `method`: as for {@link ConnectionPool.open}. `signal`: stops waiting. `elsewhere`: called
+   * when connecting takes long; if the call could use another node, this rejects.
    */
   async connect(
     node: Node,
@@ -162,166 +178,161 @@ export class ConnectionPool implements AsyncDisposable {
       readonly elsewhere?: (() => boolean) | undefined;
     },
   ): Promise<Connection> {
-    const { elsewhere, name, method, signal } = options;
+    const { name, method, signal } = options;
     const existing = this.open(node, name, method);
     if (existing !== undefined) return existing;
-    const first = this.#first(node, name);
-    if (first !== undefined && method !== undefined) {
-      // One at a time, so that the limits of extra connections hold.
-      return await this.#share(`extra ${first.key}`, {
-        signal,
-        dial: (signal) => this.#dialExtra(node, { first, name, method, signal }),
-      });
-    }
-    if (elsewhere === undefined) return await this.#connect(node, options);
-    const slow = Promise.withResolvers<never>();
-    const timer = this.#options.clock.after(PATIENCE, () => {
-      if (!elsewhere()) return;
-      const detail = `No connection within ${PATIENCE} ms`;
-      slow.reject(new MuonError("unavailable", detail, { id: "muon.client", notProcessed: true }));
-    });
-    try {
-      // The node may just be far away. Connecting continues, and later calls use the connection.
-      return await Promise.race([this.#connect(node, options), slow.promise]);
-    } finally {
-      timer.cancel();
-    }
-  }
-
-  async #connect(
-    node: Node,
-    { name, signal }: { readonly name?: string | undefined; readonly signal?: AbortSignal },
-  ): Promise<Connection> {
-    const transport = this.transport(node, name);
-    const key = keyOf(node, transport);
-    return await this.#share(key, { signal, dial: (signal) => this.#dial(key, { node, transport, signal }) });
-  }
-
-  /** Waits for the attempt to connect that has this key. Starts it with `dial` if there is none. */
-  async #share(
-    key: string,
-    { signal, dial }: {
-      readonly signal: AbortSignal | undefined;
-      readonly dial: (signal: AbortSignal) => Promise<Connection>;
-    },
-  ): Promise<Connection> {
     if (this.#closed) throw clientClosed();
-    let dialling = this.#dialling.get(key);
-    if (dialling === undefined) {
-      const controller = new AbortController();
-      const connection = dial(controller.signal).finally(() => this.#forget(key, controller));
-      dialling = { connection, controller, waiting: 0 };
-      // The waiting calls report a failure. If none is left, the failure must not count as an unhandled rejection.
-      dialling.connection.catch(() => {});
-      this.#dialling.set(key, dialling);
-    }
-    dialling.waiting++;
-    try {
-      return await untilAborted(dialling.connection, signal);
-    } finally {
-      dialling.waiting--;
-      if (dialling.waiting === 0) {
-        // No call waits any more, so the attempt is aborted. Later calls must not join it.
-        this.#forget(key, dialling.controller);
-        dialling.controller.abort();
-      }
-    }
-  }
-
-  async #dial(
-    key: string,
-    { node, transport, signal }: {
-      readonly node: Node;
-      readonly transport: Transport;
-      readonly signal: AbortSignal;
-    },
-  ): Promise<Connection> {
-    try {
-      const connection = await this.#dialNode(node, transport, { signal });
-      await this.#add(key, connection, undefined);
-      return connection;
-    } catch (error) {
-      const where = { node: node.id, address: node.address };
-      if (error instanceof MuonError) {
-        // A record says whether the node uses TLS. An address that a caller passed may lack its scheme, so check
-        // whether the node expects TLS.
-        if (
-          node.metadata.secure !== undefined || !mayWantTls(error) ||
-          !await wantsTls(transport, { node, signal })
-        ) throw error.at(where);
-        const scheme = transport.name === "http" ? "https" : "wss";
-        throw new MuonError(
-          error.status,
-          `${error.detail}; it wants TLS: call ${scheme}://${node.address}`,
-          { id: error.id, where, notProcessed: error.notProcessed, cause: error },
-        );
-      }
-      throw new MuonError(
-        "unavailable",
-        `Cannot connect: ${messageOf(error)}`,
-        {
-          id: "muon.client",
-          where,
-          notProcessed: true,
-          cause: error,
-        },
-      );
-    }
+    const way = { node, transport: this.transport(node, name) };
+    const first = this.#first(node, name);
+    if (first === undefined || method === undefined) return await this.#waitFor(this.#opening(way), options);
+    // The node may turn out to want only one connection.
+    await untilAborted(Promise.resolve(first.connection.greeting), signal);
+    const chosen = this.open(node, name, method);
+    return chosen ?? await this.#waitFor(this.#openingExtra(first, method), { signal });
   }
 
   /**
-   * Opens an extra connection for a method, and returns the first connection. A failure fails no call: the node responds
-   * on the connections that it has, so calls can wait there.
+   * Returns a function that says whether a node is still silent: its connection is, or it has none. While the function
+   * is called from time to time, the pool tries to connect, so that no call has to probe the node.
    */
-  async #dialExtra(
-    node: Node,
-    { first, name, method, signal }: {
-      readonly first: Pooled;
-      readonly name: string | undefined;
-      readonly method: CalledMethod;
-      readonly signal: AbortSignal;
-    },
-  ): Promise<Connection> {
-    const beside = first.connection;
-    // The node may turn out to want only one connection.
-    await beside.greeting;
-    if (!isCrowded(beside)) return beside;
-    const { service, endpoint, streams } = method;
-    try {
-      const transport = this.transport(node, name);
-      const connection = await this.#dialNode(node, transport, { signal, extra: { beside, streams } });
-      // A node that has too many connections says so with its greeting.
-      await connection.greeting;
-      await this.#add(first.key, connection, { service, endpoint, streams });
-      if (connection.accepting) return beside;
-    } catch {
-      if (signal.aborted) return beside;
-    }
-    first.aloneUntil = this.#options.clock.now() + EXTRA_PAUSE;
-    return beside;
+  silenceOf(node: Node, name: string | undefined): () => boolean {
+    const way = { node, transport: this.transport(node, name) };
+    let isOver = false;
+    return () => {
+      if (isOver || this.#closed) return false;
+      const first = this.#first(node, name);
+      if (first !== undefined) {
+        first.examination?.want();
+        return first.connection.silent === true;
+      }
+      const { connect, done } = this.#opening(way);
+      connect.want();
+      // The connection may be closed again before the next check, because no call has used it.
+      done.then(() => isOver = true, () => {});
+      return true;
+    };
   }
 
-  #dialNode(node: Node, transport: Transport, options: DialOptions): Promise<Connection> {
+  async #waitFor(
+    { connect, done }: Opening,
+    { signal, elsewhere }: {
+      readonly signal?: AbortSignal | undefined;
+      readonly elsewhere?: (() => boolean) | undefined;
+    },
+  ): Promise<Connection> {
+    const slow = Promise.withResolvers<never>();
+    let timer: Timer | undefined;
+    const check = (waited: number): void => {
+      connect.want();
+      // The node may just be far away. The connect goes on, and later calls use the connection.
+      if (waited >= PATIENCE && elsewhere?.()) return slow.reject(noConnectionWithin(waited));
+      timer = this.#options.clock.after(CONNECT_TICK, () => check(waited + CONNECT_TICK));
+    };
+    check(0);
+    try {
+      return await untilAborted(Promise.race([done, slow.promise]), signal);
+    } finally {
+      timer?.cancel();
+    }
+  }
+
+  /** Returns the connect for the first connection to a node. Starts it if there is none. */
+  #opening(way: Way): Opening {
+    const key = keyOf(way.node, way.transport);
+    return this.#share(key, {
+      dial: (signal) =>
+        this.#dial(way, { signal }).catch((error) => explainDialError(error, { ...way, signal })),
+      take: async (opened) => this.#add({ key, way, connection: await opened, owner: undefined }).connection,
+    });
+  }
+
+  /**
+   * Returns the connect for an extra connection: one at a time, so that their limits hold. A failure fails no call: the
+   * node responds on the connections that it has, so calls can wait there.
+   */
+  #openingExtra(first: Pooled, { service, endpoint, streams }: CalledMethod): Opening {
+    const { key, way, connection: beside } = first;
+    return this.#share(`extra ${key}`, {
+      dial: async (signal) => {
+        const connection = await this.#dial(way, { signal, extra: { beside, streams } });
+        // A node that has too many connections says so with its greeting.
+        await connection.greeting;
+        return connection;
+      },
+      take: async (opened) => {
+        const connection = await opened.catch(() => undefined);
+        if (connection !== undefined) {
+          this.#add({ key, way, connection, owner: { service, endpoint, streams } });
+        }
+        if (connection?.accepting !== true) first.aloneUntil = this.#options.clock.now() + EXTRA_PAUSE;
+        return beside;
+      },
+    });
+  }
+
+  /** Returns the connect that has this key. If there is none, starts one with `dial`, and passes its result to `take`. */
+  #share(
+    key: string,
+    { dial, take }: {
+      readonly dial: (signal: AbortSignal) => Promise<Connection>;
+      readonly take: (opened: Promise<Connection>) => Promise<Connection>;
+    },
+  ): Opening {
+    let opening = this.#connects.get(key);
+    if (opening === undefined) {
+      const connect = this.#options.run(() => new Connect(dial, this.#connectOptions));
+      const done = take(connect.connection).finally(() => this.#connects.delete(key));
+      // The waiting calls report a failure. If none is left, the failure must not count as an unhandled rejection.
+      done.catch(() => {});
+      this.#connects.set(key, opening = { connect, done });
+    }
+    return opening;
+  }
+
+  #dial({ node, transport }: Way, options: DialOptions): Promise<Connection> {
     const { run, accept, headersFor } = this.#options;
     const headers = headersFor?.(node);
     return run(() => transport.dial(node, { ...options, accept, headers }));
   }
 
-  async #add(key: string, connection: Connection, owner: CalledMethod | undefined): Promise<void> {
+  /** @throws {MuonError} `unavailable`, if the pool is closed. */
+  #add(opened: Pick<Pooled, "key" | "way" | "connection" | "owner">): Pooled {
+    const { key, connection, owner } = opened;
     if (this.#closed) {
-      await connection[Symbol.asyncDispose]();
+      Promise.resolve(connection[Symbol.asyncDispose]()).catch(() => {});
       throw clientClosed();
     }
-    const pooled = { key, connection, owner, aloneUntil: -Infinity, used: true, closing: false };
+    const pooled: Pooled = {
+      ...opened,
+      aloneUntil: -Infinity,
+      used: true,
+      closing: false,
+      examination: undefined,
+    };
     if (owner === undefined) this.#open.set(key, pooled);
     else this.#extras.set(key, [...this.#extras.get(key) ?? [], pooled]);
     this.#all.add(pooled);
     if (this.#idleTimer === undefined) this.#closeIdleLater();
+    connection.onSilence?.((silence) => this.#options.run(() => this.#examine(pooled, silence)));
     void connection.closed.then(() => this.#remove(pooled));
+    return pooled;
   }
 
-  #forget(key: string, controller: AbortController): void {
-    if (this.#dialling.get(key)?.controller === controller) this.#dialling.delete(key);
+  #examine(pooled: Pooled, silence: Silence): void {
+    const { key, way, connection } = pooled;
+    const { node, transport } = way;
+    pooled.examination = new Examination(silence, {
+      ...this.#connectOptions,
+      connection,
+      dial: (signal) => this.#dial(way, { signal }),
+      knock: transport.knock && ((signal) => transport.knock!(node, signal)),
+      replace: (second) => {
+        const isFirst = this.#open.get(key) === pooled && !this.#closed;
+        if (!pooled.closing) void this.#close(pooled);
+        if (isFirst) this.#add({ key, way, connection: second, owner: undefined });
+        return isFirst;
+      },
+    });
   }
 
   #remove(pooled: Pooled): void {
@@ -354,7 +365,7 @@ export class ConnectionPool implements AsyncDisposable {
     if (this.#all.size > 0) this.#closeIdleLater();
   }
 
-  /** Closes an idle connection, after the calls that the node itself made over it have finished. */
+  /** Closes a connection after its calls have finished, also those that the node itself made over it. */
   async #close(pooled: Pooled): Promise<void> {
     const { connection } = pooled;
     pooled.closing = true;
@@ -381,42 +392,13 @@ export class ConnectionPool implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;
     this.#idleTimer?.cancel();
-    for (const { controller } of this.#dialling.values()) controller.abort();
+    for (const { connect } of this.#connects.values()) connect.abort(clientClosed());
     await Promise.all([...this.#all].map(({ connection }) => connection[Symbol.asyncDispose]()));
   }
 }
 
 function clientClosed(): MuonError {
   return new MuonError("unavailable", "The client is closed", { id: "muon.client", notProcessed: true });
-}
-
-/**
- * Whether a server closed a plain HTTP connection, or sent something that is not HTTP. Each runtime has its own error
- * texts for this.
- */
-function mayWantTls({ status, detail }: MuonError): boolean {
-  return status === "unavailable" &&
-    // deno-lint-ignore muon/texts
-    /socket hang up|Connection ended|closed unexpectedly|closed before message|Parse Error|invalid HTTP version|Invalid response|Malformed_HTTP/
-      .test(detail);
-}
-
-/**
- * Whether a server expects TLS. Tries to connect with TLS, because servers also close connections for other reasons.
- */
-async function wantsTls(
-  transport: Transport,
-  { node, signal }: { readonly node: Node; readonly signal: AbortSignal },
-): Promise<boolean> {
-  try {
-    const secure = { ...node, metadata: { ...node.metadata, secure: "true" } };
-    const connection = await transport.dial(secure, { signal });
-    await connection[Symbol.asyncDispose]();
-    return true;
-  } catch (error) {
-    // Before 1.4.3, Bun calls every failed handshake an "unknown certificate verification error".
-    return /certificate(?! verification error)|self.signed|issuer/i.test(messageOf(error));
-  }
 }
 
 function keyOf({ address, metadata }: Node, transport: Transport): string {

@@ -103,10 +103,14 @@ export class MadeCalls {
     return this.#stats.of(`${service} ${endpoint}`, listed);
   }
 
-  /** Counts a retry after an error. Returns `false` if too many calls to the endpoint fail, so that it must not be made. */
-  retry(call: MadeCall, error: MuonError): boolean {
+  /**
+   * Counts a retry after an error. Returns `false` if too many calls to the endpoint fail, so that it must not be made.
+   *
+   * @param isStranded Whether the call has left a silent connection. It could have waited there, so it must not fail now.
+   */
+  retry(call: MadeCall, error: MuonError, isStranded = false): boolean {
     const stats = this.of(call);
-    if (usesBudget(error) && !stats.takeRetry(this.#clock.now())) {
+    if (!isStranded && usesBudget(error) && !stats.takeRetry(this.#clock.now())) {
       this.#debug("outgoing call is not retried: too many calls fail", call, error);
       return false;
     }

@@ -166,7 +166,10 @@ export class Target {
   /** Returns the request header of a call. Returns the previous object if nothing changed. */
   head(
     route: Route,
-    { contentType, timeout, metadata }: Pick<RequestHeader, "contentType" | "timeout" | "metadata">,
+    { contentType, timeout, metadata, namespaces }: Pick<
+      RequestHeader,
+      "contentType" | "timeout" | "metadata" | "namespaces"
+    >,
     options?: CallOptions,
   ): RequestHeader {
     const compression = options?.compression;
@@ -176,7 +179,7 @@ export class Target {
     if (
       head !== undefined && head.endpoint === route.endpoint && head.timeout === timeout &&
       head.metadata === metadata && head.compression === compression && head.totalTimeout === totalTimeout &&
-      head.idempotentOnly === idempotentOnly &&
+      head.idempotentOnly === idempotentOnly && head.namespaces === namespaces &&
       head.contentType === contentType && head.idempotent === route.idempotent && head.kind === route.kind
     ) {
       return head;
@@ -193,6 +196,7 @@ export class Target {
       idempotentOnly,
       totalTimeout,
       compression,
+      namespaces,
     };
   }
 

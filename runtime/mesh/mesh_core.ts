@@ -31,6 +31,7 @@ import {
 import { type CallStats, mistakesOf } from "../model/call_stats.ts";
 import { MuonError } from "../model/errors.ts";
 import type { ReadOptions, StoredEvent } from "../model/event.ts";
+import { namedNamespace } from "../model/peer_namespace.ts";
 import type { Candidate, Decision, Filter } from "../model/selection.ts";
 import type { ExplainRequest } from "../model/span.ts";
 import { EDGE_SECRET } from "../system/edge_key.ts";
@@ -40,6 +41,7 @@ import { checkedPolicy, fixedPolicy, isProvider, type PolicyProvider } from "../
 import type { Resource } from "../model/resource.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { StandardSchemaV1 } from "../model/schema/schema.ts";
+import type { AskOptions } from "../selector/readiness_probes.ts";
 import { probeReadiness } from "../selector/registry_selector.ts";
 import type { Traffic } from "../server/debug.ts";
 import type { Outgoing, Parent } from "../server/server_call.ts";
@@ -58,7 +60,7 @@ import type { Mesh } from "./mesh.ts";
 const MAX_TARGETS = 10_000;
 
 /** How long a node has to respond to {@link MeshCore.askNode}, in ms. Its checks may take a second. */
-const ASK_TIMEOUT = 2_000;
+const ASK: AskOptions = { timeout: 2_000, endsWhenGone: false };
 
 const DESCRIBE = `${RESERVED_HANDLER}.Describe`;
 const HEALTH = `${RESERVED_HANDLER}.Health`;
@@ -98,6 +100,7 @@ export class MeshCore implements Mesh, Outgoing {
       system,
       codecs,
       selector: components.selector,
+      namespace: namedNamespace(components.registry, options.registry),
       balanced: components.balanced,
       transports: components.transports,
       headersFor: secret ? edgeProofs(secret, system.clock) : undefined,
@@ -112,7 +115,11 @@ export class MeshCore implements Mesh, Outgoing {
       ...(options.contentType === undefined ? {} : { contentType: options.contentType }),
       ...(accept === undefined ? {} : { accept }),
     });
-    probeReadiness(components.selector, (node) => this.askNode(node, HEALTH), components.probeResults);
+    probeReadiness(
+      components.selector,
+      (node, how) => this.askNode(node, HEALTH, how),
+      components.probeResults,
+    );
     this.#publisher = new Publisher({
       broker,
       codecs,
@@ -267,8 +274,8 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   /** Calls a `Debug` endpoint of one node. The call is in no metric and no trace. */
-  async askNode<T>(node: Candidate, endpoint: string): Promise<T> {
-    return await this.#client.ask<T>(new Target({ service: node.service.name, endpoint }), node, ASK_TIMEOUT);
+  async askNode<T>(node: Candidate, endpoint: string, how: AskOptions = ASK): Promise<T> {
+    return await this.#client.ask<T>(new Target({ service: node.service.name, endpoint }), node, how);
   }
 
   /** Returns how a node for a call would be picked now, as {@link Selector.explain}. */

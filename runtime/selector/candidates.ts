@@ -31,6 +31,10 @@ export interface CandidateGroupOptions {
   readonly ejection: EjectionPolicy;
   /** Called when a node is. */
   readonly ejected: (node: Candidate, why: Ejected) => void;
+  /** Called when calls begin to avoid a node that is silent. @default {nothing is called} */
+  readonly avoided?: (node: Candidate) => void;
+  /** Called with each node whose address is no longer listed. @default {nothing is called} */
+  readonly removed?: (node: NodeState) => void;
   /** How many nodes to call while they are not busy; `Infinity`: all. */
   readonly subset: number;
   /** The client's own, so that each client has another subset. */
@@ -133,6 +137,8 @@ export class CandidateGroup implements NodeGroup {
     this.#all = lists.length === 1 ? lists[0]! : NONE.concat(...lists);
     if (added.length > 0 || removed.size > 0) this.#ranked = rerank(this.#ranked, { added, removed });
     this.#forget();
+    const reused = new Set(added.map(({ node }) => node.address));
+    for (const gone of removed) if (!reused.has(gone.node.address)) this.#options.removed?.(gone);
   }
 
   /**
@@ -190,6 +196,10 @@ export class CandidateGroup implements NodeGroup {
     if (this.#subset === subset) return;
     this.#subset = Math.max(subset, this.#subset >>> 1);
     this.#forget();
+  }
+
+  avoided(node: Candidate): void {
+    this.#options.avoided?.(node);
   }
 
   healthChanged(): void {

@@ -210,6 +210,9 @@ export function excludedBy(
   if (!hasEndpoint(candidate, call.endpoint) && hasEndpoint(preferred, call.endpoint)) return "endpoint";
   if (call.fits !== undefined && call.fits(candidate.service) !== true) return "schema";
   if (call.ejection !== false && ejectedFor(candidate, call, how.now) > 0) return "ejected";
+  if (call.ejection !== false && candidate instanceof NodeState && candidate.silence !== undefined) {
+    return "silent";
+  }
   if (candidate.unready !== undefined && preferred.unready === undefined) return "unready";
   if (call.tried.includes(candidate.node.id)) return "tried";
   return how.weight(candidate) === 0 ? "weight" : "subset";

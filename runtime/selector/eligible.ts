@@ -6,7 +6,7 @@
 
 import { calledNames, hasEndpoint, LACKS } from "../model/record/node_endpoints.ts";
 import type { Random } from "../system/random.ts";
-import type { NodeState, Version } from "./node_state.ts";
+import { type NodeState, SILENCE_CHECK, type Version } from "./node_state.ts";
 import type { Filter, PickContext, Weight } from "./selector.ts";
 import { weightOf } from "./weights.ts";
 
@@ -24,7 +24,7 @@ interface WeightClass {
 export interface Eligible {
   /** Not empty, unless the filters leave no node. */
   readonly classes: readonly WeightClass[];
-  /** When an ejected node may be probed, in ms on the steady clock: then this is out of date. */
+  /** When an ejected node may be probed or a silent one is checked, in ms on the steady clock: then this is out of date. */
   readonly until: number;
 }
 
@@ -40,7 +40,7 @@ export interface EligibleOptions {
   readonly filters: readonly Filter[];
   /** Weights of the selector and of the call. */
   readonly weights: readonly Weight[];
-  /** Time in ms on the steady clock. Called only if a node was ejected. */
+  /** Time in ms on the steady clock. Called only if a node was ejected or is silent. */
   readonly now: () => number;
 }
 
@@ -57,7 +57,7 @@ const COMPATIBLE = 1;
  * Finds the nodes that may serve a call.
  *
  * A node must pass all filters. Of these, nodes are preferred that have the endpoint, then those that do not break
- * the caller, then those that are not ejected, then those that are ready, then those that this call has not tried. A
+ * the caller, then those that are neither ejected nor silent, then those that are ready, then those that this call has not tried. A
  * preference that would leave no node is dropped. A ready node that was only slow still comes before a node that is not
  * ready, or a few timeouts would send all calls to a bad deploy.
  */
@@ -83,6 +83,11 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
       const isUnreachable = node.unreachableUntil > time;
       if (isUnreachable) score &= ~REACHABLE_AND_READY;
       until = Math.min(until, isUnreachable ? node.unreachableUntil : ejectedUntil);
+    }
+    if (node.silence !== undefined && ejection !== false && node.isSilent()) {
+      // It may only be busy, so it still comes before a node that is unreachable or not ready.
+      score &= ~NOT_EJECTED;
+      until = Math.min(until, (time ??= now()) + SILENCE_CHECK);
     }
     if (node.unready !== undefined) score &= ~(READY | REACHABLE_AND_READY);
     if (tried.length > 0 && tried.includes(node.node.id)) score &= ~NOT_TRIED;

@@ -20,6 +20,9 @@ const FAILING = 1_000;
 /** Most methods of a node whose timeouts are counted. With more, the method that was added first is forgotten. */
 export const MAX_SLOW = 64;
 
+/** Time after which a silent node is checked again, in ms. */
+export const SILENCE_CHECK = 500;
+
 /** One version of a service. */
 export interface Version {
   /** Its latest record. */
@@ -74,6 +77,8 @@ export interface NodeGroup {
   healthChanged(): void;
   /** A node was ejected. */
   ejected(node: Candidate, why: Ejected): void;
+  /** Calls avoid a node, because it is silent. */
+  avoided(node: Candidate): void;
 }
 
 /**
@@ -98,6 +103,8 @@ export class NodeState implements Candidate {
   failing = false;
   /** Why the node is not ready, if it was asked because its record cannot say so. */
   probedUnready: string | undefined = undefined;
+  /** Checks whether the node is still silent; `undefined` if it is not. */
+  silence: (() => boolean) | undefined = undefined;
   readonly #group: NodeGroup;
   #failures: Failures | undefined = undefined;
   /** The timeouts by endpoint. A healthy node has no map, so its calls need no look-up. */
@@ -154,6 +161,26 @@ export class NodeState implements Candidate {
   /** Until when the node is ejected for calls of an endpoint, in ms on the steady clock; 0 if it is not. */
   ejectedUntilFor(endpoint: string): number {
     return Math.max(this.#failures?.until ?? 0, this.#timeouts?.get(endpoint)?.until ?? 0);
+  }
+
+  /** Whether the registry no longer lists the node. */
+  get isRemoved(): boolean {
+    return !this.#group.all.includes(this);
+  }
+
+  /** As {@link Pick.avoid}. Without ejection, no node is avoided. */
+  avoid(isSilent: () => boolean): boolean {
+    if (this.silence !== undefined || this.#group.ejection.consecutiveFailures === Infinity) return false;
+    this.silence = isSilent;
+    this.#group.healthChanged();
+    this.#group.avoided(this);
+    return true;
+  }
+
+  /** Whether calls still avoid the node. */
+  isSilent(): boolean {
+    if (this.silence?.() === false) this.silence = undefined;
+    return this.silence !== undefined;
   }
 
   /** Counts a call to the node. Returns what that call probes, if anything. */

@@ -27,8 +27,16 @@ const MAX_RESULTS = 10_000;
 /** Why a node that has not responded counts as not ready. */
 export const NO_RESPONSE = "no response";
 
+/** How long a question to a node waits for its answer. */
+export interface AskOptions {
+  /** In ms. */
+  readonly timeout: number;
+  /** Whether it ends earlier if the node turns out to be gone, or cannot be connected to in a second. */
+  readonly endsWhenGone: boolean;
+}
+
 /** Calls `Debug.Health` of a node. */
-export type AskHealth = (node: Candidate) => Promise<unknown>;
+export type AskHealth = (node: Candidate, options?: AskOptions) => Promise<unknown>;
 
 /** What nodes have said, by service and address, and when to ask again. On the edge, it outlives a request. */
 export type ProbeResults = Map<string, { unready: string | undefined; next: number }>;

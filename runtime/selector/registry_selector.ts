@@ -164,9 +164,7 @@ class RegistrySelector implements Selector {
     if (watch?.known === true && watch.nodes.all.length > 0) return undefined;
     let loading = this.#loading.get(service);
     if (loading === undefined) {
-      // All its nodes are gone. The registry may know a new one already.
-      if (watch !== undefined) this.#drop(service, watch);
-      loading = this.#load(service).finally(() => this.#loading.delete(service));
+      loading = this.#load(service, watch).finally(() => this.#loading.delete(service));
       // Waiting calls get the error. Without any, it must not count as unhandled.
       loading.catch(() => {});
       this.#loading.set(service, loading);
@@ -326,7 +324,15 @@ class RegistrySelector implements Selector {
     await Promise.allSettled(this.#loading.values());
   }
 
-  async #load(service: string): Promise<void> {
+  /** @param emptied The watch so far, if all its nodes are gone. */
+  async #load(service: string, emptied: ServiceWatch | undefined): Promise<void> {
+    if (emptied !== undefined) {
+      const undecided = emptied.undecided();
+      if (undecided !== undefined) await untilAborted(undecided, this.#controller.signal).catch(() => {});
+      if (emptied.nodes.size > 0) return;
+      // The registry may know a new node already.
+      this.#drop(service, emptied);
+    }
     if (this.#controller.aborted) throw closed({ service });
     const { registry, system: { clock, random } } = this.#options;
     // The watch outlives the first call, and must not run in that call's async context.
@@ -340,6 +346,8 @@ class RegistrySelector implements Selector {
         filters: this.#filters,
         weights: this.#weights,
         ejected: (node, why) => this.#ejected(node, why),
+        avoided: ({ node: { id, address } }) =>
+          this.#log.info("node left out until it answers again", { service, node: id, address }),
         clock,
         random,
         log: this.#log,
@@ -463,6 +471,14 @@ class NodePick implements Picked {
     this.candidate = candidate;
     this.#endpoint = endpoint;
     this.#probe = candidate.begin(endpoint);
+  }
+
+  get isRemoved(): boolean {
+    return this.candidate.isRemoved;
+  }
+
+  avoid(isSilent: () => boolean): boolean {
+    return this.candidate.avoid(isSilent);
   }
 
   done(outcome: Outcome): void {

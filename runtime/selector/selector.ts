@@ -27,6 +27,15 @@ export interface Pick {
   readonly candidate: Candidate;
   /** Call this once, when the call has ended. */
   done(outcome: Outcome): void;
+  /**
+   * Lets calls prefer other nodes for as long as `isSilent` returns `true`. The selector asks that function about twice
+   * a second while the service is called. Returns `false` if that changes nothing.
+   *
+   * @default {no node is avoided}
+   */
+  avoid?(isSilent: () => boolean): boolean;
+  /** Whether the registry no longer lists the node. @default {false} */
+  readonly isRemoved?: boolean;
 }
 
 /** Picks nodes for calls, from those that a registry lists. */

@@ -16,6 +16,7 @@ import { GRACE, RecordWatch } from "../model/record/record_watch.ts";
 import type { Registry } from "../registry/registry.ts";
 import { usableRecords } from "../model/record/validate_records.ts";
 import { CandidateGroup, type CandidateGroupOptions } from "./candidates.ts";
+import { MissingNodes } from "./missing_nodes.ts";
 import { ReadinessProbes, type ReadinessProbesOptions } from "./readiness_probes.ts";
 
 /** Longest that {@link ServiceWatch.refresh} waits for the registry, in ms. */
@@ -48,7 +49,12 @@ export class ServiceWatch implements AsyncDisposable {
   readonly #controller = new AbortController();
   /** The latest records of the watch. */
   #watched: readonly ServiceRecord[] = [];
+  /** These records, with what {@link ServiceWatch.refresh} has found. */
+  #listed: readonly ServiceRecord[] = [];
   #probes: ReadinessProbes | undefined;
+  #missing: MissingNodes | undefined;
+  /** Resolves at the next change of the nodes, if a call waits for it. */
+  #change: PromiseWithResolvers<void> | undefined;
   #known = false;
   #refreshing: Promise<void> | undefined;
   /** Drops nodes that only {@link ServiceWatch.refresh} has found. */
@@ -56,7 +62,7 @@ export class ServiceWatch implements AsyncDisposable {
 
   constructor(options: ServiceWatchOptions) {
     this.#options = options;
-    this.nodes = new CandidateGroup(options);
+    this.nodes = new CandidateGroup({ ...options, removed: (node) => this.#missingNodes()?.add(node) });
     this.#watch = new RecordWatch({
       ...options,
       changed: (_, records) => {
@@ -84,6 +90,30 @@ export class ServiceWatch implements AsyncDisposable {
     return this.#watch.away;
   }
 
+  /**
+   * If no node is left, but the registry may have lost one that answers, resolves when that is known or there is a node.
+   * Otherwise returns `undefined`.
+   */
+  undecided(): Promise<void> | undefined {
+    const answer = this.nodes.size === 0 ? this.#missing?.nextAnswer : undefined;
+    if (answer === undefined) return undefined;
+    this.#change ??= Promise.withResolvers();
+    return Promise.race([answer, this.#change.promise]).then(() => this.undecided());
+  }
+
+  #missingNodes(): MissingNodes | undefined {
+    const { probing, clock, log } = this.#options;
+    if (probing === undefined) return undefined;
+    return this.#missing ??= new MissingNodes({
+      ask: probing.ask,
+      clock,
+      log,
+      signal: this.#controller.signal,
+      isAway: () => this.away > 0,
+      changed: () => this.#set(this.#listed),
+    });
+  }
+
   /** Reads the registry, and adds nodes that the watch has not reported yet. Calls at the same time share one request. */
   refresh(): Promise<void> {
     return this.#refreshing ??= this.#refresh().finally(() => this.#refreshing = undefined);
@@ -108,7 +138,10 @@ export class ServiceWatch implements AsyncDisposable {
 
   #set(records: readonly ServiceRecord[]): void {
     const { registry, probing, clock } = this.#options;
-    this.nodes.set(records);
+    this.#listed = records;
+    this.nodes.set(this.#missing?.addTo(records) ?? records);
+    this.#change?.resolve();
+    this.#change = undefined;
     if (probing === undefined) return;
     if (registry.readOnly || records.some(({ metadata }) => metadata[UNLISTED] === "true")) {
       this.#probes ??= new ReadinessProbes({ ...probing, nodes: this.nodes, registry, clock });

@@ -60,6 +60,8 @@ export interface DebugInfo {
   cpuTime?(): number | undefined;
   /** For how long the registry has been unreachable, in ms; 0 while it is reachable. */
   registryAway(): number;
+  /** Returns {@link Health.unregistered}. @default {false} */
+  unregistered?(): boolean;
   /** Counts the calls and events of the process. @default {there are none} */
   traffic?(): Traffic;
   /** Returns {@link Description.editionRows} of a service. @default {none} */
@@ -142,6 +144,8 @@ export interface Health {
   readonly status: string;
   /** Why checks have failed lately, by their names, while callers prefer other nodes. @default {the node is ready} */
   readonly unready?: Readonly<Record<string, string>>;
+  /** Whether the node has failed to renew its record in time, so that callers keep it without one. @default {false} */
+  readonly unregistered?: boolean;
   /** Why subscriptions cannot receive events, by their names. @default {all can} */
   readonly deaf?: Readonly<Record<string, string>>;
   /** What an operator has to change on the broker's server, by the names of the subscriptions. @default {nothing} */
@@ -256,6 +260,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       return {
         status: info.health(),
         ...unready && { unready },
+        ...info.unregistered?.() && { unregistered: true },
         ...eventHealth(info),
       };
     },

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { wrongNamespace } from "../model/peer_namespace.ts";
 import { captureContext } from "../system/async_context.ts";
 import type { CallStats } from "../model/call_stats.ts";
 import type { Codecs } from "../codec/codecs.ts";
@@ -58,6 +59,8 @@ export interface ServerOptions {
     | undefined;
   /** Holds calls while the thread is busy. @default {each call starts when it arrives} */
   readonly queue?: Pick<CallQueue, "submit" | "ended"> | undefined;
+  /** As {@link CallHandler.namespace}. */
+  readonly namespace?: string | undefined;
   /** What the `Debug` endpoints report about the process. */
   readonly debug: DebugInfo;
   /** Records the calls of sampled traces, and those that fail or are slow. @default {nothing is recorded} */
@@ -133,6 +136,8 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   let running = 0;
 
   function accept(call: IncomingCall): void {
+    const stray = wrongNamespace(call.head.namespaces, options.namespace);
+    if (stray !== undefined) return refuse(call, stray);
     let found: FoundEndpoint | undefined;
     try {
       found = endpoints.find(call);
@@ -347,6 +352,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
         takesStream: (service: string, endpoint: string) => endpoints.takesStream(service, endpoint),
         honoursKeys: (service: string, endpoint: string) => endpoints.honoursKeys(service, endpoint),
         refused: (call: RefusedCall) => outcomes.refused(call),
+        namespace: options.namespace,
       },
     ),
     debug: options.debug,

@@ -5,7 +5,7 @@
  */
 
 import { type Clock, sleep } from "../system/clock.ts";
-import { messageOf, MuonError } from "../model/errors.ts";
+import { messageOf, MuonError, type Status } from "../model/errors.ts";
 import type { Logger } from "../system/log.ts";
 import { backoff } from "../model/policy.ts";
 import type { Random } from "../system/random.ts";
@@ -79,6 +79,8 @@ export function checkTimes(options: ServiceOptions, origins: Origins): void {
 
 /** Attempts to register when a service starts. */
 export const TRIES = 3;
+/** The errors of a registry that does not want a record: the node's access was revoked, or its pod was deleted. */
+const REFUSALS: readonly Status[] = ["permission_denied", "unauthenticated", "not_found"];
 /** Shortest time that the registry gets to remove a record when the service stops, in ms. */
 const WITHDRAWAL = 1_000;
 
@@ -96,6 +98,10 @@ export class Registration {
   #registered = false;
   #stopping: Promise<void> | undefined;
   #awaySince: number | undefined;
+  /** When the last registration or renewal that succeeded was sent, in ms on the steady clock. */
+  #renewedAt = Infinity;
+  /** Whether the registry has refused the last renewal, which an operator may want. */
+  #isRefused = false;
   #records: readonly ServiceRecord[];
   /** The records that the registry has taken last. */
   #written: readonly ServiceRecord[] | undefined;
@@ -114,6 +120,14 @@ export class Registration {
   /** How long renewals have been failing, in ms; 0: the last one succeeded. */
   get away(): number {
     return this.#awaySince === undefined ? 0 : this.#options.clock.now() - this.#awaySince;
+  }
+
+  /** Whether the records may have expired against everybody's will: the registry is unreachable, or this process was blocked. */
+  get mayHaveExpired(): boolean {
+    const { clock, registry, ttl } = this.#options;
+    if (!this.#registered || this.#isRefused || this.#stopped.signal.aborted) return false;
+    const isLate = clock.now() - this.#renewedAt >= ttl + this.#slack;
+    return isLate || this.#awaySince !== undefined || (registry.away ?? 0) > 0;
   }
 
   /**
@@ -207,12 +221,15 @@ export class Registration {
     const ttl = this.#options.ttl + this.#slack;
     const records = this.#records;
     const isRenewal = records === this.#written;
+    const sent = clock.now();
     const registering = Promise.all(
       records.map((record) =>
         isRenewal ? renewOrRegister(registry, record, { ttl }) : registry.register(record, { ttl })
       ),
     ).then(() => {
       this.#written = records;
+      this.#renewedAt = sent;
+      this.#isRefused = false;
     });
     this.#underWay.add(registering);
     const answered = (): void => void this.#underWay.delete(registering);
@@ -264,6 +281,7 @@ export class Registration {
           log.warn("cannot renew the registration; will try again", { registry: registry.name, error });
         }
         this.#awaySince ??= clock.now();
+        this.#isRefused = error instanceof MuonError && REFUSALS.includes(error.status);
       }
     }
   }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { namedNamespace } from "../model/peer_namespace.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
 import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
@@ -134,6 +135,7 @@ export class ServiceRuntime {
       inScope: components.inScope,
       maxConcurrentCalls: options.maxConcurrentCalls,
       queue: this.#queue,
+      namespace: namedNamespace(components.registry, options.registry),
       stopping: this.#stopping.signal,
       entropy: system.entropy,
       recorder,
@@ -154,6 +156,7 @@ export class ServiceRuntime {
         memory: () => system.platform.memory?.(),
         cpuTime: () => system.platform.cpuTime?.(),
         registryAway: () => this.#registryAway(),
+        unregistered: () => this.#own.registration?.mayHaveExpired === true,
         traffic: () => ({
           ...how.routes.length > 0 ? trafficWithGateways(this.mesh) : this.mesh.traffic,
           handled: this.#subscriptions.stats.map((stats) => stats.row),

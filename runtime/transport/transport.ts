@@ -39,6 +39,8 @@ export interface RequestHeader {
   readonly compression?: "gzip" | undefined;
   /** Which side streams, if the caller knows. */
   readonly kind?: Kind | undefined;
+  /** The namespaces in which the call may run, separated by commas; `-` stands for none. @default {all} */
+  readonly namespaces?: string | undefined;
 }
 
 /**
@@ -61,6 +63,33 @@ export interface ReplySink extends Lender {
   reply(body: Uint8Array | undefined, trailer: Metadata, stream: ClientStream | undefined, at?: number): void;
   /** The call failed. The error has the headers and trailers that arrived. */
   fail(error: MuonError): void;
+  /**
+   * Called again and again while the call waits at a silent connection. The receiver may cancel the call.
+   *
+   * @param mayHaveRun Whether the whole input was sent.
+   * @default {the call waits}
+   */
+  stranded?(finding: Finding, mayHaveRun: boolean): void;
+}
+
+/**
+ * Why a connection is silent. `gone`: its host accepts no connections. `cut_off`: its node is alive, and reads nothing
+ * from it. `unknown`: the node may only be busy.
+ */
+export type Finding = "unknown" | "gone" | "cut_off";
+
+/** A time in which calls wait, and the peer does not even answer a ping. The connection sends no new calls meanwhile. */
+export interface Silence {
+  /** Aborted when the peer sends something, or the connection is closed. */
+  readonly ended: AbortSignal;
+  /** Time in which a peer that is not blocked answers, in ms. */
+  readonly answerTime: number;
+  /** Asks the peer of a second connection to the same address whether it has the silent one, and reads nothing from it. */
+  isCutOff(second: Connection): Promise<boolean>;
+  /** Passes a finding to the {@link ReplySink.stranded} of each call that waits for its response. */
+  report(finding: Finding): void;
+  /** Ends the calls that are not sent yet, so that the client makes them over the next connection. */
+  moveUnsent(): void;
 }
 
 /** A call that was sent. */
@@ -202,6 +231,8 @@ export interface CallHandler {
   takesStream?(service: string, endpoint: string): boolean | undefined;
   /** Whether an endpoint runs only once for each idempotency key. @default {no endpoint does} */
   honoursKeys?(service: string, endpoint: string): boolean;
+  /** The namespace of this process; `-` if it is in none. @default {it names none, and runs the calls of all} */
+  readonly namespace?: string | undefined;
   /** Counts and logs a call that the transport refused. */
   refused?(call: RefusedCall): void;
 }
@@ -232,6 +263,10 @@ export interface Connection extends AsyncDisposable {
   readonly accepting: boolean;
   /** Whether the other side has announced that it stops. It stays so after the close. @default {false} */
   readonly peerStops?: boolean;
+  /** Whether a {@link Silence} lasts. @default {false} */
+  readonly silent?: boolean;
+  /** Sets the function that is called when a {@link Silence} begins. @default {the connection notices none} */
+  onSilence?(listener: (silence: Silence) => void): void;
   /** Resolves when the connection is closed; with an error if it broke. */
   readonly closed: Promise<MuonError | undefined>;
   /**
@@ -301,6 +336,12 @@ export interface Transport {
   speaks(node: Node): boolean;
   /** Connects to a node. */
   dial(node: Node, options?: DialOptions): Promise<Connection>;
+  /**
+   * Resolves if the node's host accepts a connection, as its kernel does even while the node is blocked.
+   *
+   * @default {a host that is gone cannot be told from a node that is busy}
+   */
+  knock?: ((node: Node, signal: AbortSignal) => Promise<void>) | undefined;
   /** Serves it on the shared port. */
   protocol?(accept: CallHandler): ServedProtocol;
   /** Listens on an address of its own. */

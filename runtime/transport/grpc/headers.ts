@@ -28,6 +28,9 @@ export const FIRST_MESSAGE_TIMEOUT = "muon-timeout";
  */
 export const TRACE_SEED = "muon-trace";
 
+/** The namespaces in which a call may run. With this prefix, no server takes the header for metadata. */
+export const NAMESPACES = "grpc-muon-namespaces";
+
 /** Messages may be compressed with gzip. */
 export const GZIP: HeaderField = indexedField("grpc-encoding", "gzip");
 /** This side reads gzip. */

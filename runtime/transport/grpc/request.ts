@@ -16,6 +16,7 @@ import {
   ACCEPT_GZIP,
   FIRST_MESSAGE_TIMEOUT,
   INPUT_STREAM,
+  NAMESPACES,
   OUTPUT_STREAM,
   OUTPUT_VALUE,
   TRACE_SEED,
@@ -59,6 +60,7 @@ export class GrpcRequest implements RequestHeader {
   readonly idempotent = false;
   readonly metadata: Metadata = Metadata.EMPTY;
   readonly timeout: number = 0;
+  readonly namespaces: string | undefined = undefined;
   readonly method: string = "";
   /** Which library sent the request. */
   readonly client: "muon" | "go-micro" | "other" = "other";
@@ -110,6 +112,9 @@ export class GrpcRequest implements RequestHeader {
           break;
         case TRACE_SEED:
           if (/^[\da-f]{16}m?$/.test(value)) this.traceSeed = value;
+          break;
+        case NAMESPACES:
+          this.namespaces = value;
           break;
         case INPUT_STREAM.name:
           this.inputStream = true;

@@ -21,6 +21,7 @@ import {
   GZIP,
   INPUT_STREAM,
   metadataRefusal,
+  NAMESPACES,
   USER_AGENT,
 } from "./headers.ts";
 import { formatContentType, formatTimeout, metadataFields } from "./wire.ts";
@@ -45,6 +46,7 @@ interface Template {
 export class RequestWriter {
   readonly #origin: readonly HeaderField[];
   readonly #maxMetadata: number;
+  #namespaces: HeaderField | undefined;
   readonly #templates = new Map<string, Template>();
 
   constructor({ address, metadata }: Node, maxMetadata: number) {
@@ -72,6 +74,12 @@ export class RequestWriter {
       fields.push(
         total ? { name: "grpc-timeout", value: formatTimeout(timeout) } : timeoutField(template, timeout),
       );
+    }
+    if (head.namespaces !== undefined) {
+      if (this.#namespaces?.value !== head.namespaces) {
+        this.#namespaces = indexedField(NAMESPACES, head.namespaces);
+      }
+      fields.push(this.#namespaces);
     }
     if (hasInputStream) fields.push(INPUT_STREAM);
     if (head.compression === "gzip") fields.push(GZIP);

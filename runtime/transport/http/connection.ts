@@ -15,7 +15,7 @@ import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
-import { writeMetadata } from "./headers.ts";
+import { NAMESPACES, writeMetadata } from "./headers.ts";
 import type { Outbound, OutboundHost } from "./outbound.ts";
 import { HttpStream } from "./outbound_stream.ts";
 import { UnaryCall } from "./outbound_unary.ts";
@@ -188,7 +188,7 @@ export class HttpConnection implements Connection, OutboundHost {
     const once = this.#context.resends && !head.idempotent && body instanceof Uint8Array;
     const init: RequestInit & { duplex: "half" } = {
       method: body === null ? "GET" : "POST",
-      headers,
+      headers: head.namespaces === undefined ? headers : { ...headers, [NAMESPACES]: head.namespaces },
       body: once ? streamOf(body) : body as BodyInit | null,
       signal,
       redirect: "manual",

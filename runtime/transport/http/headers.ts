@@ -44,6 +44,8 @@ const TRANSPORT: ReadonlySet<string> = new Set([
 ]);
 const TRANSPORT_FAMILIES = /^(?:connect|grpc|content|proxy|sec|access-control|trailer)-/;
 const TRAILER = "trailer-";
+/** The namespaces in which a call may run. With this prefix, no server takes the header for metadata. */
+export const NAMESPACES = "connect-muon-namespaces";
 
 /** Whether a header is not metadata. */
 export function isTransport(name: string): boolean {
@@ -94,6 +96,8 @@ export class CallHeaders {
   grpcTimeout: string | null = null;
   /** `Accept`. */
   accept: string | null = null;
+  /** {@link NAMESPACES}. */
+  namespaces: string | undefined = undefined;
   #metadata: Map<string, string> | undefined;
   /** Bytes of the metadata before it is decoded. */
   #size = 0;
@@ -135,6 +139,9 @@ export class CallHeaders {
         return;
       case "accept":
         this.accept = value;
+        return;
+      case NAMESPACES:
+        this.namespaces = value;
         return;
       case "accept-language":
         // `fetch` sends this by itself.

@@ -279,6 +279,7 @@ export class HttpServer implements ServedProtocol {
       timeout: timeout ?? 0,
       idempotent: false,
       idempotentOnly: request.method === "GET",
+      namespaces: given.namespaces,
     };
     this.#calls++;
     return new HttpCall({

@@ -107,7 +107,9 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
       // A virtual timer keeps no process alive, and a socket with `hold` is checked 20 times a second during a call.
       if (!system.clock.virtual) near.hold = holdBy(system.clock);
       near.hold?.(true);
-      return Promise.resolve(maker.dialled(near, { peer: { address: node.address }, accept, extra }));
+      return Promise.resolve(
+        maker.dialled(near, { peer: { address: node.address }, accept, extra, isLocal: true }),
+      );
     },
     // deno-lint-ignore require-await -- a refused address is a rejection
     async listen(accept, { address } = {}) {

@@ -24,6 +24,8 @@ export const STREAM = "micro-stream";
 export const ERROR = "micro-error";
 /** The reason of an error. Only muon reads it. */
 export const REASON = "muon-reason";
+/** The namespaces in which a call may run. Only muon's nodes get it. */
+export const NAMESPACES = "muon-namespaces";
 /** Topic of an event. Calls have none. */
 export const TOPIC = "micro-topic";
 /** Says that headers name the endpoint, whatever {@link TARGET} says. */
@@ -43,6 +45,7 @@ const OWN: ReadonlySet<string> = new Set([
   ...[SERVICE, ENDPOINT, METHOD, ID, STREAM, ERROR, TOPIC, PROTOCOL, TARGET]
     .flatMap((name) => [name, `x-${name}`]),
   TIMEOUT,
+  NAMESPACES,
   // Go Micro's server adds its address and the caller's to the metadata, and handlers pass them on.
   "local",
   "remote",

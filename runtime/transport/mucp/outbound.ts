@@ -29,6 +29,7 @@ import {
   fromHeader,
   ID,
   METHOD,
+  NAMESPACES,
   readTrailer,
   REASON,
   SERVICE,
@@ -208,6 +209,7 @@ function headersOf(
   headers[ENDPOINT] = endpoint;
   headers[METHOD] = endpoint;
   headers[ID] = ids.id;
+  if (head.namespaces !== undefined) headers[NAMESPACES] = head.namespaces;
   // Go Micro 4.10 to 6 sometimes lose a response if calls on one connection do not have different stream ids.
   headers[STREAM] = ids.stream;
   setTimeoutOf(head, headers);

@@ -27,6 +27,7 @@ import {
   headerOf,
   ID,
   METHOD,
+  NAMESPACES,
   PROTOCOL,
   readMetadata,
   SERVICE,
@@ -233,6 +234,7 @@ export class MucpServer implements ServedProtocol {
     const { headers } = request;
     const { clock, wheel, limits, accept } = this.#options;
     const timeout = timeoutOf(headers.get(TIMEOUT));
+    const namespaces = headers.get(NAMESPACES);
     const head = {
       service: fromHeader(headerOf(headers, SERVICE) ?? ""),
       endpoint,
@@ -240,6 +242,7 @@ export class MucpServer implements ServedProtocol {
       contentType,
       timeout,
       idempotent: false,
+      ...(namespaces === null ? {} : { namespaces }),
     };
     const { promise, resolve } = Promise.withResolvers<T>();
     const answering: Answering = {

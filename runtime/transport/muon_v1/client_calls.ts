@@ -5,9 +5,11 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
+import { wrongNamespace } from "../../model/peer_namespace.ts";
+import { renewalError } from "../../model/renewal.ts";
 import type { Clock } from "../../system/clock.ts";
 import { EMPTY } from "../../util/bytes.ts";
-import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
+import type { CallHandle, ClientStream, Finding, ReplySink, RequestHeader } from "../transport.ts";
 import { abortError, exhausted, late, tooLarge, unrun } from "./errors.ts";
 import { MAX_NAME, OVERHEAD, type WireOptions } from "./limits.ts";
 import { type CallingSession, OpenCall, type Outbound, UnaryCall } from "./client_stream.ts";
@@ -69,6 +71,11 @@ export class Outgoing {
   /** Number of calls that are not sent yet. They count as open, too. */
   get waiting(): number {
     return this.#waiting?.size ?? 0;
+  }
+
+  /** Whether a call with one input waits for its response. An open stream may be quiet for hours. */
+  get awaitsResponse(): boolean {
+    return this.calls.some((call) => call instanceof UnaryCall);
   }
 
   /** Makes a call with one input. */
@@ -146,7 +153,17 @@ export class Outgoing {
       if (call.id <= lastCall) call.onCredit(more);
       else if (peer.maxStreams === 0) call.stop(unrun(noCalls(), call.where));
     }
-    this.advance();
+    this.advance({ greeted: false, doubted: false });
+  }
+
+  /** Tells the calls that wait for their responses why the connection is silent. */
+  report(finding: Finding): void {
+    for (const call of this.calls) if (call instanceof UnaryCall) call.strand(finding);
+  }
+
+  /** Ends the calls that are not sent yet, so that the client makes them over the next connection. */
+  moveUnsent(): void {
+    for (const call of this.calls) if (call.id > this.#sender.lastCall) call.stop(renewalError("muon.wire"));
   }
 
   /**
@@ -178,13 +195,18 @@ export class Outgoing {
     const { head } = call;
     this.#calls.add(call);
     // If other calls wait, this one waits too, because they count as open. So no call overtakes another.
-    if (this.size > this.#sender.peer.maxStreams || this.#session.doubted) {
+    const needsHello = !this.#session.greeted && head.namespaces !== undefined;
+    if (this.size > this.#sender.peer.maxStreams || this.#session.doubted || needsHello) {
       (this.#waiting ??= new Waiting(this.#sender)).add(call.id, body);
     } else call.dispatch(head, body);
   }
 
-  /** Sends waiting calls, up to the peer's limit of open calls. */
-  advance(): void {
+  /**
+   * Sends waiting calls, up to the peer's limit of open calls.
+   *
+   * @param before The state of the connection in which the calls have waited, if it has just changed.
+   */
+  advance(before?: Pick<CallingSession, "greeted" | "doubted">): void {
     const { maxStreams } = this.#sender.peer;
     const waiting = this.#waiting;
     if (waiting === undefined) return;
@@ -192,14 +214,14 @@ export class Outgoing {
     // Unfit calls take no room. Otherwise the end of each would find the next one, in a recursion as deep as the queue.
     while (
       waiting.size > 0 && this.size - waiting.size - (unfit?.length ?? 0) < maxStreams &&
-      this.#session.accepting &&
+      this.#session.accepting && this.#session.greeted &&
       !this.#session.doubted
     ) {
       const { id, input } = waiting.take();
       const call = this.#calls.get(id)!;
       const timed = call.head.timeout > 0;
       const timeout = timed ? call.at - this.#session.clock.now() : 0;
-      const error = timed && timeout <= 0 ? call.expired : this.#unfit(call.head, input.length);
+      const error = timed && timeout <= 0 ? call.expired(before) : this.#unfit(call.head, input.length);
       if (error !== undefined) (unfit ??= []).push({ call, error });
       else call.dispatch({ ...call.head, timeout }, input);
     }
@@ -217,7 +239,7 @@ export class Outgoing {
   #unfit(head: RequestHeader, size: number): MuonError | undefined {
     const { peer } = this.#sender;
     if (size > peer.maxMessage) return tooLarge("input", size, peer.maxMessage);
-    return this.#sender.refusal(head.metadata);
+    return wrongNamespace(head.namespaces, peer.namespace) ?? this.#sender.refusal(head.metadata);
   }
 
   /** Returns an error if the call would have to wait and no more calls or bytes may wait. */

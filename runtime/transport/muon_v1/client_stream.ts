@@ -8,7 +8,7 @@ import { MuonError, type Where, withMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Holder } from "../../util/backlog.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
-import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
+import type { CallHandle, ClientStream, Finding, ReplySink, RequestHeader } from "../transport.ts";
 import { abortError, late, notRead, tooLarge, unrun } from "./errors.ts";
 import { Inbox, type InboxContext } from "./receive_stream.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
@@ -64,9 +64,13 @@ export abstract class Outbound extends WheelTimer implements Holder {
     return this.session.traceparent(this.id);
   }
 
-  /** Returns the error for a call whose deadline passed before it was sent. */
-  get expired(): MuonError {
-    const { greeted, doubted, sender } = this.session;
+  /**
+   * Returns the error for a call whose deadline passed before it was sent.
+   *
+   * @param state The state of the connection in which the call has waited.
+   */
+  expired({ greeted, doubted }: Pick<CallingSession, "greeted" | "doubted"> = this.session): MuonError {
+    const { sender } = this.session;
     const why = doubted
       ? "nothing has come from the peer for long"
       : greeted
@@ -109,7 +113,7 @@ export abstract class Outbound extends WheelTimer implements Holder {
   /** The deadline has passed. */
   fire(): void {
     this.cancel(
-      this.#sent ? late(`no answer within ${this.head.timeout} ms`).at(this.where) : this.expired,
+      this.#sent ? late(`no answer within ${this.head.timeout} ms`).at(this.where) : this.expired(),
     );
   }
 
@@ -170,6 +174,11 @@ export class UnaryCall extends Outbound implements CallHandle {
     this.outbox.input(body);
   }
 
+  /** Tells the sink that the connection is silent. */
+  strand(finding: Finding): void {
+    if (!this.over) this.#sink.stranded?.(finding, this.id <= this.session.sender.lastCall && !this.unsent);
+  }
+
   /** Nothing to do after the whole input is written. */
   written(): void {}
 
@@ -222,6 +231,7 @@ export class OpenCall extends Outbound implements ClientStream {
   readonly #header = new LazyPromise<Metadata>();
   readonly #trailer = new LazyPromise<Metadata>();
   readonly #streaming = new LazyPromise<boolean>();
+  readonly #started = new LazyPromise<void>();
   #answer: "none" | "items" | "reply" = "none";
   #ended = false;
   #signal: AbortSignal | undefined;
@@ -232,6 +242,10 @@ export class OpenCall extends Outbound implements ClientStream {
   }
 
   readonly unsent = false;
+
+  get started(): Promise<void> | undefined {
+    return this.over || this.id <= this.session.sender.lastCall ? undefined : this.#started.promise;
+  }
 
   get header(): Promise<Metadata> {
     return this.#header.promise;
@@ -264,6 +278,7 @@ export class OpenCall extends Outbound implements ClientStream {
   dispatch(head: RequestHeader): void {
     this.session.sender.call(this.id, head, undefined);
     this.outbox!.unhold();
+    this.#started.resolve();
   }
 
   /** Takes over the state of a unary call whose response is a stream. */
@@ -340,6 +355,7 @@ export class OpenCall extends Outbound implements ClientStream {
     if (this.over) return;
     const error = withMetadata(failure, { header: this.headed, trailer });
     this.#inbox.close(error);
+    this.#started.reject(error);
     this.#header.reject(error);
     this.#streaming.reject(error);
     this.#trailer.reject(error);

@@ -9,14 +9,22 @@ import type { MuonError } from "../../model/errors.ts";
 import type { MessageSocket, MessageSocketEvents, Peer } from "../../system/host.ts";
 import type { System } from "../../system/platform.ts";
 import type { Backlog } from "../../util/backlog.ts";
-import { WheelTimer } from "../../util/timer_wheel.ts";
-import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
+import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import type {
+  CallHandle,
+  ClientStream,
+  Connection,
+  ReplySink,
+  RequestHeader,
+  Silence,
+} from "../transport.ts";
 import { statusNumber } from "./frames.ts";
 import { Idle, type IdleContext } from "./idle.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import { packingForPeer } from "./packing.ts";
 import type { Wire } from "./sender.ts";
 import { Session, type SessionOptions } from "./session.ts";
+import type { SilenceWatch } from "./silence_watch.ts";
 
 /** What the connections of one transport share. */
 export interface ConnectionContext extends Pick<SessionOptions, "wheel" | "options" | "agent" | "node"> {
@@ -26,7 +34,7 @@ export interface ConnectionContext extends Pick<SessionOptions, "wheel" | "optio
 
 /** Options of one {@link MuonConnection}. */
 export interface MuonConnectionOptions
-  extends Pick<SessionOptions, "dialler" | "peer" | "accept" | "backlog"> {
+  extends Pick<SessionOptions, "dialler" | "peer" | "accept" | "backlog" | "find"> {
   /** Called when the socket is closed. @default {none} */
   readonly gone?: ((connection: MuonConnection) => void) | undefined;
   /**
@@ -35,6 +43,8 @@ export interface MuonConnectionOptions
    * @default {the connection keeps the process alive}
    */
   readonly idling?: IdleContext | undefined;
+  /** Runs the timer that watches for silence. @default {the peer cannot go silent, as it is in this process} */
+  readonly watching?: TimerWheel | undefined;
 }
 
 /** A {@link Connection} that speaks muon.v1 over a socket. */
@@ -43,18 +53,24 @@ export class MuonConnection implements Connection {
   readonly #wire: SocketWire;
   readonly #gone: ((connection: MuonConnection) => void) | undefined;
   readonly #idle: Idle | undefined;
+  /** The first 8 bytes of the trace ids, if this side opened the connection. They name it in PROGRESS. */
+  readonly #trace: Uint8Array | undefined;
+  readonly #watching: TimerWheel | undefined;
+  #watch: SilenceWatch | undefined;
   #packing: PackingLimits | undefined;
 
   /** @param socket Sends and receives the messages. Nothing listens to it yet. */
   constructor(socket: MessageSocket, context: ConnectionContext, from: MuonConnectionOptions) {
     this.#gone = from.gone;
+    this.#watching = from.watching;
+    this.#trace = from.dialler ? context.system.entropy.fill(new Uint8Array(8)) : undefined;
     const wire = this.#wire = new SocketWire(socket, context);
     this.#session = new Session({
       ...context,
       ...from,
       clock: context.system.clock,
       prompt: context.system.platform.prompt ?? false,
-      trace: from.dialler ? context.system.entropy.fill(new Uint8Array(8)) : undefined,
+      trace: this.#trace,
       wire,
     });
     if (from.idling !== undefined && socket.hold !== undefined) {
@@ -114,13 +130,43 @@ export class MuonConnection implements Connection {
     return this.#session.rtt;
   }
 
+  /** Number of messages received. */
+  get received(): number {
+    return this.#session.received;
+  }
+
+  /** Whether the trace ids of the connection's calls begin with these hex digits. */
+  hasTrace(trace: string): boolean {
+    return this.#session.trace.startsWith(trace);
+  }
+
+  get silent(): boolean {
+    return this.#watch?.isSilent === true;
+  }
+
+  onSilence(listener: (silence: Silence) => void): void {
+    const wheel = this.#watching;
+    if (wheel === undefined) return;
+    this.#watch ??= this.#session.watch({ wheel, listener, askProgress: (over) => this.#askProgress(over) });
+  }
+
+  #askProgress(over: Connection): Promise<number | undefined> {
+    if (!(#session in over) || over.#session.over || this.#trace === undefined) {
+      return Promise.resolve(undefined);
+    }
+    over.#idle?.use();
+    return over.#session.progress.ask(this.#trace);
+  }
+
   unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
     this.#idle?.use();
+    this.#watch?.called();
     return this.#session.unary(head, body, sink);
   }
 
   open(head: RequestHeader, signal?: AbortSignal): ClientStream {
     this.#idle?.use();
+    this.#watch?.called();
     return this.#session.open(head, signal);
   }
 

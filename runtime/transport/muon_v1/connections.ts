@@ -14,6 +14,7 @@ import type { CallHandler, Connection, DialOptions, IncomingCall } from "../tran
 import type { IdleContext } from "./idle.ts";
 import { CROWD, HELD_FOR_STRANGERS, type WireOptions, wireOptions } from "./limits.ts";
 import { type ConnectionContext, MuonConnection } from "./connection.ts";
+import type { FindConnection } from "./progress.ts";
 
 /** Options of a transport over muon.v1. */
 export interface MuonOptions {
@@ -46,6 +47,7 @@ export class ConnectionFactory {
   /** The same two, for connections that open while many others are open. */
   readonly #crowded: Readonly<Record<"dialling" | "listening", ConnectionContext>>;
   readonly #idling: IdleContext;
+  readonly #watching: TimerWheel;
   /** Number of open connections that this side opened. */
   #dialled = 0;
   readonly #dialledGone = (): void => void this.#dialled--;
@@ -65,21 +67,23 @@ export class ConnectionFactory {
     };
     this.#listening = { ...this.#context, options: wireOptions(given, HELD_FOR_STRANGERS) };
     this.#crowded = { dialling: withFewTokens(this.#context), listening: withFewTokens(this.#listening) };
+    this.#watching = new TimerWheel(clockInContext(from.system));
     this.#idling = { clock: from.system.clock, wheel: this.#context.wheel };
   }
 
-  /** Creates a connection over a socket that this side opened. */
+  /** Creates a connection over a socket that this side opened. `isLocal`: the peer is in this process. */
   dialled(
     socket: MessageSocket,
-    options: { readonly peer: Peer } & Pick<DialOptions, "accept" | "extra">,
+    options: { readonly peer: Peer; readonly isLocal?: boolean } & Pick<DialOptions, "accept" | "extra">,
   ): MuonConnection {
-    const { peer, accept, extra } = options;
+    const { peer, accept, extra, isLocal } = options;
     const context = this.#dialled++ < CROWD.connections ? this.#context : this.#crowded.dialling;
     return new MuonConnection(socket, context, {
       gone: this.#dialledGone,
       peer,
       accept: accept ?? unimplemented,
       dialler: true,
+      watching: isLocal ? undefined : this.#watching,
       backlog: extra?.beside instanceof MuonConnection ? extra.beside.backlog : undefined,
       // A connection that accepts calls keeps the process alive, because calls may arrive at any time.
       idling: accept === undefined ? this.#idling : undefined,
@@ -97,6 +101,7 @@ export class ConnectionFactory {
       readonly peer: Peer;
       readonly accept: CallHandler;
       readonly gone: (connection: MuonConnection) => void;
+      readonly find?: FindConnection;
     },
     others = 0,
   ): MuonConnection {
@@ -117,6 +122,7 @@ export class ServerConnections implements AsyncDisposable {
   readonly #accept: CallHandler;
   readonly #onConnection: ((connection: Connection) => void) | undefined;
   readonly #gone = (connection: MuonConnection): void => void this.#connections.delete(connection);
+  readonly #find: FindConnection = (trace) => [...this.#connections].find((one) => one.hasTrace(trace));
   #draining = false;
 
   /** @param options `accept` handles the calls on these connections. */
@@ -145,7 +151,7 @@ export class ServerConnections implements AsyncDisposable {
     const { maxConnections } = this.#maker.options;
     const connection = this.#maker.accepted(
       socket,
-      { peer, accept: this.#accept, gone: this.#gone },
+      { peer, accept: this.#accept, gone: this.#gone, find: this.#find },
       this.size,
     );
     this.#connections.add(connection);

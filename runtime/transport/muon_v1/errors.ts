@@ -61,6 +61,7 @@ export function abortError(reason: unknown): MuonError {
 export function unrun(error: MuonError, where?: Where): MuonError {
   const copy = new MuonError(error.status, error.detail, {
     id: error.id,
+    code: error.code,
     notProcessed: true,
     ...(where === undefined ? {} : { where }),
   });

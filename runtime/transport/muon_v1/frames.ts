@@ -45,6 +45,8 @@ export const PING = 10;
 export const PONG = 11;
 /** The sender accepts no more calls. */
 export const GOAWAY = 12;
+/** Asks how many messages the peer has read from another connection, or answers that. */
+export const PROGRESS = 13;
 
 /** Flag of CALL, DATA and REPLY: more parts of the message follow. */
 export const MORE = 1 << 4;
@@ -60,6 +62,8 @@ export const TRAILER = 2 << 4;
 export const NOT_RUN = 1 << 4;
 /** Flag of ERROR: the reason follows the trailer, where a peer that does not know the flag reads nothing. */
 export const REASON = 2 << 4;
+/** Flag of PROGRESS: the frame is the answer. */
+export const ANSWER = 1 << 4;
 
 const VERSION = 1;
 /** Longest error detail that is sent, in UTF-16 units. The rest is cut off. */
@@ -88,6 +92,8 @@ export interface Hello extends
   readonly agent: string;
   /** Id of the peer's node; may be empty. */
   readonly node: string;
+  /** The namespace of the peer's node; `-` if it is in none. @default {it names none} */
+  readonly namespace?: string | undefined;
   /** Features that the peer supports beyond version 1. */
   readonly features: readonly string[];
   /**
@@ -109,7 +115,7 @@ const NUMBERS = [
   [REASSEMBLY, "reassembly"],
   [14, "tokens"],
 ] as const;
-const TEXTS = [[9, "agent"], [10, "node"]] as const;
+const TEXTS = [[9, "agent"], [10, "node"], [15, "namespace"]] as const;
 const FEATURES = 11;
 const TRACE = 13;
 /** Number of bytes at the start of the trace id that all calls of a connection share. */
@@ -122,7 +128,7 @@ const TRACE_LENGTH = 8;
  */
 export function writeHello(writer: Writer, hello: Hello, trace?: Uint8Array): void {
   const texts = [
-    ...TEXTS.map(([field, name]) => [field, utf8(hello[name])] as const),
+    ...TEXTS.map(([field, name]) => [field, utf8(hello[name] ?? "")] as const),
     [FEATURES, utf8(hello.features.join(","))] as const,
   ].filter(([, value]) => value.length > 0);
   const room = 160 + texts.reduce((sum, [, value]) => sum + value.length + 16, 0);
@@ -176,7 +182,7 @@ export function readHello(reader: Reader): Hello {
 }
 
 function parseHello(reader: Reader): Hello {
-  const hello = {
+  const hello: { -readonly [K in keyof Hello]: Hello[K] } = {
     maxMessage: 4_194_304,
     fragment: FLOOR,
     window: FLOOR,

@@ -53,6 +53,8 @@ export class Keepalive extends WheelTimer {
   heard = false;
   /** Smoothed round-trip time of PING, in ms; `undefined` before the first PONG. */
   rtt: number | undefined;
+  /** Shortest round trip so far, in ms; 0 before the first PONG. A peer that was blocked does not raise it. */
+  fastest = 0;
   readonly #context: KeepaliveContext;
   /** Number of checks in a row without a new message. */
   #silent = 0;
@@ -64,6 +66,8 @@ export class Keepalive extends WheelTimer {
    * stops.
    */
   #ahead = 0;
+  /** Bytes of the largest batch that was sent before a PING that has no answer yet. */
+  #largestBeforePing = 0;
   #probing = false;
   #confirming: PromiseWithResolvers<void> | undefined;
 
@@ -84,6 +88,11 @@ export class Keepalive extends WheelTimer {
     const most = options.ping + LATE;
     const steady = clock.now();
     return steady - now > most || clock.wall() - steady - this.#ahead > most;
+  }
+
+  /** Bytes of the largest batch that the peer is not known to have read. */
+  get largestUnconfirmed(): number {
+    return Math.max(this.#largestBeforePing, this.#context.sender.largest);
   }
 
   /** Sends a PING and expects a response soon. */
@@ -112,6 +121,8 @@ export class Keepalive extends WheelTimer {
     if (new DataView(payload.buffer, payload.byteOffset).getUint32(4) !== this.#pings) return;
     this.#confirming?.resolve();
     const sample = Math.max(0, now - this.#pinged);
+    this.#largestBeforePing = 0;
+    this.fastest = this.rtt === undefined ? sample : Math.min(this.fastest, sample);
     // Smoothed like TCP's round-trip time, see RFC 6298 §2.
     this.rtt = this.rtt === undefined ? sample : this.rtt + (sample - this.rtt) / 8;
   }
@@ -147,6 +158,8 @@ export class Keepalive extends WheelTimer {
   #ping(wait = this.#confirming === undefined ? scheduleOf(this.#context.options).step : CONFIRM): void {
     const { clock, wheel, sender } = this.#context;
     sender.trim();
+    this.#largestBeforePing = this.largestUnconfirmed;
+    sender.largest = 0;
     const payload = new Uint8Array(8);
     new DataView(payload.buffer).setUint32(4, ++this.#pings);
     this.#pinged = clock.now();

@@ -15,6 +15,7 @@ import * as frames from "./frames.ts";
 import { KeysIn, RoutesIn } from "./header_table.ts";
 import type { Keepalive } from "./keepalive.ts";
 import { SLACK, type WireOptions } from "./limits.ts";
+import type { Progress } from "./progress.ts";
 import { ProtocolError, type Reader } from "./reader.ts";
 import type { Serving } from "./server_calls.ts";
 import { InboundCall, type ServingSession } from "./server_stream.ts";
@@ -25,6 +26,8 @@ export interface ReceivingSession extends ServingSession {
   readonly options: WireOptions;
   /** The calls that this side made. */
   readonly outgoing: Outgoing;
+  /** Asks and answers PROGRESS. */
+  readonly progress: Progress;
   /** Whether the peer's HELLO has arrived. */
   readonly greeted: boolean;
   /** Whether this side accepts no more calls. */
@@ -110,6 +113,8 @@ export class Receiver {
         return this.#keepalive.pong(frames.readPing(reader), this.#session.now);
       case frames.GOAWAY:
         return this.#session.onGoaway(reader);
+      case frames.PROGRESS:
+        return this.#session.progress.read(kind, reader);
     }
   }
 

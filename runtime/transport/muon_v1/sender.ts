@@ -12,6 +12,7 @@ import type { ReplySink, RequestHeader } from "../transport.ts";
 import { giveBack } from "../../util/message_buffer.ts";
 import { tooMuchUnsent } from "./errors.ts";
 import {
+  ANSWER,
   CALL,
   CANCEL,
   CREDIT,
@@ -28,6 +29,7 @@ import {
   NOT_RUN,
   PING,
   PONG,
+  PROGRESS,
   REASON,
   REPLY,
   statusNumber,
@@ -98,6 +100,8 @@ export class Sender {
   lastCall = 0;
   /** Id of the last call passed to the socket. */
   sentCall = 0;
+  /** Bytes of the largest batch that was sent since this was last set to 0. */
+  largest = 0;
   readonly #wire: Wire;
   readonly #options: WireOptions;
   readonly #traffic: Traffic;
@@ -335,6 +339,22 @@ export class Sender {
     this.#sent();
   }
 
+  /** Writes PROGRESS, with the first 8 bytes of the trace ids of the connection in question. */
+  askProgress(trace: Uint8Array): void {
+    const frame = this.#writer.begin(PROGRESS, 0, trace.length);
+    this.#writer.raw(trace);
+    this.#writer.finish(frame);
+    this.#sent();
+  }
+
+  /** Writes the answer to PROGRESS. */
+  answerProgress(messages: number): void {
+    const frame = this.#writer.begin(PROGRESS | ANSWER, 0, 8);
+    this.#writer.varint(messages);
+    this.#writer.finish(frame);
+    this.#sent();
+  }
+
   /**
    * Writes GOAWAY.
    *
@@ -440,6 +460,7 @@ export class Sender {
   #send(batch: Uint8Array): void {
     this.#frames = 0;
     this.sentCall = this.lastCall;
+    if (batch.length > this.largest) this.largest = batch.length;
     const wire = this.#wire;
     wire.send(batch);
     if (wire.buffered >= this.#options.highWater) this.congested = true;

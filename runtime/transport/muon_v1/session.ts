@@ -31,10 +31,12 @@ import type { WireOptions } from "./limits.ts";
 import type { Outbound } from "./client_stream.ts";
 import { Outgoing } from "./client_calls.ts";
 import { packingFeatures } from "./packing.ts";
+import { type FindConnection, Progress } from "./progress.ts";
 import { ProtocolError, Reader } from "./reader.ts";
 import { Receiver } from "./receiver.ts";
 import { Sender, type Traffic, type Wire } from "./sender.ts";
 import { Serving } from "./server_calls.ts";
+import { SilenceWatch, type SilenceWatchOptions } from "./silence_watch.ts";
 
 /** WebSocket close code: normal closure. */
 const NORMAL = 1000;
@@ -79,6 +81,8 @@ export interface SessionOptions {
   readonly trace?: Uint8Array | undefined;
   /** Counts the unread bytes of other connections to the peer, with which this one shares the limit `held`. */
   readonly backlog?: Backlog | undefined;
+  /** Finds another connection of the same listener, for PROGRESS. @default {there is none} */
+  readonly find?: FindConnection | undefined;
 }
 
 /** The muon.v1 protocol on one connection. */
@@ -108,9 +112,12 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   readonly #served: Serving;
   readonly #receiver: Receiver;
   readonly #backlog: Backlog | undefined;
+  readonly #find: FindConnection | undefined;
   // The following fields are created on first use, because a process may have thousands of idle connections.
   #outgoing: Outgoing | undefined;
   #holdings: Holdings | undefined;
+  #progress: Progress | undefined;
+  #watch: SilenceWatch | undefined;
   #greeting: LazyPromise<void> | undefined;
   #closed: LazyPromise<MuonError | undefined> | undefined;
   #drained: LazyPromise<void> | undefined;
@@ -140,6 +147,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.sender = new Sender(wire, options, this);
     this.#wire = wire;
     this.#backlog = from.backlog;
+    this.#find = from.find;
     this.#served = new Serving(from.accept, options.maxStreams, this);
     this.#keepalive = new Keepalive(this);
     this.#receiver = new Receiver(this, { served: this.#served, keepalive: this.#keepalive });
@@ -149,6 +157,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
         ...options,
         agent: from.agent,
         node: from.node,
+        namespace: from.accept.namespace,
         features: [...packingFeatures(from.accept), frames.MIXED_TRACES],
       },
       from.trace,
@@ -166,6 +175,18 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   /** Counts the received bytes that are kept in memory. */
   get holdings(): Holdings {
     return this.#holdings ??= new Holdings(this.options, { connection: this, backlog: this.#backlog });
+  }
+
+  /** Asks and answers PROGRESS. */
+  get progress(): Progress {
+    return this.#progress ??= new Progress(this.sender, this.#find);
+  }
+
+  /** Begins to watch for silence. Tell the result of each call that is made. */
+  watch(options: Omit<SilenceWatchOptions, "keepalive">): SilenceWatch {
+    this.#watch = new SilenceWatch(this, { ...options, keepalive: this.#keepalive });
+    if (this.over) this.#watch.stop();
+    return this.#watch;
   }
 
   /** Returns the calls that may keep messages for their readers. */
@@ -309,7 +330,8 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     }
     if (this.doubted) {
       this.doubted = false;
-      this.#outgoing?.advance();
+      this.#watch?.heard();
+      this.#outgoing?.advance({ greeted: true, doubted: true });
     }
     // Send now if no open call could add its response in this event-loop turn.
     if (corked) this.sender.uncork(this.#served.size === 0);
@@ -494,6 +516,8 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#over = error;
     this.#asked = asked;
     this.#keepalive.stop();
+    this.#watch?.stop();
+    this.#progress?.stop();
     this.#outgoing?.end(error);
     this.#served.end(error);
     this.#holdings?.close();

@@ -94,6 +94,10 @@ export function createWsTransport(options: WsOptions): Transport {
       });
       return maker.dialled(socket, { peer: { address: node.address }, accept, extra });
     },
+    knock: system.platform.dialSocket && (async (node, signal) => {
+      const socket = await system.platform.dialSocket!(authorityOf(node), { tls: undefined, signal });
+      socket.terminate();
+    }),
     protocol: (accept) =>
       serve(new ServerConnections(maker, { accept, onConnection: options.onConnection ?? options.onLink }), {
         cors: new Cors({

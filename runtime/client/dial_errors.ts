@@ -1,0 +1,71 @@
+/**
+ * Explains why a connection to a node could not be opened.
+ *
+ * @module
+ */
+
+import { messageOf, MuonError } from "../model/errors.ts";
+import type { Node } from "../model/record/record.ts";
+import type { Transport } from "../transport/transport.ts";
+
+/** Rejects with the error for the calls that wait for the connection, given what {@link Transport.dial} has thrown. */
+export async function explainDialError(
+  error: unknown,
+  { node, transport, signal }: {
+    readonly node: Node;
+    readonly transport: Transport;
+    readonly signal: AbortSignal;
+  },
+): Promise<never> {
+  const where = { node: node.id, address: node.address };
+  if (!(error instanceof MuonError)) {
+    throw new MuonError("unavailable", `Cannot connect: ${messageOf(error)}`, {
+      id: "muon.client",
+      where,
+      notProcessed: true,
+      cause: error,
+    });
+  }
+  // A record says whether the node uses TLS. An address that a caller passed may lack its scheme, so check whether the
+  // node expects TLS.
+  if (
+    node.metadata.secure !== undefined || !mayWantTls(error) || !await wantsTls(transport, { node, signal })
+  ) {
+    throw error.at(where);
+  }
+  const scheme = transport.name === "http" ? "https" : "wss";
+  throw new MuonError(
+    error.status,
+    `${error.detail}; it wants TLS: call ${scheme}://${node.address}`,
+    { id: error.id, where, notProcessed: error.notProcessed, cause: error },
+  );
+}
+
+/**
+ * Whether a server closed a plain HTTP connection, or sent something that is not HTTP. Each runtime has its own error
+ * texts for this.
+ */
+function mayWantTls({ status, detail }: MuonError): boolean {
+  return status === "unavailable" &&
+    // deno-lint-ignore muon/texts
+    /socket hang up|Connection ended|closed unexpectedly|closed before message|Parse Error|invalid HTTP version|Invalid response|Malformed_HTTP/
+      .test(detail);
+}
+
+/**
+ * Whether a server expects TLS. Tries to connect with TLS, because servers also close connections for other reasons.
+ */
+async function wantsTls(
+  transport: Transport,
+  { node, signal }: { readonly node: Node; readonly signal: AbortSignal },
+): Promise<boolean> {
+  try {
+    const secure = { ...node, metadata: { ...node.metadata, secure: "true" } };
+    const connection = await transport.dial(secure, { signal });
+    await connection[Symbol.asyncDispose]();
+    return true;
+  } catch (error) {
+    // Before 1.4.3, Bun calls every failed handshake an "unknown certificate verification error".
+    return /certificate(?! verification error)|self.signed|issuer/i.test(messageOf(error));
+  }
+}

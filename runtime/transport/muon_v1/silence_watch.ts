@@ -1,0 +1,165 @@
+/**
+ * Notices when calls wait and the peer sends nothing, not even for a PING. The client then examines the connection.
+ *
+ * @module
+ */
+
+import { type Clock, sleep } from "../../system/clock.ts";
+import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import type { Connection, Finding, Silence } from "../transport.ts";
+import type { Outgoing } from "./client_calls.ts";
+import type { Keepalive } from "./keepalive.ts";
+import type { Sender } from "./sender.ts";
+
+/** Time for which calls wait without a message from the peer before it gets a PING, in ms, plus one round trip. */
+export const QUIET = 750;
+/** Time that the peer has for an answer, in ms, plus two round trips. */
+export const ANSWER = 250;
+/** Speed of the slowest link on which a message that is still under way is not taken for lost, in bytes per ms. */
+const SLOWEST_LINK = 16;
+
+/** A PING with this payload measures no round trip: the peer may be blocked. */
+const UNTIMED = new Uint8Array(8);
+
+/** The connection that a {@link SilenceWatch} watches. */
+export interface WatchedSession {
+  /** The clock. */
+  readonly clock: Clock;
+  /** Sends PING. */
+  readonly sender: Sender;
+  /** The calls that this side made. */
+  readonly outgoing: Outgoing;
+  /** Number of messages received. */
+  readonly received: number;
+  /** When the last message arrived, in ms on the steady clock. */
+  readonly now: number;
+  /** Whether new calls wait until the peer sends something. */
+  doubted: boolean;
+}
+
+/** Options of a {@link SilenceWatch}. */
+export interface SilenceWatchOptions {
+  /** Runs the timer. It is not the wheel of the deadlines, whose timer it would set again and again. */
+  readonly wheel: TimerWheel;
+  /** Knows the round-trip time, and what the peer has confirmed. */
+  readonly keepalive: Keepalive;
+  /** Called when a silence begins. */
+  readonly listener: (silence: Silence) => void;
+  /**
+   * Asks over another connection how many messages its peer has read from this one. Resolves with `undefined` if that
+   * peer does not have this connection.
+   */
+  readonly askProgress: (over: Connection) => Promise<number | undefined>;
+}
+
+/** Watches one connection. It sets a timer only while calls are open. */
+export class SilenceWatch extends WheelTimer {
+  readonly #session: WatchedSession;
+  readonly #options: SilenceWatchOptions;
+  #isWatching = false;
+  /** How many messages had arrived when the last call was made. While no more have arrived, the peer owes an answer. */
+  #calledAfter = -1;
+  /** When the first call after that message was made, in ms on the steady clock. */
+  #calledAt = 0;
+  /** How many messages had arrived when the last PING was sent. */
+  #pingedAfter = -1;
+  #silence: AbortController | undefined;
+
+  constructor(session: WatchedSession, options: SilenceWatchOptions) {
+    super();
+    this.#session = session;
+    this.#options = options;
+  }
+
+  /** Whether a silence lasts. */
+  get isSilent(): boolean {
+    return this.#silence !== undefined;
+  }
+
+  /** Called when a call is made. */
+  called(): void {
+    const { received, clock } = this.#session;
+    if (this.#calledAfter === received) return;
+    this.#calledAfter = received;
+    this.#calledAt = clock.now();
+    if (!this.#isWatching) this.#checkAt(this.#calledAt + QUIET);
+  }
+
+  /** Called when a message arrives while new calls wait. */
+  heard(): void {
+    if (this.#silence === undefined || this.#silence.signal.aborted) return;
+    this.#silence.abort();
+    this.#silence = undefined;
+    this.#checkAt(this.#session.now + QUIET);
+  }
+
+  /** Called when the connection is over. */
+  stop(): void {
+    // No later call sets the timer again.
+    this.#isWatching = true;
+    this.#options.wheel.cancel(this);
+    this.#silence?.abort();
+  }
+
+  /** Sends a PING if calls have waited for long enough, or begins a silence if that PING has no answer. */
+  fire(): void {
+    const { received, clock, outgoing, sender, now: heardAt } = this.#session;
+    if (this.#pingedAfter === received) return this.#begin();
+    // A call that has timed out still counts: otherwise calls with short timeouts would never find the silence.
+    const isOwed = this.#calledAfter === received;
+    const due = Math.max(heardAt, this.#calledAt) + QUIET + this.#options.keepalive.fastest;
+    const now = clock.now();
+    if (now < due && (isOwed || outgoing.size > 0)) return this.#checkAt(due);
+    if (!isOwed && !outgoing.awaitsResponse) {
+      this.#isWatching = false;
+      return;
+    }
+    this.#pingedAfter = received;
+    sender.ping(UNTIMED, false);
+    this.#checkAt(now + this.#answerTime);
+  }
+
+  get #answerTime(): number {
+    return ANSWER + 2 * this.#options.keepalive.fastest;
+  }
+
+  #checkAt(time: number): void {
+    this.#isWatching = true;
+    this.#options.wheel.set(this, time);
+  }
+
+  #begin(): void {
+    const session = this.#session;
+    const { signal } = this.#silence = new AbortController();
+    session.doubted = true;
+    this.#options.listener({
+      ended: signal,
+      answerTime: this.#answerTime,
+      isCutOff: (second) => this.#isCutOff(second, signal),
+      report: (finding: Finding) => session.outgoing.report(finding),
+      moveUnsent: () => session.outgoing.moveUnsent(),
+    });
+  }
+
+  /**
+   * A large message on a slow link looks like silence, too. But then the node reads the PINGs that this side sends, or,
+   * if the large message is this side's, it reads that message in the end.
+   */
+  async #isCutOff(second: Connection, signal: AbortSignal): Promise<boolean> {
+    const { clock, sender } = this.#session;
+    const { keepalive, askProgress } = this.#options;
+    const step = this.#answerTime;
+    // Two rounds, because a node that was blocked may read the second connection before the first.
+    const enough = 2 * step + keepalive.largestUnconfirmed / SLOWEST_LINK;
+    let read = await askProgress(second);
+    for (let stalled = 0; read !== undefined && !signal.aborted;) {
+      if (stalled >= enough) return true;
+      sender.ping(UNTIMED, false);
+      await sleep(clock, step, { background: true });
+      const before = read;
+      read = await askProgress(second);
+      stalled = read === before ? stalled + step : 0;
+    }
+    return false;
+  }
+}
