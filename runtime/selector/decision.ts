@@ -70,7 +70,10 @@ export function nobodyKnown(
       (unreadable !== undefined
         ? `Cannot read its record ${unreadable}`
         : expired === undefined
-        ? `Start the service, or check its name and that both sides use the same registry and namespace. ` +
+        ? (whyMissing === undefined
+          ? "Start the service, or check"
+          : "If the service is not running, start it. Also check") +
+          " its name and that both sides use the same registry and namespace. " +
           (registry.namespace === undefined ? "The caller has no namespace. " : "") +
           `A project of "muon new" has its namespace in muon.json: pass it to connect({ namespace }), or set MUON_NAMESPACE`
         : `Start the service; if it is running, compare the clocks of both machines`),

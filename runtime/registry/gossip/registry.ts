@@ -18,6 +18,7 @@ import { counter, gauge } from "../../util/metrics_text.ts";
 import { RecordHub } from "../hub.ts";
 import { byNode, checkDeregistration, checkRegistration, keyOf } from "../registration.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "../registry.ts";
+import { Absences } from "./absences.ts";
 import { Catalogue } from "./catalogue.ts";
 import { metaOf, revisionOf } from "./record_messages.ts";
 import { Replicator } from "./replicator.ts";
@@ -74,6 +75,7 @@ export class RingRegistry implements GossipRegistry {
   readonly #timers: Timers;
   readonly #swim: Swim;
   readonly #catalogue: Catalogue;
+  readonly #absences: Absences;
   readonly #replicator: Replicator;
   readonly #seeds: Seeds;
   readonly #hub = new RecordHub();
@@ -100,6 +102,7 @@ export class RingRegistry implements GossipRegistry {
       changed: (change, member) => this.#memberChanged(change, member),
       full: (member) => port.reject(`the ring is full: it has ${MAX_MEMBERS} members`, member),
     });
+    this.#absences = new Absences(swim, catalogue);
     const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
     this.#seeds = new Seeds({ ...options, swim, clock, random });
     port.handler = {
@@ -177,6 +180,10 @@ export class RingRegistry implements GossipRegistry {
     return this.#hub.watch(options, () => this.#refresh("watch", {}));
   }
 
+  whyMissing(service: string): string | undefined {
+    return this.#absences.whyMissing(service);
+  }
+
   metrics(): string {
     const { rejected, ...bytes } = this.#options.port.counts;
     const by = (label: string, counts: Readonly<Record<string, number>>) =>
@@ -222,6 +229,7 @@ export class RingRegistry implements GossipRegistry {
     if (change === "removed") return this.#catalogue.delete(member.name);
     if (change === "joined" || change === "updated") this.#replicator.check();
     if (change === "updated") return;
+    if (change === "dead") this.#absences.died(member.name);
     for (const { name } of this.#catalogue.get(member.name).records) this.#markChanged(name);
     this.#options.log.debug(`gossip member ${change}`, { member: member.name, address: formatPeer(member) });
   }

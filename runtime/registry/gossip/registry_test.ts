@@ -200,3 +200,30 @@ test("invalid user messages are rejected, and those of other programs ignored", 
   assert.throws(() => unpack(pack({ ...put, record: { ...put.record, nodes: [] } }), 1_000), /one node/);
   assert.equal(unpack(Uint8Array.of(1, 2, 3, 4), 1_000), undefined);
 });
+
+simulated("a caller learns that a node advertises an address that nobody reaches", async (sim) => {
+  const env = { MUON_REGISTRY: "gossip://a", MUON_GOSSIP_KEY: KEY };
+  const open = (machine) => sim.spawn(machine, (system) => connect({ system }), { machine, env }).result;
+  const errorOf = (mesh) => mesh.call("greeter", "Greeter.Hello").catch((error) => error.detail);
+  const mesh = await open("a");
+  const { registry } = await start(sim, "b", { advertise: "172.17.0.1" });
+  await registry.register(node("x"), { ttl });
+  for (const ms of [20_000, 120_000]) {
+    await sim.sleep(ms);
+    assert.match(await errorOf(mesh), /does not answer at 172.17.0.1:7946, .* set --gossip_advertise/);
+    assert.doesNotMatch(await errorOf(mesh), /Start the service/);
+  }
+  assert.match(
+    await errorOf(await open("c")),
+    /wrong interface. If the service is running, set --gossip_advertise/,
+  );
+});
+
+simulated("the registry says that a node listens on another host's loopback", async (sim) => {
+  const [a, b] = [await start(sim, "a"), await start(sim, "b")];
+  await b.registry.register(greeter("1", "x", { address: "127.0.0.1:80" }), { ttl });
+  assert.equal(await ids(a.registry), "");
+  assert.match(a.registry.whyMissing("greeter"), /listens on 127.0.0.1:80, .* set --server_address there/);
+  const local = await start(sim, "local", { seeds: [], keys: [] });
+  assert.equal(local.registry.whyMissing("greeter"), undefined);
+});
