@@ -20,7 +20,7 @@ import type {
   ReplySink,
   RequestHeader,
 } from "../transport/transport.ts";
-import { isStream, untilAborted } from "../util/async.ts";
+import { isPromise, isStream, untilAborted } from "../util/async.ts";
 import { decodeAnswers, unreadable } from "./answers.ts";
 import { encodingOf } from "./call_encoding.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
@@ -51,6 +51,8 @@ export interface AttemptedCall {
   readonly ended: MuonError | undefined;
   /** Whether the call would be retried if its connection broke now. */
   readonly mayRunAgain: boolean;
+  /** Called when a provisional route has been replaced. Throws if the call must not be sent to this node. */
+  routed(): void;
   /** Receives the output after {@link Attempt.send}. */
   succeeded(output: unknown): void;
   /** Receives the error after {@link Attempt.send}. */
@@ -68,8 +70,8 @@ const WHY_STRANDED: Readonly<Record<Finding, string>> = {
 export class Attempt implements ReplySink, CalledMethod {
   /** The node. */
   readonly node: Node;
-  /** What the node's record says about the endpoint. */
-  readonly route: Route;
+  /** What the node's record says about the endpoint, or else the node itself. */
+  route: Route;
   /** The response, if it is a stream. */
   answers: Answers | undefined = undefined;
   /** The headers of a single response. */
@@ -137,10 +139,25 @@ export class Attempt implements ReplySink, CalledMethod {
     return this.#plan.client.connections.open(this.#peer, this.#transport, this);
   }
 
+  /** Replaces a provisional route by what the node declares. If it returns a promise, call it again after that. */
+  completeRoute(connection: Connection): Promise<void> | undefined {
+    if (this.route.provisional !== true) return undefined;
+    const { client, target } = this.#plan;
+    const declared = client.methods.of(connection, this.node, target.service);
+    if (isPromise(declared)) return declared;
+    this.route = target.route(declared);
+    this.#call.routed();
+    return undefined;
+  }
+
   /** Sends the input and returns the response. Connects to the node first, if necessary. */
   async run(): Promise<unknown> {
     const call = this.#call;
     let connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
+    for (let asking = this.completeRoute(connection); asking; asking = this.completeRoute(connection)) {
+      this.#leaveIfSilent(connection);
+      await untilAborted(asking, call.signal);
+    }
     const { options, target: { service } } = this.#plan;
     if (options?.credentials !== undefined) {
       const asked = Promise.resolve(options.credentials({ service, address: this.#peer.address }));
@@ -286,6 +303,10 @@ export class Attempt implements ReplySink, CalledMethod {
       this.#pick?.avoid?.(connections.silenceOf(this.#peer, this.#transport)) === true;
   }
 
+  #leaveIfSilent(connection: Connection): void {
+    if (connection.silent === true && this.#avoid() && this.#mayLeave()) throw renewalError("muon.client");
+  }
+
   #head(connection: Connection, timeout: number): RequestHeader {
     const { client, options, target } = this.#plan;
     const call = this.#call;
@@ -295,9 +316,7 @@ export class Attempt implements ReplySink, CalledMethod {
         notProcessed: true,
       });
     }
-    if (connection.silent === true && this.#avoid() && this.#mayLeave()) {
-      throw renewalError("muon.client");
-    }
+    this.#leaveIfSilent(connection);
     const { contentType, marshal } = encodingOf(this.#plan, connection);
     this.#marshal = marshal;
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);

@@ -24,8 +24,9 @@ import type { BalancedAddresses } from "./balanced_addresses.ts";
 import { spanOf } from "./call_span.ts";
 import { siteOf } from "./callers.ts";
 import { ClientCall } from "./client_call.ts";
-import type { CallParent, ClientCore, NearPick } from "./client_core.ts";
+import type { CallParent, ClientCore, NearPick, OwnNodes } from "./client_core.ts";
 import { ConnectionPool } from "./connection_pool.ts";
+import { DeclaredMethods, type DeclaredResults } from "./declared_methods.ts";
 import type { HeadersFor } from "./edge_proofs.ts";
 import { MadeCalls, type MadeStats } from "./made_calls.ts";
 import { PendingCall } from "./pending_call.ts";
@@ -44,6 +45,10 @@ export interface RpcClientOptions {
   readonly balanced?: BalancedAddresses | undefined;
   /** The namespace in which the selector finds nodes; `-` for none. @default {calls may run in any} */
   readonly namespace?: string | undefined;
+  /** The nodes of this process. @default {only the selector finds nodes} */
+  readonly own?: OwnNodes | undefined;
+  /** On the edge, what nodes have told earlier requests about their methods. @default {each connection asks} */
+  readonly declared?: DeclaredResults | undefined;
   /** Transports, in order of preference. */
   readonly transports: readonly Transport[];
   /** Codecs for inputs and responses, by content type. */
@@ -87,12 +92,13 @@ export class RpcClient implements AsyncDisposable {
     const { system, interceptors = [], attemptInterceptors = [] } = options;
     this.#options = options;
     this.#run = captureContext(system.platform);
+    const namespacesFor = wantedNamespaces(options.namespace);
     this.#core = {
       near: undefined,
       use: options.use ?? noResources,
       system,
       selector: options.selector,
-      namespacesFor: wantedNamespaces(options.namespace),
+      namespacesFor,
       balanced: options.balanced,
       connections: new ConnectionPool(options.transports, {
         clock: system.clock,
@@ -100,6 +106,8 @@ export class RpcClient implements AsyncDisposable {
         accept: options.accept,
         headersFor: options.headersFor,
       }),
+      own: options.own,
+      methods: new DeclaredMethods(system.clock, { shared: options.declared, namespacesFor }),
       codecs: options.codecs,
       contentType: options.contentType,
       policy: options.policy,

@@ -55,6 +55,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   #failed: FailedAttempts | undefined = undefined;
   /** Settles the promise that `run` returned to the call's interceptors. */
   #outcome: PromiseWithResolvers<unknown> | undefined = undefined;
+  /** Whether the call has the default timeout only because no node has declared the endpoint yet. */
+  #awaitsTimeout = false;
   /** Whether `send` has not returned yet. */
   #sending = false;
 
@@ -172,7 +174,9 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
       if (pick !== undefined) {
         const attempt = this.#begin(pick, now);
         const { connection } = attempt;
-        if (connection !== undefined) return attempt.send(connection, this.#life.left(now));
+        if (connection !== undefined && attempt.completeRoute(connection) === undefined) {
+          return attempt.send(connection, this.#life.left(now));
+        }
       }
     } catch (error) {
       return this.failed(error);
@@ -204,9 +208,28 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
 
   #begin(pick: Pick, now: number): Attempt {
     const attempt = this.#current = new Attempt(this.#plan, this, { pick, began: now });
-    const { endpoint, timeout, keyed } = this.#route = attempt.route;
-    if (this.attempt === 1) this.#limit(endpoint, timeout);
-    if (keyed) {
+    const { endpoint, timeout, provisional = false } = this.#route = attempt.route;
+    if (this.attempt === 1) {
+      this.#limit(endpoint, timeout);
+      this.#awaitsTimeout = provisional;
+    }
+    if (!provisional) this.#provideKey(attempt);
+    return attempt;
+  }
+
+  /** The node of the current attempt has declared the endpoint's options, or does not tell them. */
+  routed(): void {
+    const attempt = this.#current!;
+    const { endpoint, timeout } = this.#route = attempt.route;
+    if (this.#awaitsTimeout && (timeout !== undefined || endpoint !== this.endpoint)) {
+      this.#limit(endpoint, timeout);
+    }
+    if (attempt.route.listed) this.#awaitsTimeout = false;
+    this.#provideKey(attempt);
+  }
+
+  #provideKey(attempt: Attempt): void {
+    if (attempt.route.keyed) {
       if (!attempt.route.requiresKey && !this.metadata.has(IDEMPOTENCY_KEY)) {
         this.#setKey(uuid(this.#plan.client.system.entropy));
       }
@@ -215,7 +238,6 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
       attempt.end(canceled());
       throw this.#failed.doubt;
     }
-    return attempt;
   }
 
   #setKey(key: string): void {

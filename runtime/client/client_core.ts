@@ -20,6 +20,7 @@ import type { BalancedAddresses } from "./balanced_addresses.ts";
 import type { Site } from "./callers.ts";
 import type { MadeCalls } from "./made_calls.ts";
 import type { ConnectionPool } from "./connection_pool.ts";
+import type { DeclaredMethods } from "./declared_methods.ts";
 import type { PendingCall } from "./pending_call.ts";
 import type { SignalCalls } from "./signal_calls.ts";
 import type { Target } from "./target.ts";
@@ -31,8 +32,22 @@ export interface NearPick extends Pick {
   connection(): Promise<Connection>;
 }
 
+/** The nodes of this process. They take the calls of a service of which the registry knows no node. */
+export interface OwnNodes {
+  /** Whether this process serves a service. */
+  serves(service: string): boolean;
+  /** Waits a short time for the registry's lookup of such a service. It never rejects. */
+  awaitLookup(service: string, lookup: Promise<void>): Promise<void>;
+  /** Whether that lookup has found no node, and none since. Repeats it in the background from time to time. */
+  isMissing(service: string): boolean;
+  /** Picks a node that passes the filters. */
+  pick(call: PickContext): NearPick | undefined;
+}
+
 /** What all calls of a client share. */
 export interface ClientCore {
+  /** The nodes of this process; `undefined` on the edge. */
+  readonly own: OwnNodes | undefined;
   /** Picks a node ahead of the selector: one in this process while the process stops, or the node that muon asks. */
   near: ((call: PickContext) => NearPick | Pick | undefined) | undefined;
   /** Whether a call fails as soon as its node turns out to be gone, although it has no other. @default {false} */
@@ -49,6 +64,8 @@ export interface ClientCore {
   readonly namespacesFor: WantedNamespaces;
   /** Open connections, shared by all calls. */
   readonly connections: ConnectionPool;
+  /** Asks nodes for the options of methods that no record lists. */
+  readonly methods: DeclaredMethods;
   /** Codecs for inputs and responses, by content type. */
   readonly codecs: Codecs;
   /** Content type of inputs, if the call does not set one. */

@@ -24,7 +24,7 @@ export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
       ? pickOfAddress(options.address, options.transport, options.authority)
       : plan.client.balanced!.pickNow(options, contextAtAddress(plan, tried));
   }
-  const nearby = near?.(contextOf(plan, tried));
+  const nearby = near?.(contextOf(plan, tried)) ?? pickOwn(plan);
   if (nearby !== undefined) return nearby;
   if (selector.ready(target.service) !== undefined || unchecked(plan) !== undefined) return undefined;
   return pickKnown(plan, tried);
@@ -35,7 +35,13 @@ export async function pickLater(plan: CallPlan, tried: Tried, signal: AbortSigna
   if (plan.options?.address !== undefined) {
     return await plan.client.balanced!.pickLater(plan.options, contextAtAddress(plan, tried), signal);
   }
-  const ready = plan.client.selector.ready(plan.target.service);
+  const { client: { selector, own }, target: { service } } = plan;
+  const ready = selector.ready(service);
+  if (ready !== undefined && own?.serves(service)) {
+    await untilAborted(own.awaitLookup(service, ready), signal);
+    const pick = pickOwn(plan);
+    if (pick !== undefined) return pick;
+  }
   if (ready !== undefined) await untilAborted(ready, signal);
   for (let checked = unchecked(plan); checked !== undefined; checked = unchecked(plan)) {
     await untilAborted(checked, signal);
@@ -59,6 +65,12 @@ export function hasOneNode({ client, options }: CallPlan): boolean {
 /** Returns the selector that picks the nodes of the call, if there is one. */
 export function selectorOf({ client, options }: CallPlan): Selector | undefined {
   return options?.address === undefined ? client.selector : client.balanced?.selector(options);
+}
+
+/** No other node is known, so a retry may use the same one. */
+function pickOwn(plan: CallPlan): Pick | undefined {
+  const { own } = plan.client;
+  return own?.isMissing(plan.target.service) ? own.pick(contextOf(plan, undefined)) : undefined;
 }
 
 function pickKnown(plan: CallPlan, tried: Tried): Pick {

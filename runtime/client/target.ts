@@ -9,7 +9,7 @@ import type { Codecs } from "../codec/codecs.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { packageOf } from "../model/proto_file.ts";
 import type { CallOptions } from "../model/call.ts";
-import { endpointOf, type Kind, type ServiceDefinition } from "../model/definition.ts";
+import { endpointOf, isDebug, type Kind, type ServiceDefinition } from "../model/definition.ts";
 import { valueText, type Where } from "../model/errors.ts";
 import {
   honoursKeys,
@@ -20,6 +20,7 @@ import {
 } from "../model/idempotency.ts";
 import type { PickContext } from "../model/selection.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
+import { isUnlisted } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 import { isAuthority } from "../system/host_port.ts";
 import type { RequestHeader } from "../transport/transport.ts";
@@ -44,6 +45,8 @@ export interface Route {
   readonly timeout: number | undefined;
   /** Whether a record or a definition contains the endpoint. */
   readonly listed: boolean;
+  /** Whether the record lists no methods, so that the node has to be asked. @default {false} */
+  readonly provisional?: boolean;
 }
 
 /**
@@ -121,6 +124,7 @@ export class Target {
       if (this.#known !== undefined) {
         route = { ...this.#known, keyed: route.keyed, requiresKey: route.requiresKey };
       }
+      if (isUnlisted(record) && this.#needsRecord) route = { ...route, provisional: true };
       this.#routes.set(record, route);
     }
     this.#record = record;
@@ -198,6 +202,11 @@ export class Target {
       compression,
       namespaces,
     };
+  }
+
+  /** A definition has all options, but the node may run a version that ignores keys. */
+  get #needsRecord(): boolean {
+    return this.#defined === undefined ? !isDebug(this.endpoint) : honoursKeys(this.#defined.metadata);
   }
 
   #lookUp(record: ServiceRecord): Route {

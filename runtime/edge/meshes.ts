@@ -5,6 +5,7 @@
  */
 
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
+import type { DeclaredResults } from "../client/declared_methods.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { MeshOptions } from "../config/options.ts";
 import type { ResourceSettings } from "../config/resource_settings.ts";
@@ -82,6 +83,7 @@ export class Meshes {
   readonly #greetings = new Map<string, { readonly headers: [string, string][]; readonly until: number }>();
   readonly #memory = new Map<unknown, unknown>();
   readonly #probeResults: ProbeResults = new Map();
+  readonly #declaredResults: DeclaredResults = new Map();
   #can: BrokerAbilities | undefined;
 
   constructor(options: MeshesOptions) {
@@ -170,6 +172,7 @@ export class Meshes {
         registry,
         selector,
         probeResults: this.#probeResults,
+        declaredResults: this.#declaredResults,
         broker,
         brokerName() {
           const known = os.publishes ? os.knownBroker : null;

@@ -24,6 +24,7 @@ import { sharedBy } from "../util/shared.ts";
 import { placeName } from "../events/broker_name.ts";
 import type { Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
+import { OwnServices } from "./own_services.ts";
 import { PartFactory, type PartOptions } from "./part_factory.ts";
 import { closeAll } from "./phases.ts";
 import { TRACE_PAYLOADS } from "../model/span.ts";
@@ -96,6 +97,11 @@ export async function assemble(
     };
     const transports = await createTransports(transport, { parts, builtIn });
     const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
+    const neighbours = sharedBy(
+      system.clock,
+      nameIn(options.namespace, "neighbours"),
+      () => new Neighbours(),
+    );
     let brokerName: string | undefined;
     return {
       system,
@@ -119,8 +125,9 @@ export async function assemble(
           }`
           : placeName(made.name, made.address ?? addressOf(broker), options.namespace),
       codecs: createCodecs(codecs, limits, createPacker),
+      own: new OwnServices({ system, registry, selector, neighbours, filters: options.filters ?? [] }),
       within: {
-        neighbours: sharedBy(system.clock, nameIn(options.namespace, "neighbours"), () => new Neighbours()),
+        neighbours,
         transport: async () =>
           (await import("../transport/memory/memory.ts")).createMemoryTransport({ system, limits }),
       },

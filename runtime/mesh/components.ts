@@ -6,6 +6,8 @@
 
 import type { Broker } from "../broker/broker.ts";
 import type { BalancedAddresses } from "../client/balanced_addresses.ts";
+import type { OwnNodes } from "../client/client_core.ts";
+import type { DeclaredResults } from "../client/declared_methods.ts";
 import type { Compatibility, CompatibilityOptions } from "../client/compatibility.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { Credentials } from "../model/call.ts";
@@ -48,7 +50,9 @@ export interface Components {
   readonly brokerName?: () => string;
   /** Encode and decode values. */
   readonly codecs: Codecs;
-  /** The services of this process that are stopping, and the transport for calls between them. @default {none} */
+  /** Finds the services of this process if the registry does not. @default {they are not found} */
+  readonly own?: OwnNodes;
+  /** The services of this process, and the transport for calls between them. @default {none} */
   readonly within?: { readonly neighbours: Neighbours; readonly transport: () => Promise<Transport> };
   /** Finds the versions that break a caller with a definition. @default {all versions count as compatible} */
   readonly compatibility?: (options: CompatibilityOptions) => Compatibility;
@@ -58,6 +62,8 @@ export interface Components {
   readonly isolate?: Isolate | undefined;
   /** On the edge, what nodes have told earlier requests about their readiness. @default {nothing} */
   readonly probeResults?: ProbeResults;
+  /** On the edge, what nodes have told earlier requests about their methods. @default {nothing} */
+  readonly declaredResults?: DeclaredResults;
   /** On the edge, the link to `muon os`. @default {none} */
   readonly os?: {
     /** The login of the registry. */

@@ -102,6 +102,8 @@ export class MeshCore implements Mesh, Outgoing {
       selector: components.selector,
       namespace: namedNamespace(components.registry, options.registry),
       balanced: components.balanced,
+      own: components.own,
+      declared: components.declaredResults,
       transports: components.transports,
       headersFor: secret ? edgeProofs(secret, system.clock) : undefined,
       policy: policyOf(options.policy, { use }),

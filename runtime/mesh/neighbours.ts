@@ -1,6 +1,6 @@
 /**
- * Calls between services of one process that are stopping. Other processes cannot reach them any more, but one may need
- * another to finish its work.
+ * Calls between services of one process, without the network. Other processes cannot reach services that are stopping, but
+ * one may need another to finish its work. Started services are called in this way if the registry does not know them.
  *
  * @module
  */
@@ -10,6 +10,7 @@ import type { NearPick } from "../client/client_core.ts";
 import type { Filter, PickContext } from "../model/selection.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { CallHandler, Connection, Listener, Transport } from "../transport/transport.ts";
+import type { Components } from "./components.ts";
 import { until } from "./phases.ts";
 
 /** Work for other processes. When a process stops, it finishes calls first, then events. */
@@ -18,8 +19,10 @@ export type Work = "calls" | "events";
 /** A handler may publish an event whose handler publishes the next. A stop waits for at most this many in a row. */
 const CHAIN = 3;
 
-/** The services of a process that are stopping. */
+/** The services of a process. */
 export class Neighbours {
+  /** The services that have started, and have not begun to stop. */
+  readonly started: Set<Neighbour> = new Set();
   readonly #stopping = new Set<Neighbour>();
 
   /** The stopping services, in the order in which they began to stop. */
@@ -27,19 +30,24 @@ export class Neighbours {
     return this.#stopping;
   }
 
+  /** Notes that a service has begun to stop. */
   add(neighbour: Neighbour): void {
+    this.started.delete(neighbour);
     this.#stopping.add(neighbour);
   }
 
   delete(neighbour: Neighbour): void {
+    this.started.delete(neighbour);
     this.#stopping.delete(neighbour);
   }
 }
 
 /** Options of {@link Neighbour}. */
 export interface NeighbourOptions {
-  /** All stopping services of the process. */
+  /** All services of the process. */
   readonly neighbours: Neighbours;
+  /** The parts of its own mesh. */
+  readonly components: Pick<Components, "system" | "registry" | "selector">;
   /** Returns the transport for calls within the process. */
   readonly transport: () => Promise<Transport>;
   /** Handles the calls. */
@@ -52,34 +60,53 @@ export interface NeighbourOptions {
   readonly handling: ReadonlySet<Promise<unknown>>;
 }
 
-/** The services of one `createService` while they are stopping. */
+/** The services of one `createService`, as the others in its process call them. */
 export class Neighbour implements AsyncDisposable {
   readonly #options: NeighbourOptions;
   readonly #finished: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
     calls: Promise.withResolvers(),
     events: Promise.withResolvers(),
   };
+  #transport: Promise<Transport> | undefined;
   #listener: Promise<Listener> | undefined;
   #connection: Promise<Connection> | undefined;
 
   constructor(options: NeighbourOptions) {
     this.#options = options;
-    options.neighbours.add(this);
+  }
+
+  /** The parts of its own mesh. */
+  get components(): NeighbourOptions["components"] {
+    return this.#options.components;
+  }
+
+  /** Whether it has a service of this name. */
+  serves(service: string): boolean {
+    return this.#options.records.some(({ name }) => name === service);
   }
 
   /** Finds a stopping service of this process for a call; `undefined`: the call is load balanced as usual. */
   pick(call: PickContext): NearPick | undefined {
-    const filters = [...this.#options.filters, ...call.filters];
     for (const neighbour of this.#options.neighbours.stopping) {
-      const service = neighbour.#options.records.find(({ name }) => name === call.service);
-      const node = service?.nodes[0];
-      if (service === undefined || node === undefined || call.tried.includes(node.id)) continue;
-      const candidate = { node, service, inflight: 0, latency: 0, ejectedUntil: 0 };
-      if (!hasEndpoint(candidate, call.endpoint)) continue;
-      if (!filters.every((filter) => filter.keep(candidate, call))) continue;
-      return { candidate, done() {}, connection: () => neighbour.#connect() };
+      const pick = neighbour.offer(call, this.#options.filters);
+      if (pick !== undefined) return pick;
     }
     return undefined;
+  }
+
+  /**
+   * Returns its node, if that can take a call.
+   *
+   * @param filters Those of the caller's mesh.
+   */
+  offer(call: PickContext, filters: readonly Filter[]): NearPick | undefined {
+    const service = this.#options.records.find(({ name }) => name === call.service);
+    const node = service?.nodes[0];
+    if (service === undefined || node === undefined || call.tried.includes(node.id)) return undefined;
+    const candidate = { node, service, inflight: 0, latency: 0, ejectedUntil: 0 };
+    if (!hasEndpoint(candidate, call.endpoint)) return undefined;
+    if (![...filters, ...call.filters].every((filter) => filter.keep(candidate, call))) return undefined;
+    return { candidate, done() {}, connection: () => this.#connect() };
   }
 
   /** Reports finished work. Resolves when all stopping services have finished theirs, or the signal is aborted. */
@@ -116,12 +143,19 @@ export class Neighbour implements AsyncDisposable {
     await (await this.#listener)?.[Symbol.asyncDispose]();
   }
 
-  /** Opens the connection at the first call: most stops need none. */
-  #connect(): Promise<Connection> {
-    return this.#connection ??= (async () => {
-      const transport = await this.#options.transport();
-      const { address } = await (this.#listener = transport.listen!(this.#options.accept));
-      return await transport.dial({ id: address, address, metadata: {} });
-    })();
+  /** Opens the connection at the first call, as most services need none, and again if it has ended. */
+  async #connect(): Promise<Connection> {
+    const opening = this.#connection ??= this.#dial();
+    const connection = await opening;
+    const { started, stopping } = this.#options.neighbours;
+    if (connection.accepting || !(started.has(this) || stopping.has(this))) return connection;
+    if (this.#connection === opening) this.#connection = this.#dial();
+    return await this.#connection!;
+  }
+
+  async #dial(): Promise<Connection> {
+    const transport = await (this.#transport ??= this.#options.transport());
+    const { address } = await (this.#listener ??= transport.listen!(this.#options.accept));
+    return await transport.dial({ id: address, address, metadata: {} });
   }
 }

@@ -25,6 +25,7 @@ import { joinSpan, spanOf } from "./call_span.ts";
 import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type FoundEndpoint, type LoadProtobuf } from "./endpoint_lookup.ts";
 import { reportHandlerStart } from "./handler_start.ts";
+import { asksForOptions, replyWithOptions } from "./method_options.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
 import { asReply, isOfInnerCall } from "./reply_error.ts";
@@ -136,6 +137,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   let running = 0;
 
   function accept(call: IncomingCall): void {
+    if (asksForOptions(call)) return tellOptions(call);
     const stray = wrongNamespace(call.head.namespaces, options.namespace);
     if (stray !== undefined) return refuse(call, stray);
     let found: FoundEndpoint | undefined;
@@ -157,6 +159,13 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       stats,
       (refusal) => refusal === undefined ? begin(call, found) : refuse(call, refusal),
     );
+  }
+
+  function tellOptions(call: IncomingCall): void {
+    const service = services.get(call.head.service)?.definition;
+    const refusal = wrongNamespace(call.head.namespaces, options.namespace) ??
+      (service && options.refusalOf?.(call, service));
+    replyWithOptions(call, refusal === undefined ? service : undefined);
   }
 
   function begin(call: IncomingCall, found: FoundEndpoint): void {
@@ -346,7 +355,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     accept: Object.assign(
       inScope === undefined
         ? (call: IncomingCall) => call.ownContext === true ? accept(call) : inOwnContext(accept, call)
-        : (call: IncomingCall) => inScope(accept, call),
+        : (call: IncomingCall) => asksForOptions(call) ? tellOptions(call) : inScope(accept, call),
       {
         serves: (service: string, handler?: string) => endpoints.serves(service, handler),
         takesStream: (service: string, endpoint: string) => endpoints.takesStream(service, endpoint),

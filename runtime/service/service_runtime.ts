@@ -274,6 +274,7 @@ export class ServiceRuntime {
       }, signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
     this.#ports.started();
+    this.components.within?.neighbours.started.add(this.#asNeighbour(this.components.within));
     this.#jobs = runJobs({
       ...this.#how,
       mesh: this.mesh,
@@ -301,15 +302,22 @@ export class ServiceRuntime {
     this.readiness.stop();
     const { within } = this.components;
     if (within === undefined) return;
+    const neighbour = this.#neighbour ?? this.#asNeighbour(within);
+    within.neighbours.add(neighbour);
+    this.mesh.preferNear(neighbour);
+  }
+
+  #asNeighbour(within: NonNullable<Components["within"]>): Neighbour {
     const neighbour = this.#neighbour = new Neighbour({
       ...within,
+      components: this.components,
       accept: this.server.accept,
       records: this.#own.records,
       filters: this.#how.options.filters ?? [],
       handling: this.#subscriptions.handling,
     });
     this.#closing.push(neighbour);
-    this.mesh.preferNear(neighbour);
+    return neighbour;
   }
 
   /** Resolves when the calls that now wait for the thread have started. Those whose callers have left get `patience` ms. */

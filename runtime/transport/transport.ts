@@ -248,6 +248,10 @@ export interface Connection extends AsyncDisposable {
    * @default {false}
    */
   readonly derivesTrace?: boolean;
+  /** Whether the other side has said that it runs muon, so that it may be asked about its methods. @default {false} */
+  readonly isMuon?: boolean;
+  /** Whether all calls reach the same process, even through a proxy. @default {false} */
+  readonly reachesOneProcess?: boolean;
   /** How many calls of this side are not over. */
   readonly inflight: number;
   /**

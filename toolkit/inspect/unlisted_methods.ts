@@ -6,17 +6,14 @@
 
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { EDITION } from "../../runtime/model/edition.ts";
-import { hasProtocol, UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
+import { hasProtocol, isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
 import { HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
 import { schemaHash } from "../../runtime/model/schema/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/record/value_record.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
 import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 
-/** Whether only the nodes of a record know its methods. */
-export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {
-  return metadata[UNLISTED] === "true" && endpoints.length === 0;
-}
+export { isUnlisted };
 
 /** Says why the methods of such a record stay unknown. */
 export function whyUnlisted(record: ServiceRecord): string {

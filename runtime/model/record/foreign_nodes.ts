@@ -23,6 +23,11 @@ export const AUTHORITY = "muon.authority";
 /** How the names of the records of databases begin. */
 export const DATABASES = "go.micro.db.";
 
+/** Whether only the nodes of a record know its methods. */
+export function isUnlisted({ metadata, endpoints }: ServiceRecord): boolean {
+  return metadata[UNLISTED] === "true" && endpoints.length === 0;
+}
+
 /** Whether muon knows how to call any node of a record. If not, it is nothing that tools check or monitor. */
 export function hasProtocol(record: ServiceRecord): boolean {
   return !isDatabase(record) && record.nodes.some(({ metadata }) => metadata.protocol !== UNKNOWN_PROTOCOL);

@@ -67,6 +67,28 @@ export interface ErrorDescription {
   readonly data: Record<string, unknown> | null;
 }
 
+/** Key of the metadata of a call of `Debug.Describe`: the caller needs only the {@link MethodOptions} of each endpoint. */
+export const ONLY_OPTIONS = "muon-only-options";
+
+/** What a client must know to call an endpoint. */
+export interface MethodOptions
+  extends Pick<EndpointDescription, "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey"> {
+  /** Timeout of a call in ms, as in a record. Only a response to {@link ONLY_OPTIONS} has it. @default {none} */
+  readonly timeout?: string;
+}
+
+/** Returns the part of an endpoint's description that says how to call it. */
+export function describeOptions(endpoint: EndpointDefinition): MethodOptions {
+  return {
+    name: endpoint.name,
+    member: endpoint.member,
+    ...(endpoint.kind === undefined ? {} : { kind: endpoint.kind }),
+    idempotent: endpoint.idempotent,
+    ...(honoursKeys(endpoint.metadata) ? { once: true } : {}),
+    ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === KEY_REQUIRED ? { requiresKey: true } : {}),
+  };
+}
+
 /** Describes an endpoint, with its schemas as JSON Schema. */
 export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescription {
   const input = jsonSchema(endpoint.input, "input");
@@ -81,12 +103,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(output.note === undefined ? [] : [`output: ${output.note}`]),
   ];
   return {
-    name: endpoint.name,
-    member: endpoint.member,
-    ...(endpoint.kind === undefined ? {} : { kind: endpoint.kind }),
-    idempotent: endpoint.idempotent,
-    ...(honoursKeys(endpoint.metadata) ? { once: true } : {}),
-    ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === KEY_REQUIRED ? { requiresKey: true } : {}),
+    ...describeOptions(endpoint),
     ...(endpoint.readOnly ? { readOnly: true } : {}),
     ...(endpoint.metadata?.[MESH_ONLY] === "true" ? { meshOnly: true } : {}),
     ...(endpoint.http === undefined ? {} : { http: endpoint.http }),

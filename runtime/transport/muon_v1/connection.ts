@@ -83,6 +83,14 @@ export class MuonConnection implements Connection {
     return this.#session.peer;
   }
 
+  get isMuon(): boolean {
+    return true;
+  }
+
+  get reachesOneProcess(): boolean {
+    return true;
+  }
+
   get inflight(): number {
     return this.#session.inflight;
   }
