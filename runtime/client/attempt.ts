@@ -80,6 +80,8 @@ export class Attempt implements ReplySink, CalledMethod {
   trailer: Metadata = Metadata.EMPTY;
   /** Whether the input was sent and is a stream, which can be read only once. */
   inputUsed = false;
+  /** Whether that stream has not ended yet. */
+  isSendingInput = false;
   /** When the response arrived, in ms on the steady clock. */
   answered: number | undefined = undefined;
   /** Whether the attempt was given up at a silent connection. */
@@ -339,7 +341,7 @@ export class Attempt implements ReplySink, CalledMethod {
     const head = this.#head(connection, timeout);
     const exchange = connection.open(head, this.#call.signal);
     if (exchange.started !== undefined) await exchange.started;
-    this.inputUsed = true;
+    this.inputUsed = this.isSendingInput = true;
     let broken: MuonError | undefined;
     void pump(input, {
       exchange,
@@ -349,6 +351,7 @@ export class Attempt implements ReplySink, CalledMethod {
         broken = MuonError.from(error, { status: "canceled", id: "muon.client" });
         exchange.cancel(broken);
       },
+      ended: () => this.isSendingInput = false,
     });
     try {
       const streaming = await exchange.streaming;

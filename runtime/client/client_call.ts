@@ -30,6 +30,7 @@ import { Attempt, type AttemptedCall } from "./attempt.ts";
 import { CallLifetime, type EndableCall } from "./call_lifetime.ts";
 import { errorForCaller } from "./callers.ts";
 import type { CallPlan } from "./client_core.ts";
+import { whileSending } from "./inputs.ts";
 import type { MadeCall } from "./made_calls.ts";
 import { canceled } from "./pending_call.ts";
 import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
@@ -393,7 +394,12 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     const { client: { callers, calls }, pending, site } = this.#plan;
     this.#life.end();
     if (pending.settled) return;
-    const error = errorForCaller(thrown, { where: this.#where, callers, site });
+    const isLate = this.#current?.isSendingInput === true && this.#life.left(this.#now()) <= 0;
+    const error = errorForCaller(isLate ? whileSending(thrown) : thrown, {
+      where: this.#where,
+      callers,
+      site,
+    });
     calls.fail(this.#made, error);
     pending.fail(error, callers === "await" ? callers : undefined);
   }

@@ -43,14 +43,25 @@ function unwritable(
   return withReason(error, "unencodable");
 }
 
+/** Returns a timeout that says that the input was not complete. Returns any other error as it is. */
+export function whileSending(error: unknown): unknown {
+  if (!(error instanceof MuonError) || error.status !== "deadline_exceeded") return error;
+  const { id, where, answered } = error;
+  const detail =
+    `${error.detail}: the input was still being sent, and the timeout includes the time for that`;
+  return new MuonError("deadline_exceeded", detail, { id, where, answered, cause: error });
+}
+
 /** Sends the items of an input stream, then ends the stream. If the source fails, the call is canceled. */
 export async function pump(
   source: AsyncIterable<unknown>,
-  { exchange, marshal, endpoint, failed }: {
+  { exchange, marshal, endpoint, failed, ended }: {
     readonly exchange: ClientStream;
     readonly marshal: Marshal;
     readonly endpoint: string;
     readonly failed: (error: unknown) => void;
+    /** Called when all items are sent. */
+    readonly ended?: () => void;
   },
 ): Promise<void> {
   let items: AsyncIterator<unknown> | undefined;
@@ -76,7 +87,10 @@ export async function pump(
       if (credit !== undefined) await credit;
       giveBack(body);
     }
-    if (!over) exchange.end();
+    if (!over) {
+      exchange.end();
+      ended?.();
+    }
     over = true;
   } catch (error) {
     if (!over) failed(error);

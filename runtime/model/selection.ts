@@ -139,7 +139,7 @@ export interface Decision {
     readonly address: string;
     readonly version: string;
     /**
-     * Filter that excluded it; or `endpoint`, `schema`, `ejected`, `unready`, `tried` or `weight`, where other nodes
+     * Filter that excluded it; or `endpoint`, `schema`, `ejected`, `silent`, `unready`, `tried` or `weight`, where other nodes
      * were preferred; `subset`: this client calls other nodes; empty: it could have been picked.
      */
     readonly leftOutBy: string;

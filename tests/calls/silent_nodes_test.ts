@@ -206,6 +206,20 @@ describe("a node that is only busy", () => {
     }));
 });
 
+test("the timeout of a call says if its input was still being sent", () =>
+  once(async (sim) => {
+    const { methods, call, nodes } = await shop(sim, ["a"]);
+    async function* items(count: number) {
+      for (let n = 0; n < count; n++, await sim.sleep(10)) yield n;
+    }
+    await call("read");
+    await assert.rejects(methods.sum(items(50), { timeout: 200 }), {
+      detail: /within 200 ms: the input was still being sent/,
+    });
+    nodes.a.block(1_000);
+    await assert.rejects(methods.sum(items(2), { timeout: 200 }), { detail: /within 200 ms$/ });
+  }));
+
 describe("a connect", () => {
   test("goes on when the call that began it has timed out", () =>
     once(async (sim) => {

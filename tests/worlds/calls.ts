@@ -9,7 +9,7 @@ import { z } from "zod";
 import { connect, type Context, createService, Method, MuonError, Service } from "../../mod.ts";
 import { sleep, type System } from "../../plugin.ts";
 import type { Simulation } from "../../testing.ts";
-import { causeFaults, spread } from "./faults.ts";
+import { causeFaults, type Fault, spread } from "./faults.ts";
 
 /** How late a deadline may fire, in ms: deadlines share timers. */
 const SLACK = 20;
@@ -90,16 +90,18 @@ async function start(sim: Simulation) {
       "calls ran, but failed as not processed",
     );
   };
-  return { servers, call, checkLedger };
+  return { servers, transport, call, checkLedger };
 }
 
 /** Under any fault, a call that is not idempotent runs at most once, and deadlines hold. Afterwards, calls work again. */
 export async function calls(sim: Simulation): Promise<void> {
-  const { servers, call, checkLedger } = await start(sim);
+  const { servers, transport, call, checkLedger } = await start(sim);
+  // Over HTTP, only TCP's keepalive ends a stream on a forgotten connection, and that is not simulated.
+  const faults: Fault[] = ["crash", "block", "partition", ...transport === "http" ? [] : ["forget" as const]];
   sim.setNetwork({ latency: [0.1, sim.pick([1, 40])], loss: sim.pick([0, 0.03]) });
   const duration = sim.pick([2_000, 10_000, 40_000]);
   await Promise.all([
-    causeFaults(sim, { victims: servers, faults: ["crash", "block", "partition"], duration }),
+    causeFaults(sim, { victims: servers, faults, duration }),
     spread(sim, { count: 50, duration }, async (id) => void await call(id, sim.pick([100, 1_000, 5_000]))),
   ]);
   sim.setNetwork({ loss: 0 });

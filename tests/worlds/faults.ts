@@ -7,7 +7,7 @@
 import type { SimulatedProcess, Simulation } from "../../testing.ts";
 
 /** A kind of fault. */
-export type Fault = "crash" | "block" | "partition";
+export type Fault = "crash" | "block" | "partition" | "forget";
 
 /** Causes faults for `duration` ms, for each process one at a time. Resolves when all have ended. */
 export async function causeFaults(
@@ -28,6 +28,7 @@ export async function causeFaults(
       const length = sim.between(0, sim.pick([50, 1_000, duration]));
       if (fault === "crash") victim.crash();
       if (fault === "block") victim.block(length);
+      if (fault === "forget") sim.forgetConnections(victim.name);
       const heal = fault === "partition" ? sim.partition(victim.name) : undefined;
       await sim.sleep(length);
       heal?.();

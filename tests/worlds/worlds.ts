@@ -9,6 +9,7 @@ import { simulate, type SimulateOptions, type SimulationResult, type World } fro
 import { calls, drain } from "./calls.ts";
 import { fileRegistry } from "./file_registry.ts";
 import { gossip } from "./gossip.ts";
+import { reusedAddresses, silentHosts } from "./hosts.ts";
 import { httpQueue, queueDrain, sqliteQueue } from "./queues.ts";
 import { badRelease, workflowRuns } from "./workflows.ts";
 
@@ -16,6 +17,8 @@ import { badRelease, workflowRuns } from "./workflows.ts";
 export const WORLDS: Readonly<Record<string, World>> = {
   calls,
   drain,
+  silent_hosts: silentHosts,
+  reused_addresses: reusedAddresses,
   sqlite_queue: sqliteQueue,
   http_queue: httpQueue,
   queue_drain: queueDrain,

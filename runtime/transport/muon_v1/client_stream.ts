@@ -112,9 +112,9 @@ export abstract class Outbound extends WheelTimer implements Holder {
 
   /** The deadline has passed. */
   fire(): void {
-    this.cancel(
-      this.#sent ? late(`no answer within ${this.head.timeout} ms`).at(this.where) : this.expired(),
-    );
+    if (!this.#sent) return this.cancel(this.expired());
+    const why = this.unsent ? ": the input was still being sent" : "";
+    this.cancel(late(`no answer within ${this.head.timeout} ms${why}`).at(this.where));
   }
 
   /** Ends the call on both sides. */
