@@ -97,9 +97,10 @@ export async function assemble(
     };
     const transports = await createTransports(transport, { parts, builtIn });
     const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
+    // An earlier release in the same process keeps an object with other members under the name "neighbours".
     const neighbours = sharedBy(
       system.clock,
-      nameIn(options.namespace, "neighbours"),
+      nameIn(options.namespace, "neighbours.v2"),
       () => new Neighbours(),
     );
     let brokerName: string | undefined;

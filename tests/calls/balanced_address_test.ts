@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type CallOptions, type Mesh, type MeshOptions, Method, Service, SILENT } from "../../mod.ts";
 import { within } from "../support/worlds/service_world.ts";
+import { failuresOf, once, shop } from "../support/worlds/shop.ts";
 import { VirtualCluster } from "../support/worlds/virtual_cluster.ts";
 
 @Service("payments")
@@ -136,3 +137,34 @@ test("errors say what is wrong with the name, the address or the authority", asy
     await assert.rejects(call({ address, authority }), /"authority" must be host or host:port/);
   }
 });
+
+/** Starts two nodes, and returns the options of calls that find them by a name. */
+async function shopByName(sim, service = {}) {
+  const sandbox = (system) => {
+    system.platform.lookUpHost = () => Promise.resolve(["a", "b"].map((host) => sim.addressOf(host)));
+    return system;
+  };
+  const made = await shop(sim, ["a", "b"], { client: { sandbox }, service });
+  return { ...made, byName: { address: "dns+ws://shop:8080" } };
+}
+
+test("a host that is gone costs no idempotent call", () =>
+  once(async (sim) => {
+    const { load, byName } = await shopByName(sim);
+    await load(1_000, byName);
+    sim.partition("b");
+    const calls = await load(10_000, byName);
+    assert.deepEqual(failuresOf(calls).filter((failure) => failure.startsWith("read")), []);
+    assert.deepEqual(calls.slice(15).filter(({ took }) => took > 20), []);
+  }));
+
+test("calls that wait for the options of a silent node go to another, and none is lost", () =>
+  once(async (sim) => {
+    const { load, mesh, byName } = await shopByName(sim);
+    // These open the connections, and ask for no options.
+    for (let n = 0; n < 2; n++) await mesh.call("shop", "Debug.Health", undefined, byName);
+    sim.partition("b");
+    const calls = await load(5_000, byName);
+    assert.deepEqual(failuresOf(calls), []);
+    assert.deepEqual(calls.slice(15).filter(({ took }) => took > 20), []);
+  }));
