@@ -13,6 +13,8 @@ import type { Sender } from "./sender.ts";
 
 /** Time for which calls wait without a message from the peer before it gets a PING, in ms, plus one round trip. */
 export const QUIET = 750;
+/** That time is at least this share of the time since the last call, so that a call that takes hours needs few PINGs. */
+const SHARE_OF_WAIT = 1 / 16;
 /** Time that the peer has for an answer, in ms, plus two round trips. */
 export const ANSWER = 250;
 /** Speed of the slowest link on which a message that is still under way is not taken for lost, in bytes per ms. */
@@ -57,6 +59,7 @@ export class SilenceWatch extends WheelTimer {
   readonly #session: WatchedSession;
   readonly #options: SilenceWatchOptions;
   #isWatching = false;
+  #isOver = false;
   /** How many messages had arrived when the last call was made. While no more have arrived, the peer owes an answer. */
   #calledAfter = -1;
   /** When the first call after that message was made, in ms on the steady clock. */
@@ -82,12 +85,13 @@ export class SilenceWatch extends WheelTimer {
     if (this.#calledAfter === received) return;
     this.#calledAfter = received;
     this.#calledAt = clock.now();
-    if (!this.#isWatching) this.#checkAt(this.#calledAt + QUIET);
+    const due = this.#calledAt + QUIET + this.#options.keepalive.fastest;
+    if (!this.#isWatching || this.at > due) this.#checkAt(due);
   }
 
   /** Called when a message arrives while new calls wait. */
   heard(): void {
-    if (this.#silence === undefined || this.#silence.signal.aborted) return;
+    if (this.#silence === undefined) return;
     this.#silence.abort();
     this.#silence = undefined;
     this.#checkAt(this.#session.now + QUIET);
@@ -95,8 +99,7 @@ export class SilenceWatch extends WheelTimer {
 
   /** Called when the connection is over. */
   stop(): void {
-    // No later call sets the timer again.
-    this.#isWatching = true;
+    this.#isOver = true;
     this.#options.wheel.cancel(this);
     this.#silence?.abort();
   }
@@ -107,7 +110,8 @@ export class SilenceWatch extends WheelTimer {
     if (this.#pingedAfter === received) return this.#begin();
     // A call that has timed out still counts: otherwise calls with short timeouts would never find the silence.
     const isOwed = this.#calledAfter === received;
-    const due = Math.max(heardAt, this.#calledAt) + QUIET + this.#options.keepalive.fastest;
+    const quiet = Math.max(QUIET, (heardAt - this.#calledAt) * SHARE_OF_WAIT);
+    const due = Math.max(heardAt, this.#calledAt) + quiet + this.#options.keepalive.fastest;
     const now = clock.now();
     if (now < due && (isOwed || outgoing.size > 0)) return this.#checkAt(due);
     if (!isOwed && !outgoing.awaitsResponse) {
@@ -124,6 +128,7 @@ export class SilenceWatch extends WheelTimer {
   }
 
   #checkAt(time: number): void {
+    if (this.#isOver) return;
     this.#isWatching = true;
     this.#options.wheel.set(this, time);
   }

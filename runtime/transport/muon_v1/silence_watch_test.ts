@@ -61,6 +61,17 @@ test("a call that waits costs about a PING a second, and a quiet stream or an id
   assert.deepEqual([await pass(4_000, both), silences], [0, []]);
 });
 
+test("the PINGs of a call that takes long become rare, until the next call is made", async () => {
+  const { pair, watch, call, pass, both } = await watched();
+  call();
+  await pair.settle();
+  await pass(64_000, both);
+  assert.ok(await pass(14_000, both) <= 5);
+  call();
+  await pass(QUIET + ANSWER + 50);
+  assert.equal(watch.isSilent, true);
+});
+
 test("a silence holds new calls back, and any message ends it", async () => {
   const { pair, watch, silences, call, pass } = await watched();
   const held: Uint8Array[] = [];
