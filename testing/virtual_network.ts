@@ -76,11 +76,12 @@ export class VirtualNetwork {
       closed: () => close?.(),
       onUnserved: options.onUnserved,
     });
-    const { system, limits, report = () => {} } = options;
+    const { system, limits, connectionTimes, report = () => {} } = options;
     host.http2 = system &&
       new Http2Server({
         ...system,
         limits,
+        connectionTimes,
         report,
         mounts: host.mounts,
         secure: tls !== undefined,

@@ -23,6 +23,7 @@ import { isBunBefore } from "../node/old_bun.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
 import { bun } from "./api.ts";
 import { dialBun } from "./dial.ts";
+import { AvoidedOrigins } from "./avoided_origins.ts";
 import { serveBun } from "./host.ts";
 
 export type { SystemOptions } from "../node/machine.ts";
@@ -47,6 +48,7 @@ const STDERR = 2;
 export function createSystem(options: SystemOptions = {}): System {
   const clock = options.clock ?? machineClock;
   const terminal = isTerminal() || hasParentTerminal((name) => process.env[name]);
+  const avoided = new AvoidedOrigins(clock);
   return machineSystem({
     runtime: "bun",
     version: bun.version,
@@ -72,9 +74,12 @@ export function createSystem(options: SystemOptions = {}): System {
         ...(hasProxy ? { proxy: false } : {}),
         ...(tls.ca === undefined && tls.cert === undefined ? {} : { tls: { ...tls } }),
       };
-      if (Object.keys(extra).length === 0) return (input, init) => fetch(input, init);
-      return (input, init) => fetch(input, { ...init, ...extra });
+      const hasExtra = Object.keys(extra).length > 0;
+      const other = lazyFetch(tls, { background: false });
+      return (input, init) =>
+        avoided.has(input) ? other(input, init) : fetch(input, hasExtra ? { ...init, ...extra } : init);
     },
+    dropIdleConnections: (url) => avoided.add(url),
     // The limit of Bun's `fetch` is for the whole process, and does not apply to `node:http`.
     separateFetchWith: (tls, sockets) => lazyFetch(tls, { sockets }),
   }, options);

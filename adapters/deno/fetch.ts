@@ -30,6 +30,11 @@ export function fetchWithDeno({ ca, cert, key }: DialTlsOptions): typeof globalT
   return fetch;
 }
 
+/** Lets all further requests open new connections. Deno cannot close only those to one origin. */
+export function dropIdleConnections(): void {
+  for (const pool of pools.values()) pool.renew();
+}
+
 /** An HTTP client and its connections. */
 class Pool {
   readonly #options: Deno.CreateHttpClientOptions;
@@ -57,12 +62,15 @@ class Pool {
     } catch (error) {
       // A server that restarts closes its idle connections, too. Each of them would fail one or two more requests, as
       // Deno retries on the next one. So use a new client. Requests in flight on the old one continue.
-      if (client === this.#client && wasLost(error)) {
-        this.#client = undefined;
-        client.close();
-      }
+      if (client === this.#client && wasLost(error)) this.renew();
       throw error;
     }
+  }
+
+  /** Gives up the client. The next request creates another. */
+  renew(): void {
+    this.#client?.close();
+    this.#client = undefined;
   }
 }
 

@@ -12,7 +12,7 @@ import { ignoresHangup, machineSystem, OWN_STATUS, type SystemOptions } from "..
 import { outputWriter } from "../node/output_writer.ts";
 import { endOfTurn } from "../node/event_loop.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
-import { fetchWithDeno } from "./fetch.ts";
+import { dropIdleConnections, fetchWithDeno } from "./fetch.ts";
 import { denoFiles } from "./files.ts";
 import { serveDeno } from "./host.ts";
 import { prepareWs } from "./ws_package.ts";
@@ -68,6 +68,7 @@ export function createSystem(options: SystemOptions = {}): System {
       return (await import("../node/dial.ts")).dialWs(url, dial);
     },
     fetchWith: fetchWithDeno,
+    dropIdleConnections,
     openDenoKv: async (address) => (await import("./kv.ts")).openDenoKv(address),
   }, options);
 }

@@ -43,6 +43,7 @@ export type Own =
     | "dialWebSocket"
     | "fetchWith"
     | "separateFetchWith"
+    | "dropIdleConnections"
     | "openDenoKv"
   >
   & {

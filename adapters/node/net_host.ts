@@ -15,6 +15,7 @@ import { loadOnce } from "../../runtime/util/async.ts";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
 import { type Clock, sleep, type Timer } from "../../runtime/system/clock.ts";
+import { renewalAge } from "../../runtime/system/connection_times.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
 import {
   type AnswerProtocol,
@@ -48,6 +49,8 @@ import {
 } from "./http_fast_path/fast_path.ts";
 import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
+import { machineRandom } from "./random.ts";
+import { probeWithTcp } from "./tcp_keepalive.ts";
 import { watchSlowClients } from "./slow_clients.ts";
 import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
 import { type Handshake, ignoringH2c, serveUpgrade, writeRefusal } from "./upgrade.ts";
@@ -154,6 +157,7 @@ class NetHost implements Host {
   addresses: readonly string[] = [];
   readonly #options: HostOptions;
   readonly #clock: Clock;
+  readonly #random = machineRandom();
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
   #http: HttpServer | undefined;
@@ -182,10 +186,12 @@ class NetHost implements Host {
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved, raw: true });
     const draining = () => this.#draining;
     const leaving = () => this.#leaving;
-    const { limits, tls } = options;
+    const { limits, connectionTimes, tls } = options;
     this.#http2 = new NetHttp2({
       clock,
       limits,
+      connectionTimes,
+      random: this.#random,
       secure: tls !== undefined,
       mounts: this.#mounts,
       report: this.#report,
@@ -299,6 +305,7 @@ class NetHost implements Host {
       quiet: (KEEP_ALIVE - FIRST_REQUEST) / SWEEP,
       requests: 0,
       served: 0,
+      aged: false,
       message: undefined,
       fastPath: undefined,
       detached: false,
@@ -337,6 +344,11 @@ class NetHost implements Host {
   }
 
   #serve(connection: Connection): void {
+    const age = this.#options.connectionTimes?.maxConnectionAge;
+    if (age !== undefined) {
+      const timer = this.#clock.after(renewalAge(age, this.#random), () => connection.aged = true);
+      connection.socket.once("close", () => timer.cancel());
+    }
     if (process.versions.bun !== undefined) writeHeadsAsBytes(connection.socket);
     else if (this.#options.tls !== undefined && process.versions.deno !== undefined) {
       writeBytes(connection.socket);
@@ -371,8 +383,8 @@ class NetHost implements Host {
     });
     dropEqualRepeats(message);
     const head = headOf(message);
-    // The server closes connections only while it stops. Otherwise that is up to the client.
-    if (this.#draining || this.#leaving) response.shouldKeepAlive = false;
+    // The server closes connections only while it stops, or at their maximum age. Otherwise that is up to the client.
+    if (this.#draining || this.#leaving || connection.aged) response.shouldKeepAlive = false;
     if (this.#draining) return sendRefusal(draining(head), response);
     const protocol = this.#mounts.http(head);
     if (protocol === undefined) return sendRefusal(this.#mounts.notFound(head), response);
@@ -458,10 +470,16 @@ class NetHost implements Host {
     });
   }
 
-  /** Closes connections that have been idle for too long, or whose request has not arrived completely. */
+  /**
+   * Closes connections that have been idle for too long, or whose request has not arrived completely. Lets the system
+   * check the clients of running requests, such as streams.
+   */
   #sweep(): void {
     for (const connection of this.#connections.values()) {
       if (!isBusy(connection) && ++connection.quiet > KEEP_ALIVE / SWEEP) connection.socket.destroy();
+      if (isBusy(connection) && !connection.detached) {
+        probeWithTcp(connection.socket, this.#options.connectionTimes);
+      }
     }
   }
 

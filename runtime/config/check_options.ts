@@ -12,12 +12,13 @@ import { textOf, valueText } from "../model/errors.ts";
 import { interceptorsProblem } from "../model/interceptor.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../system/log.ts";
 import { isNamespace, NAMESPACE_RULE } from "../system/namespace.ts";
+import { connectionTimesOf } from "../system/connection_times.ts";
 import { checkNames, limitsOf } from "../model/policy.ts";
 import { fixedPolicy, isProvider } from "../model/policy_provider.ts";
 import { usesProblem } from "../model/resource.ts";
 import { ejectionOf } from "../selector/ejection.ts";
 import { subsetOf } from "../selector/subset.ts";
-import { MAX_DURATION } from "./flag_values.ts";
+import { MAX_DURATION, SHORTEST_INTERVAL } from "./flag_values.ts";
 import { unknownName } from "../util/suggest.ts";
 import type { MeshOptions, ServiceOptions, ServiceTls } from "./options.ts";
 import { isConfigured, type PluginKind, pluginProblem } from "../plugin/plugin.ts";
@@ -237,7 +238,15 @@ function checkValues(options: MeshOptions, of: string): void {
  *
  * @throws {TypeError | RangeError} If one is invalid. The message names it.
  */
-export function checkMeshOptions({ ejection, subset, tls }: MeshOptions): void {
+export function checkMeshOptions({ ejection, subset, tls, ...options }: MeshOptions): void {
+  for (const [name, time] of Object.entries(connectionTimesOf(options))) {
+    if (time === undefined || typeof time === "number" && time >= SHORTEST_INTERVAL && time <= MAX_DURATION) {
+      continue;
+    }
+    throw new RangeError(
+      `${name} must be from ${SHORTEST_INTERVAL} to ${MAX_DURATION} ms: current value is ${valueText(time)}`,
+    );
+  }
   ejectionOf(ejection);
   subsetOf(subset);
   checkNames(tls, { names: Object.keys(TLS), of: "tls" });

@@ -90,7 +90,15 @@ function isSection(name: string, value: unknown): boolean {
 }
 
 /** Flags for which the format says what a number means: `1_000` in TOML, `0x10` in YAML. */
-const NUMERIC: readonly FlagKind[] = ["number", "count", "positive", "duration", "period", "subset"];
+const NUMERIC: readonly FlagKind[] = [
+  "number",
+  "count",
+  "positive",
+  "duration",
+  "period",
+  "interval",
+  "subset",
+];
 
 function configValues(flag: { readonly kind: FlagKind }, { value, typed, from }: Entry): readonly string[] {
   if (flag.kind === "pairs" && isObject(typed)) {

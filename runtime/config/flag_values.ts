@@ -32,6 +32,7 @@ export type FlagKind =
   | "positive"
   | "duration"
   | "period"
+  | "interval"
   | "pairs"
   | "origins"
   | "filters"
@@ -49,6 +50,9 @@ export function isList(kind: FlagKind): boolean {
 
 /** The longest duration, in ms: timers do not support a longer one. */
 export const MAX_DURATION: number = 2 ** 31 - 1;
+
+/** The shortest duration of the kind `interval`, in ms. */
+export const SHORTEST_INTERVAL = 1_000;
 
 /**
  * Parses a value.
@@ -121,6 +125,11 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
       return duration(value, { from, most: MAX_DURATION });
     case "period":
       return duration(value, { from, most: Infinity });
+    case "interval": {
+      const ms = duration(value, { from, most: MAX_DURATION });
+      if (ms < SHORTEST_INTERVAL) throw wrong(from, "a duration of at least 1s", value);
+      return ms;
+    }
     case "pairs":
       return pairs(values, from);
     case "origins":

@@ -77,6 +77,9 @@ const OPTIONS: Readonly<Record<string, readonly [text: string, option: string, v
   register_interval: ["1m30s", "registerInterval", 90_000],
   stop_timeout: ["500ms", "stopTimeout", 500],
   check_timeout: ["3s", "checkTimeout", 3_000],
+  max_connection_age: ["30m", "maxConnectionAge", 1_800_000],
+  keepalive_time: ["10s", "keepaliveTime", 10_000],
+  keepalive_timeout: ["5s", "keepaliveTimeout", 5_000],
   registry: ["memory", "registry", "memory"],
   registry_address: ["/tmp/x", "registryAddress", "/tmp/x"],
   selector: ["leastconn", "selector", "leastconn"],
@@ -171,7 +174,10 @@ describe("each flag", () => {
 
   test("a variable that may be a program's own setting fails no start, but a wrong flag does", async () => {
     for (
-      const [name, value] of [["auth_scheme", "Basic"], ["check_timeout", "soon"], [
+      const [name, value] of [["auth_scheme", "Basic"], ["check_timeout", "soon"], ["keepalive_time", "0"], [
+        "max_connection_age",
+        "500ms",
+      ], [
         "public_reuse_port",
         "81",
       ]]

@@ -76,7 +76,7 @@ function customFlags(flags: OwnFlags): readonly string[] {
 /** Returns the value without a flag: the one set in code, else muon's default. */
 function valueOf({ sets, kind, initial }: Flag, options: ServiceOptions): unknown {
   const chosen = (options as Readonly<Record<string, unknown>>)[sets];
-  if (typeof chosen === "number" && kind === "duration") return seconds(chosen);
+  if (typeof chosen === "number" && (kind === "duration" || kind === "interval")) return seconds(chosen);
   if (isConfigured(chosen)) return chosen.plugin.name;
   if (typeof chosen === "object" && chosen !== null && "name" in chosen) return chosen.name;
   return ["string", "number", "boolean"].includes(typeof chosen) ? chosen : initial;
@@ -106,6 +106,7 @@ const PLACEHOLDERS: Readonly<Record<Exclude<FlagKind, readonly string[]> | "stri
   positive: "N",
   duration: "TIME",
   period: "TIME",
+  interval: "TIME",
   origins: "ORIGIN",
   pairs: "K=V",
   filters: "FILTER",

@@ -122,6 +122,14 @@ export interface MeshOptions {
   readonly policy?: Partial<CallPolicy> | PolicyProvider;
   /** Limits for calls and messages, such as the largest message. @default {LIMITS} */
   readonly limits?: Partial<Limits>;
+  /**
+   * Time between the pings that check a connection of muon.v1 or gRPC, in ms.
+   *
+   * @default {15_000 with muon.v1; with gRPC, 10_000 to muon, 60_000 to other clients and 300_000 to other servers}
+   */
+  readonly keepaliveTime?: number;
+  /** Time in which the peer must answer such a ping, in ms. @default {30_000 with muon.v1, 20_000 with gRPC} */
+  readonly keepaliveTimeout?: number;
   /** Content type of inputs, if a call sets none. @default {"application/cbor"; "application/json" to Go Micro} */
   readonly contentType?: string;
   /**
@@ -331,6 +339,13 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
   readonly checks?: Readonly<Record<string, () => unknown>>;
   /** How long each readiness check may take, also that of a resource, in ms. @default {1000} */
   readonly checkTimeout?: number;
+  /**
+   * Age at which a caller is sent to a new connection, in ms, plus or minus a tenth. Its open calls and streams continue.
+   * So callers behind a load balancer find new nodes.
+   *
+   * @default {connections have no maximum age}
+   */
+  readonly maxConnectionAge?: number;
   /** Run before the service starts to listen. @default {[]} */
   readonly beforeStart?: Hook | readonly Hook[];
   /** Run when other processes can find the service. @default {[]} */
@@ -372,6 +387,8 @@ export const MESH_OPTIONS: Readonly<Record<keyof MeshOptions, true>> = {
   subset: true,
   policy: true,
   limits: true,
+  keepaliveTime: true,
+  keepaliveTimeout: true,
   contentType: true,
   codecs: true,
   callInterceptors: true,
@@ -423,6 +440,7 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   grpc: true,
   checks: true,
   checkTimeout: true,
+  maxConnectionAge: true,
   beforeStart: true,
   afterStart: true,
   beforeStop: true,

@@ -5,7 +5,7 @@
  */
 
 import type { ByteSocket, HeaderField, HttpStream } from "../system/host.ts";
-import { Http2Connection, type Http2Options } from "./connection.ts";
+import { GOAWAY_DATA, Http2Connection, type Http2Options } from "./connection.ts";
 import { ErrorCode, nameOfCode } from "./errors.ts";
 import { type DecodedField, kindOfList } from "./fields.ts";
 import { MAX_STREAM_ID, Setting } from "./frames.ts";
@@ -27,6 +27,10 @@ export class ClientConnection extends Http2Connection {
   maxHeaders = Infinity;
   /** Whether the server has sent a GOAWAY without an error, after it had accepted a stream. */
   retired = false;
+  /** Whether that GOAWAY says that the connection has its maximum age. */
+  aged = false;
+  /** Whether the server has ended the connection because of too many pings. */
+  pingedTooOften = false;
   readonly #options: ClientConnectionOptions;
   #maxStreams = Infinity;
 
@@ -54,6 +58,11 @@ export class ClientConnection extends Http2Connection {
     this.writer.headers(id, headers, false);
     if (id === MAX_STREAM_ID) this.closeWhenIdle();
     return stream;
+  }
+
+  /** Opens no more streams, and closes the connection after the last one. */
+  leave(): void {
+    this.closeWhenIdle();
   }
 
   onHeaders(id: number, fields: readonly DecodedField[] | undefined, end: boolean): void {
@@ -84,6 +93,8 @@ export class ClientConnection extends Http2Connection {
   onGoAway(lastId: number, code: number, debug: string): void {
     this.floods.spend("GOAWAY frames");
     this.retired = code === ErrorCode.NO_ERROR && Math.min(lastId, this.lastId) > 0;
+    this.aged = this.retired && debug === GOAWAY_DATA.maxAge;
+    this.pingedTooOften = code === ErrorCode.ENHANCE_YOUR_CALM && debug === GOAWAY_DATA.tooManyPings;
     this.closeWhenIdle();
     for (const stream of this.streams.values()) {
       if (stream.id > lastId) stream.abort(ErrorCode.REFUSED_STREAM, "the server closes the connection");

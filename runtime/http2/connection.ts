@@ -7,6 +7,7 @@
  */
 
 import type { Clock, Timer } from "../system/clock.ts";
+import type { ConnectionTimes } from "../system/connection_times.ts";
 import type { ByteSocket } from "../system/host.ts";
 import type { Platform } from "../system/platform.ts";
 import type { Backlog, Holder } from "../util/backlog.ts";
@@ -19,7 +20,7 @@ import { MAX_WINDOW, Setting } from "./frames.ts";
 import { FloodGuard, type Http2Limits } from "./limits.ts";
 import type { Http2Stream, StreamOwner } from "./stream.ts";
 
-/** How often a connection checks whether its peer is silent, in ms. */
+/** How often a connection checks whether its peer is silent, in ms. Short times of keepalive make it more often. */
 export const TICK = 5_000;
 /** Silence after which a peer with open streams gets a ping, in ms. gRPC's servers disconnect clients that ping sooner. */
 const KEEPALIVE = { muon: 10_000, client: 60_000, server: 300_000 };
@@ -38,6 +39,9 @@ const SETTINGS_COST = 50;
  */
 const RENEWAL = 256;
 
+/** Debug data of GOAWAY, as gRPC's libraries send it: the connection has its maximum age, or its client pings too often. */
+export const GOAWAY_DATA = { maxAge: "max_age", tooManyPings: "too_many_pings" } as const;
+
 /** Options of a connection. */
 export interface Http2Options {
   /** Clock for keepalive and floods. */
@@ -46,6 +50,8 @@ export interface Http2Options {
   readonly platform: Pick<Platform, "endOfTurn">;
   /** What the connection may cost. */
   readonly limits: Http2Limits;
+  /** Replace the times of keepalive. @default {none is set} */
+  readonly connectionTimes?: ConnectionTimes | undefined;
   /** Counts the unread bytes of other connections, with which this one shares `maxHeld`. @default {it shares none} */
   readonly backlog?: Backlog | undefined;
   /** Called if a stream's listener throws. The connection then ends with INTERNAL_ERROR. */
@@ -72,6 +78,8 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
   protected lastAccepted = 0;
   /** Highest id that this side has reset. Frames of closed streams up to it may have been in transit. */
   protected lastReset = 0;
+  /** Time between two calls of {@link Http2Connection.tick}, in ms. */
+  protected readonly tickTime: number;
   readonly #socket: ByteSocket;
   readonly #options: Http2Options;
   readonly #reader: FrameReader;
@@ -103,7 +111,9 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     this.flow = new FlowControl(this.writer, limits, options.backlog);
     this.flow.inbound.sources.add(this.#unreadHolders);
     this.flow.outbound.sources.add(() => Array.from(this.streams.values(), (one) => one.unsentHolder()));
-    this.#timer = clock.after(TICK, () => this.tick());
+    const { keepaliveTime = Infinity, keepaliveTimeout = Infinity } = options.connectionTimes ?? {};
+    this.tickTime = Math.min(TICK, keepaliveTime / 4, keepaliveTimeout / 4);
+    this.#timer = clock.after(this.tickTime, () => this.tick());
     socket.listen({
       data: (chunk) => this.receive(chunk),
       drain: () => this.writer.drained(),
@@ -269,18 +279,19 @@ export abstract class Http2Connection implements FrameHandler, StreamOwner {
     if (this.streams.size === 0) this.#options.platform.endOfTurn(() => this.close(ErrorCode.NO_ERROR));
   }
 
-  /** Called every {@link TICK} ms until the connection is closed. */
+  /** Called every {@link Http2Connection.tickTime} ms until the connection is closed. */
   protected tick(): void {
-    const keepalive = this.peerIsMuon ? KEEPALIVE.muon : this.isServer ? KEEPALIVE.client : KEEPALIVE.server;
-    this.#timer = this.#options.clock.after(TICK, () => this.tick());
+    const usual = this.peerIsMuon ? KEEPALIVE.muon : this.isServer ? KEEPALIVE.client : KEEPALIVE.server;
+    const { keepaliveTime = usual, keepaliveTimeout = PING_TIMEOUT } = this.#options.connectionTimes ?? {};
+    this.#timer = this.#options.clock.after(this.tickTime, () => this.tick());
     // A call that timed out between two ticks counts, too.
     if (this.streams.size === 0 && this.lastId === this.#lastIdWhenHeard) return;
-    this.#silence += TICK;
-    if (this.#silence > keepalive && this.#pingedAt === undefined) {
+    this.#silence += this.tickTime;
+    if (this.#silence > keepaliveTime && this.#pingedAt === undefined) {
       this.#pingedAt = this.#silence;
       this.writer.ping(new Uint8Array(8), false);
-    } else if (this.#silence - (this.#pingedAt ?? Infinity) >= PING_TIMEOUT) {
-      this.terminate(`the peer did not respond to a ping within ${PING_TIMEOUT} ms`);
+    } else if (this.#silence - (this.#pingedAt ?? Infinity) >= keepaliveTimeout) {
+      this.terminate(`the peer did not respond to a ping within ${keepaliveTimeout} ms`);
     }
   }
 

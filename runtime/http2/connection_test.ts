@@ -267,3 +267,18 @@ test("a server that is not muon gets its first ping after five minutes", async (
   await peer.clock.advance(5_000);
   assert.equal(peer.of(Frame.PING).length, 1);
 });
+
+test("a renewal waits long for its client, but a shutdown during it does not", async () => {
+  const peer = new ScriptedPeer();
+  const connection = new ServerConnection(peer, { ...peer.options(), age: 2_000, serve() {}, closed() {} });
+  peer.write(PREFACE, frame(Frame.SETTINGS, 0, 0));
+  await peer.clock.advance(10_000);
+  peer.write(headers(1));
+  assert.deepEqual([peer.goAways, peer.resets], [[[MAX_STREAM_ID, 0]], []]);
+  const told = connection.goAway();
+  await peer.clock.advance(1_000);
+  assert.deepEqual([peer.goAways.at(-1), connection.accepting], [[1, 0], false]);
+  await told;
+  const data = peer.of(Frame.GOAWAY).map(({ payload }) => new TextDecoder().decode(payload.subarray(8)));
+  assert.deepEqual(data, ["max_age", "", ""]);
+});

@@ -6,9 +6,11 @@
 
 import type { Limits } from "../model/policy.ts";
 import type { Clock } from "../system/clock.ts";
+import { type ConnectionTimes, renewalAge } from "../system/connection_times.ts";
 import type { ByteSocket, Peer } from "../system/host.ts";
 import type { Platform } from "../system/platform.ts";
 import { draining, failed, type ProtocolRouter } from "../system/protocol_router.ts";
+import type { Random } from "../system/random.ts";
 import { ErrorCode } from "./errors.ts";
 import { Http2Exchange, Http2Head } from "./exchange.ts";
 import { http2Limits } from "./limits.ts";
@@ -29,6 +31,10 @@ export interface Http2ServerOptions {
   readonly mounts: ProtocolRouter;
   /** Limits of the process. */
   readonly limits: Limits | undefined;
+  /** Keepalive, and the maximum age of connections. @default {none is set} */
+  readonly connectionTimes?: ConnectionTimes | undefined;
+  /** Varies the age of connections. @default {all have the same} */
+  readonly random?: Random | undefined;
   /** Whether the host refuses new requests. */
   readonly draining: () => boolean;
   /** Whether the connections use TLS. */
@@ -49,11 +55,14 @@ export class Http2Server {
 
   /** Serves a connection. `first`: bytes that the host has already read from it. */
   accept(socket: ByteSocket, peer: Peer, first?: Uint8Array): void {
-    const { clock, platform, limits, report } = this.#options;
+    const { clock, platform, limits, connectionTimes, random, report } = this.#options;
+    const age = connectionTimes?.maxConnectionAge;
     const connection: ServerConnection = new ServerConnection(socket, {
       clock,
       platform,
       limits: http2Limits(limits),
+      connectionTimes,
+      age: age === undefined || random === undefined ? age : renewalAge(age, random),
       report: (error) => report(`the HTTP/2 connection of ${peer.address} failed`, error),
       serve: (stream) => {
         connection.writer.corked = false;

@@ -5,9 +5,10 @@
  */
 
 import type { Timer } from "../system/clock.ts";
+import { mayHaveWaitingCalls, RENEWAL_PAUSE } from "../system/connection_times.ts";
 import type { ByteSocket } from "../system/host.ts";
 import { hasAt, utf8 } from "../util/bytes.ts";
-import { Http2Connection, type Http2Options, TICK } from "./connection.ts";
+import { GOAWAY_DATA, Http2Connection, type Http2Options } from "./connection.ts";
 import { ErrorCode, protocolError } from "./errors.ts";
 import { contentLength, type DecodedField, kindOfList } from "./fields.ts";
 import { MAX_STREAM_ID } from "./frames.ts";
@@ -19,6 +20,8 @@ const IDLE = 900_000;
 const HANDSHAKE = 10_000;
 /** How long a client has to confirm that it has seen GOAWAY, in ms. */
 const CONFIRMATION = 1_000;
+/** The same if the connection is only renewed, so that nothing waits for it. */
+const RENEWAL_CONFIRMATION = 30_000;
 /** How much of a request is ignored after its response, and for how long. Then its stream is reset. */
 const DISCARD = { bytes: 8_388_608, ms: 10_000 };
 const SHUTDOWN_PING = utf8("shutdown");
@@ -27,6 +30,8 @@ const SHUTDOWN_PING = utf8("shutdown");
 export interface ServerConnectionOptions extends Http2Options {
   /** Handles a request. */
   readonly serve: (stream: Http2Stream) => void;
+  /** Age at which the client is sent to a new connection, in ms. @default {none} */
+  readonly age?: number | undefined;
   /** Called once, when the connection is closed. */
   readonly closed: () => void;
 }
@@ -41,10 +46,14 @@ export class ServerConnection extends Http2Connection {
   #greeted = false;
   #shutdown: PromiseWithResolvers<void> | undefined;
   #confirmation: Timer | undefined;
+  #renewal: Timer | undefined;
+  /** The debug data of GOAWAY. */
+  #reason = "";
 
   constructor(socket: ByteSocket, options: ServerConnectionOptions) {
     super(socket, options, "server");
     this.#options = options;
+    if (options.age !== undefined) this.#renewAfter(options.age);
   }
 
   onHeaders(id: number, fields: readonly DecodedField[] | undefined, end: boolean): void {
@@ -130,13 +139,31 @@ export class ServerConnection extends Http2Connection {
    * Source: {@link https://www.rfc-editor.org/rfc/rfc9113#section-6.8 | RFC 9113 §6.8}.
    */
   async goAway(): Promise<void> {
-    if (this.#shutdown === undefined && this.accepting) {
-      this.#shutdown = Promise.withResolvers();
-      this.writer.goAway(MAX_STREAM_ID, ErrorCode.NO_ERROR);
-      this.writer.ping(SHUTDOWN_PING, false);
-      this.#confirmation = this.#options.clock.after(CONFIRMATION, () => this.#stopAccepting());
-    }
+    // A shutdown does not wait as long as a renewal that has begun.
+    const renews = this.#reason === GOAWAY_DATA.maxAge;
+    this.#reason = "";
+    if (this.accepting && (this.#shutdown === undefined || renews)) this.#announce(CONFIRMATION);
     await this.#shutdown?.promise;
+  }
+
+  #renewAfter(ms: number): void {
+    this.#renewal = this.#options.clock.after(ms, () => {
+      if (this.#shutdown !== undefined) return;
+      if (mayHaveWaitingCalls(this.streams.size, this.limits.maxStreams)) {
+        return this.#renewAfter(RENEWAL_PAUSE);
+      }
+      this.#reason = GOAWAY_DATA.maxAge;
+      this.#announce(RENEWAL_CONFIRMATION);
+    });
+  }
+
+  /** Sends the GOAWAY that refuses no stream. The client has so many ms to confirm it. */
+  #announce(confirmation: number): void {
+    this.#shutdown ??= Promise.withResolvers();
+    this.writer.goAway(MAX_STREAM_ID, ErrorCode.NO_ERROR, this.#reason);
+    this.writer.ping(SHUTDOWN_PING, false);
+    this.#confirmation?.cancel();
+    this.#confirmation = this.#options.clock.after(confirmation, () => this.#stopAccepting());
   }
 
   override onPing(payload: Uint8Array, ack: boolean): void {
@@ -148,18 +175,19 @@ export class ServerConnection extends Http2Connection {
 
   #stopAccepting(): void {
     if (!this.accepting) return;
-    this.writer.goAway(this.lastAccepted, ErrorCode.NO_ERROR);
+    this.writer.goAway(this.lastAccepted, ErrorCode.NO_ERROR, this.#reason);
     this.closeWhenIdle();
     this.#shutdown?.resolve();
   }
 
   protected override tick(): void {
     super.tick();
-    if (this.streams.size === 0 && (this.#patience -= TICK) <= 0) void this.goAway();
+    if (this.streams.size === 0 && (this.#patience -= this.tickTime) <= 0) void this.goAway();
   }
 
   protected onClose(): void {
     this.#confirmation?.cancel();
+    this.#renewal?.cancel();
     this.#shutdown?.resolve();
     this.#options.closed();
   }

@@ -51,7 +51,15 @@ export type PartContext =
   & Partial<
     Pick<
       PluginContext,
-      "registry" | "advertised" | "codecs" | "chosen" | "caller" | "namespace" | "resources" | "service"
+      | "registry"
+      | "advertised"
+      | "codecs"
+      | "chosen"
+      | "caller"
+      | "namespace"
+      | "resources"
+      | "service"
+      | "connectionTimes"
     >
   >
   & {

@@ -7,6 +7,7 @@
 import type { Codec } from "../codec/codec.ts";
 import type { MeshOptions } from "../config/options.ts";
 import { Origins } from "../config/setting_source.ts";
+import { connectionTimesOf } from "../system/connection_times.ts";
 import { type Limits, limitsOf } from "../model/policy.ts";
 import {
   type Advertised,
@@ -88,6 +89,7 @@ export class PartFactory {
         namespace: this.#options.namespace,
         tls: this.#options.tls,
         limits: this.limits,
+        connectionTimes: connectionTimesOf(this.#options),
         registry: this.#registry,
         ...(advertised === undefined ? {} : { advertised }),
         codecs: this.#codecs,

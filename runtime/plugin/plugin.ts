@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ConnectionTimes } from "../system/connection_times.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import type { Codec } from "../codec/codec.ts";
 import type { Caller } from "../model/context.ts";
@@ -70,6 +71,8 @@ export interface PluginContext<F extends OwnFlags = OwnFlags, K extends PluginKi
   readonly tls: DialTlsOptions | undefined;
   /** The largest messages and metadata that this process accepts. */
   readonly limits: Limits;
+  /** The settings for keepalive and for the age of connections. @default {none is set} */
+  readonly connectionTimes?: ConnectionTimes | undefined;
   /** The registry that the process uses; `undefined` for a registry plugin. */
   readonly registry: K extends "registry" ? undefined : Registry;
   /** Calls services, without interceptors, for the kinds `kv`, `db` and `auth`; `undefined` for the others. */

@@ -7,6 +7,7 @@
 import { MuonError } from "../model/errors.ts";
 import type { Host, Protocol } from "../system/host.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
+import { connectionTimesOf } from "../system/connection_times.ts";
 import { LIMITS, limitsOf } from "../model/policy.ts";
 import type { CallHandler, Listener, ServedProtocol } from "../transport/transport.ts";
 import { advertisedAddress } from "../config/address.ts";
@@ -150,6 +151,7 @@ export class Ports {
           log,
           routes: this.#publicProtocols(declared, app),
           limits: limitsOf(options.limits),
+          connectionTimes: connectionTimesOf(options),
         });
         this.#public = await until(signal, serve, dispose);
         own(this.#public);
@@ -159,6 +161,7 @@ export class Ports {
         started: this.#started.promise,
         http2: http2.length > 0,
         limits: limitsOf(options.limits),
+        connectionTimes: connectionTimesOf(options),
         maxMessage: Math.max(LIMITS.maxMessage, ...mounted.map((protocol) => protocol.maxMessage ?? 0)),
         report: (message, error) => log.error(message, { error }),
         onUnserved: notFoundLogger(log),

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ConnectionTimes } from "../system/connection_times.ts";
 import type { Limits } from "../model/policy.ts";
 import type { Host, Protocol, TlsOptions } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
@@ -59,8 +60,9 @@ export function publicPort(
 /** Listens on the public port. */
 export async function servePublic(
   { tls, ...address }: PublicPort,
-  { platform, log, routes, limits }: {
+  { platform, log, routes, limits, connectionTimes }: {
     readonly limits: Limits;
+    readonly connectionTimes?: ConnectionTimes;
     readonly platform: Platform;
     readonly log: Logger;
     readonly routes: readonly Protocol[];
@@ -73,6 +75,7 @@ export async function servePublic(
       upgrades: routes.some(({ upgrade }) => upgrade !== undefined),
       maxMessage: limits.maxMessage,
       limits,
+      connectionTimes,
       report: (message, error) => log.error(message, { error }),
       onUnserved: notFoundLogger(log),
       ...(tls === undefined ? {} : { tls }),

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ConnectionTimes } from "./connection_times.ts";
 import type { Limits } from "../model/policy.ts";
 import type { MuonError } from "../model/errors.ts";
 
@@ -298,6 +299,8 @@ export interface HostOptions {
   readonly exposed?: boolean;
   /** Limits for HTTP/2 connections, and those of {@link HostOptions.exposed}. @default {LIMITS} */
   readonly limits?: Limits;
+  /** Keepalive and the maximum age of connections of HTTP/1.1 and HTTP/2. @default {none is set} */
+  readonly connectionTimes?: ConnectionTimes | undefined;
   /** Called with errors that no client receives. @default {they are written to stderr} */
   readonly report?: (message: string, error: unknown) => void;
   /** Called for each request that no protocol matches. The response is 404. @default {nothing happens} */

@@ -400,6 +400,11 @@ export interface Platform {
    * runtime whose `fetch` lets requests wait for each other needs it. @default {none}
    */
   separateFetchWith?(tls: PeerTlsOptions, sockets: number): typeof globalThis.fetch;
+  /**
+   * Makes {@link fetchWith} use none of the connections that it now keeps to a URL's origin, because they may be lost.
+   * Running requests continue. A `fetch` that does so itself after an aborted request does not need it. @default {none}
+   */
+  dropIdleConnections?(url: string): void;
 }
 
 /** The external dependencies of muon. They are passed in, so that tests can replace them. */

@@ -63,6 +63,7 @@ export class Deployment implements AsyncDisposable {
   readonly nodes: Node[] = [];
   registryHost!: Host;
   callerHost!: Host;
+  callerProcess!: Spawned;
   caller!: Remote<Caller>;
   readonly #layout: Layout;
   readonly #variant: Variant;
@@ -96,9 +97,10 @@ export class Deployment implements AsyncDisposable {
     this.callerHost = await this.lan.add(HOST_NUMBER.caller);
     if (this.#variant.library === "muon") this.#registry = await this.#startRegistry(hosts);
     for (const host of hosts) this.nodes.push(await this.serve(host));
-    this.caller = remote(this.#spawn("caller", this.callerHost, {
+    this.callerProcess = this.#spawn("caller", this.callerHost, {
       SHOP_NODES: hosts.map(({ address }) => `${address}:${PORT}`).join(),
-    }));
+    });
+    this.caller = remote(this.callerProcess);
     await (cold ? this.caller.discover(nodes) : this.caller.connect(nodes));
   }
 

@@ -188,6 +188,7 @@ export const ROWS: readonly Row[] = [
     nodes: 1,
     link: { rtt: 20 },
     cold: true,
+    settings: { MUON_KEEPALIVE_TIME: "10s", MUON_KEEPALIVE_TIMEOUT: "5s" },
     goal: { known: 11 },
     async run({ caller, callerHost, lan, nodes }) {
       const reading = caller.read({ count: 2, bytes: 1, pause: 300_000 });

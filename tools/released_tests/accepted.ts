@@ -81,6 +81,14 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
   },
 ];
 
+const KEEPALIVE_FLAGS = [
+  "  --keepalive_time TIME           Time between pings on a connection (default: the protocol's)",
+  "  --keepalive_timeout TIME        Time for the answer to a ping (default: the protocol's)",
+];
+/** What the release prints for `muon help flags --json`. */
+const FLAGS_AS_JSON =
+  '{"text":"Flags of muon; each is a variable, too: --server_name is MUON_SERVER_NAME or MICRO_SERVER_NAME.\\nA flag beats MUON_*, then come MICRO_*, the file of --config_file, and code. - and _ are alike.\\nOnly a flag beats a registry, broker, transport or selector that code passes as an object or plugin.\\nA duration is 500ms, 5s, 1m30s; a bare number is seconds.\\n  --namespace NAME                Keeps services, topics and data apart from others (default: none)\\n  --registry TEXT                 Registry: file, consul, denokv, dns, etcd, gossip, kubernetes, mdns, muon, nats, zookeeper, memory (default: file)\\n  --registry_address TEXT         Where it is: file\'s directory, denokv\'s file or URL\\n  --selector TEXT                 Strategy: random, roundrobin, leastconn, p2c (default: random)\\n  --selector_ejection WHEN        Leave out nodes that fail: FAILURES[:TIME[:LONGEST]], off (default: 3:5s:60s)\\n  --selector_subset N             Nodes of each service to call while they are not busy, or off: all (default: 20)\\n  --selector_filter FILTER        Nodes to call: version=, label:KEY=, address=, endpoint; may be repeated\\n  --selector_weight WEIGHT        How much nodes get: label:KEY=VALUE:SHARE, own; may be repeated\\n  --broker TEXT                   Broker: sqlite, http, jetstream, nats, nsq, googlepubsub, kafka, postgres, rabbitmq, redis, memory (default: sqlite)\\n  --broker_address TEXT           Where its server is, if it has one\\n  --transport TEXT                Transport: grpc, http, mucp, nats, rabbitmq, ws, memory (default: ws)\\n  --transport_address TEXT        Where its server is, if it has one\\n  --client_request_timeout TIME   Time for a call, retries included (default: 5s)\\n  --client_retries N              Tries after the first (default: 2)\\n  --wait_for NAME                 Services to wait for before it starts; may be repeated\\n  --wait_timeout TIME             How long to wait for them (default: 30s)\\n  --client_pool_size N            No effect\\n  --client_pool_ttl TIME          No effect\\n  --client TEXT                   No effect\\n  --tls_cert_file TEXT            File: certificate chain, PEM\\n  --tls_key_file TEXT             File: its key, PEM\\n  --tls_ca_file TEXT              File: authorities for the nodes that are called, PEM (default: the system\'s)\\n  --log_level debug|info|warn|error Least that is written (default: info)\\n  --log_format text|json          How it is written (default: text on a terminal, else json)\\n  --log_file TEXT                 File to append it to, as JSON lines (default: stderr)\\n  --kv TEXT                       Store of keys and values: URL, as redis://10.0.0.2:6379\\n  --db TEXT                       Store that can be searched: URL\\n  --auth TEXT                     Issuer of tokens: URL of an OpenID provider (default: store:)\\n  --auth_audience TEXT            Audience that tokens must have (default: muon)\\n  --auth_audience_claims TEXT     Claims that may hold the audience, as aud,client_id (default: aud)\\n  --auth_scope_claims TEXT        Claims whose values are scopes, as scp,roles (default: scope, else scp)\\n  --auth_issuer TEXT              Issuers that tokens may name, if not the URL of --auth\\n  --auth_expired_streams end|keep Open streams whose token has expired (default: keep)\\n  --auth_scheme TEXT              Scheme that tokens may have besides Bearer, as Token\\n  --auth_id TEXT                  Account of this process; its secret is MUON_AUTH_SECRET\\n  --event_credentials drop|keep   Tokens and cookies in events that are published (default: drop)\\n  --setting K=V                   key=value for a resource; may be repeated\\n  --config_file TEXT              JSON, YAML or TOML file of flags and settings; may be repeated\\n  --help, -h                      Show this and end\\n\\nFor services that this machine cannot reach:\\n  --proxy_address TEXT  Run the command at this muon sidecar: host:port or URL\\n  --proxy_token TEXT    The token of that sidecar\\n"}';
+
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [
   {
@@ -107,5 +115,21 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     ],
     kind: "text of a message",
     reason: EDITION_ADVICE,
+  },
+  {
+    file: "help.txt",
+    line: 769,
+    was: "  --wait_timeout TIME             How long to wait for them (default: 30s)",
+    now: ["  --wait_timeout TIME             How long to wait for them (default: 30s)", ...KEEPALIVE_FLAGS],
+    kind: "text of a message",
+    reason: "The help names further flags.",
+  },
+  {
+    file: "help.txt",
+    line: 810,
+    was: FLAGS_AS_JSON,
+    now: [FLAGS_AS_JSON.replace("  --client_pool_size", `${KEEPALIVE_FLAGS.join("\\n")}\\n$&`)],
+    kind: "text of a message",
+    reason: "The help names further flags.",
   },
 ];

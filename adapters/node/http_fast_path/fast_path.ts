@@ -53,6 +53,8 @@ export interface FastPathConnection {
   quiet: number;
   /** Counts the requests. */
   served: number;
+  /** Whether it has its maximum age, so that its next response is the last one. @default {false} */
+  aged?: boolean;
 }
 
 /** A connection on the fast path. */
@@ -150,7 +152,7 @@ class ShortRequestReader implements FastPath {
     let head = `HTTP/1.1 ${status} ${REASONS[status] ?? ""}\r\n`;
     for (const name in headers) head += headerLine(name, headers[name]!);
     if (cookies !== undefined) { for (const cookie of cookies) head += headerLine("set-cookie", cookie); }
-    const last = this.#host.draining || this.#host.leaving === true;
+    const last = this.#host.draining || this.#host.leaving === true || this.#connection.aged === true;
     head += date();
     head += last ? "connection: close\r\n" : this.#host.keeps;
     if (body instanceof ReadableStream) {

@@ -18,6 +18,7 @@ import { untilAborted } from "../../util/async.ts";
 import { toHex } from "../../util/bytes.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
+import { UnansweredCalls } from "../unanswered_calls.ts";
 import { type GrpcContext, ID } from "./context.ts";
 import { MIXED } from "../../model/trace.ts";
 import { TRACE_SEED } from "./headers.ts";
@@ -44,6 +45,11 @@ export class GrpcConnection implements Connection, CallCarrier {
   readonly #waiting = new Set<OutboundCall>();
   readonly #ready = new LazyPromise<void>();
   readonly #closed = new LazyPromise<MuonError | undefined>();
+  readonly #unanswered = new UnansweredCalls();
+  /** The time between pings that the user has set, in ms. */
+  readonly #keepaliveTime: number | undefined;
+  /** Whether new calls use another connection, because nothing has arrived on this one. */
+  #silent = false;
   #handshake: Timer | undefined;
   /** Exists once the connection drains. */
   #idle: LazyPromise<void> | undefined;
@@ -57,7 +63,9 @@ export class GrpcConnection implements Connection, CallCarrier {
       readonly beside?: Connection | undefined;
     },
   ) {
-    const { clock, platform, limits } = this.context = context;
+    const { clock, platform, limits, connectionTimes, slowerPings } = this.context = context;
+    const keepaliveTime = this.#keepaliveTime = slowerPings?.get(node.address) ??
+      connectionTimes?.keepaliveTime;
     this.peer = { address: node.address };
     this.reader = new MessageReader("output", limits.maxMessage);
     this.#requests = new RequestWriter(node, limits.maxMetadata);
@@ -71,6 +79,7 @@ export class GrpcConnection implements Connection, CallCarrier {
       clock,
       platform,
       limits: http2Limits(limits),
+      connectionTimes: { ...connectionTimes, keepaliveTime },
       backlog: beside instanceof GrpcConnection ? beside.#http2.flow.inbound : undefined,
       report: (error) =>
         platform.writeError(`muon: the gRPC connection to ${node.address} failed: ${messageOf(error)}\n`),
@@ -109,9 +118,9 @@ export class GrpcConnection implements Connection, CallCarrier {
     return this.#http2.peerIsMuon;
   }
 
-  /** A muon service sends GOAWAY only when it stops. */
+  /** A muon service sends GOAWAY when it stops, unless it says that the connection has its maximum age. */
   get renewed(): boolean {
-    return this.#http2.retired && !this.peerIsMuon;
+    return this.peerIsMuon ? this.#http2.aged : this.#http2.retired;
   }
 
   get peerStops(): boolean {
@@ -119,7 +128,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   #closing(): MuonError {
-    if (this.renewed) return renewalError(ID);
+    if (this.renewed || this.#silent) return renewalError(ID);
     return new MuonError("unavailable", "the connection accepts no more calls", {
       id: ID,
       notProcessed: true,
@@ -158,6 +167,12 @@ export class GrpcConnection implements Connection, CallCarrier {
     }
   }
 
+  timedOut({ head }: OutboundCall): void {
+    if (!this.#http2.accepting || !this.#unanswered.timedOut(head.timeout, this.context.clock.now())) return;
+    this.#silent = true;
+    this.#http2.leave();
+  }
+
   finished(call: OutboundCall): void {
     if (--this.inflight === 0) {
       this.#socket.hold?.(false);
@@ -173,6 +188,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   #changed(): void {
+    this.#unanswered.heard();
     if (this.#handshake !== undefined && this.#http2.ready) {
       this.#handshake.cancel();
       this.#handshake = undefined;
@@ -206,6 +222,10 @@ export class GrpcConnection implements Connection, CallCarrier {
       const detail = `cannot start HTTP/2 with ${this.peer.address}: ${reason}. ` +
         "Check that it serves gRPC (in muon, --enable_grpc), and whether it needs TLS (grpcs://)";
       this.#ready.reject(new MuonError("unavailable", detail, { ...options, notProcessed: true }));
+    }
+    // As gRPC's own clients do.
+    if (this.#http2.pingedTooOften && this.#keepaliveTime !== undefined) {
+      this.context.slowerPings?.set(this.peer.address, 2 * this.#keepaliveTime);
     }
     this.#startWaiting();
     this.#closed.resolve(reason === undefined ? undefined : new MuonError("unavailable", reason, options));

@@ -10,6 +10,7 @@ import { type Limits, limitsOf } from "../../model/policy.ts";
 import type { Node } from "../../model/record/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { clockInContext } from "../../system/async_context.ts";
+import type { ConnectionTimes } from "../../system/connection_times.ts";
 import type { HttpStream, Peer, RequestHead } from "../../system/host.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
@@ -34,6 +35,8 @@ export interface GrpcOptions {
   readonly system: Pick<System, "clock" | "platform" | "entropy">;
   /** Limits of this process. @default {LIMITS} */
   readonly limits?: Partial<Limits>;
+  /** Keepalive of outgoing connections. The host has that of incoming ones. @default {none is set} */
+  readonly connectionTimes?: ConnectionTimes | undefined;
   /** TLS options for nodes whose record says `secure`. @default {the system's authorities} */
   readonly tls?: DialTlsOptions | undefined;
 }
@@ -50,13 +53,27 @@ export interface GrpcOptions {
  * ```
  */
 export function createGrpcTransport(options: GrpcOptions): Transport {
-  warnOfNames(options, { names: ["system", "limits", "tls"], of: "createGrpcTransport", takesMore: true });
-  const { system, limits: given, tls } = options;
+  warnOfNames(options, {
+    names: ["system", "limits", "connectionTimes", "tls"],
+    of: "createGrpcTransport",
+    takesMore: true,
+  });
+  const { system, limits: given, connectionTimes, tls } = options;
   const { platform, entropy } = system;
   const clock = clockInContext(system);
   const limits = limitsOf(given);
   let shared: GrpcContext | undefined;
-  const context = () => shared ??= { clock, platform, entropy, limits, tls, wheel: new TimerWheel(clock) };
+  const context = () =>
+    shared ??= {
+      clock,
+      platform,
+      entropy,
+      limits,
+      connectionTimes,
+      slowerPings: new Map(),
+      tls,
+      wheel: new TimerWheel(clock),
+    };
   return {
     name: NAME,
     speaks,
@@ -121,8 +138,8 @@ export default definePlugin({
   kind: "transport",
   name: NAME,
   takesAddress: false,
-  async create({ system, limits, tls, chosen }) {
+  async create({ system, limits, connectionTimes, tls, chosen }) {
     if (chosen) await Promise.all([loadClient(), loadServer()]);
-    return createGrpcTransport({ system, limits, tls });
+    return createGrpcTransport({ system, limits, connectionTimes, tls });
   },
 });

@@ -41,6 +41,8 @@ export interface CallCarrier {
   readonly renewed: boolean;
   /** The headers of the last response. */
   lastResponse: ResponseHead | undefined;
+  /** Called before {@link CallCarrier.finished} for a call that was sent, and whose caller waits no longer. */
+  timedOut(call: OutboundCall): void;
   /** Called once for each call, when it is over. */
   finished(call: OutboundCall): void;
 }
@@ -168,6 +170,7 @@ export class OutboundCall extends WheelTimer
   cancel(error?: MuonError): void {
     if (this.#over) return;
     this.#canceled = true;
+    if (error?.status === "deadline_exceeded" && this.#stream !== undefined) this.#carrier.timedOut(this);
     this.#fail(error ?? new MuonError("canceled", "the caller has canceled the call", { id: ID }));
   }
 

@@ -14,6 +14,7 @@ import { headersRefusal } from "../metadata_limit.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
+import { UnansweredCalls } from "../unanswered_calls.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
 import { NAMESPACES, writeMetadata } from "./headers.ts";
 import type { Outbound, OutboundHost } from "./outbound.ts";
@@ -37,6 +38,8 @@ export interface HttpConnectionContext {
   readonly limits: Limits;
   /** Whether `fetch` may retry a request by itself. */
   readonly resends: boolean;
+  /** Makes `fetch` open new connections to a URL's origin. @default {it cannot be told to} */
+  readonly dropIdleConnections?: ((url: string) => void) | undefined;
 }
 
 /** After this time without calls, the node has to be dialled again, in ms. */
@@ -50,6 +53,7 @@ export class HttpConnection implements Connection, OutboundHost {
   readonly #context: HttpConnectionContext;
   readonly #base: string;
   readonly #calls = new Set<Outbound>();
+  readonly #unanswered = new UnansweredCalls();
   readonly #closed = new LazyPromise<MuonError | undefined>();
   readonly #idle = new LazyPromise<void>();
   /** Largest message that the server accepts, in bytes; `undefined` if it did not say. */
@@ -105,8 +109,10 @@ export class HttpConnection implements Connection, OutboundHost {
         ...(signal === undefined ? {} : { signal }),
       });
     } catch (error) {
-      if (signal?.aborted) throw signal.reason;
-      throw unreachable(error, { where, notProcessed: true });
+      if (!signal?.aborted) throw unreachable(error, { where, notProcessed: true });
+      // The request may have waited on a lost connection, and the next attempt would take another of them.
+      context.dropIdleConnections?.(base);
+      throw signal.reason;
     }
     if (response.status === 503) {
       const body = await readBody(response, ERROR_BODY);
@@ -210,6 +216,16 @@ export class HttpConnection implements Connection, OutboundHost {
     const error = unreachable(cause, { where: this.where(head), notProcessed: neverConnected(cause) });
     this.#stop(error);
     return error;
+  }
+
+  heard(): void {
+    this.#unanswered.heard();
+  }
+
+  timedOut({ timeout }: RequestHeader): void {
+    if (!this.#accepting || !this.#unanswered.timedOut(timeout, this.clock.now())) return;
+    this.#context.dropIdleConnections?.(this.#base);
+    this.#stop(undefined);
   }
 
   failed(error: MuonError): void {

@@ -88,6 +88,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
   // do so if the body is a stream.
   const resends = options.fetch === undefined && platform.runtime === "deno";
   const separates = options.fetch === undefined && platform.separateFetchWith !== undefined;
+  const dropIdleConnections = (url: string): void => platform.dropIdleConnections?.(url);
   const shared = new RequestRoom(separates ? SHARED_REQUESTS : Infinity);
   return {
     name: "http",
@@ -113,6 +114,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
         clock,
         limits,
         resends,
+        dropIdleConnections: options.fetch === undefined ? dropIdleConnections : undefined,
       };
       const server = { peer: { address: node.address }, base: `${scheme}://${authorityOf(node)}` };
       return node.metadata.protocol === "grpc-web"

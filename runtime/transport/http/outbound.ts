@@ -32,6 +32,10 @@ export interface OutboundHost extends KnownServer {
   refusedSize(size: number): MuonError | undefined;
   /** Returns the error for a request without a response, and stops using this connection. */
   lost(cause: unknown, head: RequestHeader): MuonError;
+  /** Called when a response begins. */
+  heard(): void;
+  /** Called when a caller waits no longer. After several such calls without a response, this connection is not used. */
+  timedOut(head: RequestHeader): void;
   /** Stops using this connection if the server's error says that it is shutting down. */
   failed(error: MuonError): void;
   /** Removes a call that is over. */
@@ -58,6 +62,7 @@ export abstract class Outbound {
   abstract stop(error: MuonError): void;
 
   cancel(error: MuonError): void {
+    if (!this.over && error.status === "deadline_exceeded") this.connection.timedOut(this.head);
     this.stop(error);
   }
 
@@ -75,6 +80,7 @@ export abstract class Outbound {
 
   /** Returns whether the response is one value or a stream. Throws if it is an error, or has another content type. */
   protected async formOf(response: Response): Promise<"plain" | "enveloped"> {
+    this.connection.heard();
     const { status, headers } = response;
     const { protocol, isMuon } = this.connection;
     const given = headers.get("content-type") ?? "";

@@ -105,7 +105,7 @@ export class HttpStream extends Outbound implements ClientStream {
       where: this.connection.where(this.head),
     }),
   ): void {
-    this.stop(error);
+    super.cancel(error);
   }
 
   stop(error: MuonError): void {

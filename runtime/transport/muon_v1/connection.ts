@@ -178,6 +178,11 @@ export class MuonConnection implements Connection {
     return this.#session.open(head, signal);
   }
 
+  /** As {@link Session.announceRenewal}. */
+  announceRenewal(): void {
+    this.#session.announceRenewal();
+  }
+
   /** Refuses a new connection. The peer gets the reason. */
   async turnAway(reason: string): Promise<void> {
     await this.#session.drain({ status: statusNumber("resource_exhausted"), text: reason });

@@ -8,13 +8,15 @@ import { MuonError } from "../../model/errors.ts";
 import type { MessageSocket, Peer } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
 import { clockInContext } from "../../system/async_context.ts";
+import { type ConnectionTimes, renewalAge } from "../../system/connection_times.ts";
 import type { System } from "../../system/platform.ts";
 import { TimerWheel } from "../../util/timer_wheel.ts";
 import type { CallHandler, Connection, DialOptions, IncomingCall } from "../transport.ts";
 import type { IdleContext } from "./idle.ts";
-import { CROWD, HELD_FOR_STRANGERS, type WireOptions, wireOptions } from "./limits.ts";
+import { CROWD, HELD_FOR_STRANGERS, WIRE, type WireOptions, wireOptions } from "./limits.ts";
 import { type ConnectionContext, MuonConnection } from "./connection.ts";
 import type { FindConnection } from "./progress.ts";
+import { Renewal } from "./renewal.ts";
 
 /** Options of a transport over muon.v1. */
 export interface MuonOptions {
@@ -22,6 +24,8 @@ export interface MuonOptions {
   readonly system: System;
   /** Limits for what this process accepts. @default {LIMITS} */
   readonly limits?: Partial<Limits>;
+  /** Keepalive, and the maximum age of the connections that clients open. @default {none is set} */
+  readonly connectionTimes?: ConnectionTimes | undefined;
   /** Further options of muon.v1, mainly for benchmarks. @default {WIRE} */
   readonly wire?: Partial<WireOptions> & {
     /** @deprecated Use `maxConnections`. */
@@ -48,6 +52,8 @@ export class ConnectionFactory {
   readonly #crowded: Readonly<Record<"dialling" | "listening", ConnectionContext>>;
   readonly #idling: IdleContext;
   readonly #watching: TimerWheel;
+  /** Returns the age at which a connection that a client opened is renewed, in ms. */
+  readonly #nextAge: (() => number) | undefined;
   /** Number of open connections that this side opened. */
   #dialled = 0;
   readonly #dialledGone = (): void => void this.#dialled--;
@@ -56,7 +62,17 @@ export class ConnectionFactory {
   constructor(from: MuonOptions) {
     const { platform } = from.system;
     const wire = Object.entries(from.wire ?? {}).filter(([, value]) => value !== undefined);
-    const given = { ...from.limits, maxConnections: from.wire?.maxLinks, ...Object.fromEntries(wire) };
+    const { keepaliveTime, keepaliveTimeout, maxConnectionAge } = from.connectionTimes ?? {};
+    const given = {
+      ...from.limits,
+      maxConnections: from.wire?.maxLinks,
+      ...keepaliveTime !== undefined && { ping: Math.ceil(keepaliveTime), pingTimeout: WIRE.pingTimeout },
+      ...keepaliveTimeout !== undefined && { pingTimeout: Math.ceil(keepaliveTimeout) },
+      ...Object.fromEntries(wire),
+    };
+    this.#nextAge = maxConnectionAge === undefined
+      ? undefined
+      : () => renewalAge(maxConnectionAge, from.system.random);
     this.options = wireOptions(given);
     this.#context = {
       system: from.system,
@@ -107,6 +123,13 @@ export class ConnectionFactory {
   ): MuonConnection {
     const context = others < CROWD.connections ? this.#listening : this.#crowded.listening;
     return new MuonConnection(socket, context, { ...options, dialler: false });
+  }
+
+  /** Renews a connection that a client opened when it has its maximum age, if there is one. */
+  renewLater(connection: MuonConnection): void {
+    if (this.#nextAge === undefined) return;
+    const { maxStreams } = this.options;
+    new Renewal(connection, { ...this.#idling, maxStreams }).start(this.#nextAge());
   }
 }
 
@@ -160,7 +183,10 @@ export class ServerConnections implements AsyncDisposable {
       void connection.turnAway(
         `it has ${maxConnections} connections open, its limit (maxConnections)`,
       );
-    } else this.#onConnection?.(connection);
+    } else {
+      this.#maker.renewLater(connection);
+      this.#onConnection?.(connection);
+    }
   }
 
   /**

@@ -5,6 +5,7 @@
  */
 
 import { givenReason, MuonError, type Status, type Where, withReason } from "../../model/errors.ts";
+import { isRenewal } from "../../model/renewal.ts";
 
 /** Error text for callers of a stream that ends because the service stops. */
 export const STOPPED = "the service stopped before the stream had ended";
@@ -59,6 +60,7 @@ export function abortError(reason: unknown): MuonError {
 
 /** Returns the same error for a call that never ran (`notProcessed`). */
 export function unrun(error: MuonError, where?: Where): MuonError {
+  if (isRenewal(error)) return error.at(where ?? {});
   const copy = new MuonError(error.status, error.detail, {
     id: error.id,
     code: error.code,

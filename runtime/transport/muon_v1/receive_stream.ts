@@ -13,7 +13,7 @@ import { exhausted } from "./errors.ts";
 import { OVERHEAD, type WireOptions } from "./limits.ts";
 import { Reassembly } from "./reassembly.ts";
 import type { Sender } from "./sender.ts";
-import { WindowBudget, WindowGrowth } from "./stream_window.ts";
+import { DISTANT, WindowBudget, WindowGrowth } from "./stream_window.ts";
 
 /**
  * Short stream messages are not copied, so each keeps a whole socket message in memory. When a connection keeps more
@@ -132,8 +132,8 @@ export interface InboxContext {
   readonly clock: Clock;
   /** When the last one arrived, in ms on the steady clock. */
   readonly now: number;
-  /** Round-trip time to the peer, in ms. @default {it is not known} */
-  readonly rtt?: number | undefined;
+  /** Shortest round trip to the peer so far, in ms. @default {0} */
+  readonly fastest?: number;
 }
 
 /** Number of read messages after which they are removed from the queue's array. */
@@ -398,10 +398,10 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   }
 
   #creditFor(read: number): number {
-    const { holdings: { windows }, clock, rtt } = this.#context;
-    if (!windows.isDistant(rtt)) return read;
+    const { holdings: { windows }, clock, fastest: rtt = 0 } = this.#context;
+    if (rtt < DISTANT) return read;
     const now = clock.now();
-    return (this.#growth ??= new WindowGrowth(windows, now)).creditFor(read, now);
+    return (this.#growth ??= new WindowGrowth(windows, now)).creditFor(read, { now, rtt });
   }
 
   #release(bytes: number): void {

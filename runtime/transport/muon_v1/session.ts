@@ -9,6 +9,7 @@ import { toHex } from "../../util/bytes.ts";
 import type { MuonError, Where } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { LIMITS, limitsCaller } from "../../model/policy.ts";
+import { renewalError } from "../../model/renewal.ts";
 import type { Backlog, Holder } from "../../util/backlog.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
@@ -46,6 +47,8 @@ const AWAY = 1001;
 const BROKEN = 1002;
 /** Longest close reason that is sent, in bytes. WebSocket allows 123. */
 const MAX_CLOSE = 120;
+/** As the last id in a GOAWAY, it refuses no call: the connection is renewed, and its node does not stop. */
+const EVERY_CALL = Number.MAX_SAFE_INTEGER;
 const INTERNAL = frames.statusNumber("internal");
 const UNAVAILABLE = frames.statusNumber("unavailable");
 
@@ -227,6 +230,11 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   /** Smoothed round-trip time of PING, in ms; `undefined` before the first PONG. */
   get rtt(): number | undefined {
     return this.#keepalive.rtt;
+  }
+
+  /** As {@link Keepalive.fastest}. */
+  get fastest(): number {
+    return this.#keepalive.fastest;
   }
 
   /** Number of handlers that still run although their call has ended early. */
@@ -487,13 +495,20 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.#greeting?.resolve();
   }
 
+  /** Tells the peer to make its next calls on a new connection. Calls that still arrive are served. */
+  announceRenewal(): void {
+    if (this.#over === undefined && !this.leaving) this.sender.goaway(EVERY_CALL, 0, "renews the connection");
+  }
+
   /** Handles the peer's GOAWAY. */
   onGoaway(reader: Reader): void {
     const last = reader.varint();
     const status = reader.byte();
     const text = reader.text(Infinity, "a reason");
     this.#farewell = { text, orderly: status === 0 };
-    const error = unavailable(`the peer ${this.peer.address} takes no more calls: ${text}`);
+    const error = last === EVERY_CALL
+      ? renewalError("muon.wire")
+      : unavailable(`the peer ${this.peer.address} takes no more calls: ${text}`);
     this.#outgoing?.refuse(error, last);
   }
 

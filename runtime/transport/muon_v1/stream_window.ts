@@ -21,19 +21,10 @@ const SHARE_OF_HELD = 1 / 16;
 export class WindowBudget {
   /** Bytes that they may still grow by. */
   left: number;
-  /** The shortest round trip that was seen, in ms. Longer ones include queues, which a larger window would prolong. */
-  rtt = Infinity;
 
   /** Only the default window grows: one that the user has set is fixed. */
   constructor({ window, held }: Partial<Pick<WireOptions, "window">> & Pick<WireOptions, "held">) {
     this.left = window === LIMITS.window ? Math.floor(held * SHARE_OF_HELD) : 0;
-  }
-
-  /** Takes the connection's current round-trip time, if it is known. Returns whether windows may change. */
-  isDistant(rtt: number | undefined): boolean {
-    if (rtt === undefined) return false;
-    this.rtt = Math.min(this.rtt, rtt);
-    return this.rtt >= DISTANT;
   }
 }
 
@@ -50,11 +41,15 @@ export class WindowGrowth {
     this.#since = now;
   }
 
-  /** Returns the credit for bytes that were read: more if the window grows, and less if it shrinks. */
-  creditFor(read: number, now: number): number {
+  /**
+   * Returns the credit for bytes that were read: more if the window grows, and less if it shrinks.
+   *
+   * @param times `rtt`: the shortest round trip so far. Longer ones include queues, which a larger window would prolong.
+   */
+  creditFor(read: number, { now, rtt }: { readonly now: number; readonly rtt: number }): number {
     const budget = this.#budget;
     const window = LIMITS.window + this.bytes;
-    const roundTrips = (now - this.#since) / budget.rtt;
+    const roundTrips = (now - this.#since) / rtt;
     let change = roundTrips > ROUND_TRIPS.shrinks ? -Math.min(read, this.bytes) : 0;
     this.#read += read;
     if (this.#read >= window) {

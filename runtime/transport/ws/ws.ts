@@ -59,6 +59,7 @@ export function createWsTransport(options: WsOptions): Transport {
     names: [
       "limits",
       "wire",
+      "connectionTimes",
       "node",
       "agent",
       "onConnection",
@@ -139,10 +140,11 @@ export default definePlugin({
   kind: "transport",
   name: "ws",
   takesAddress: false,
-  create: ({ system, limits, tls, advertised }) =>
+  create: ({ system, limits, connectionTimes, tls, advertised }) =>
     createWsTransport({
       system,
       limits,
+      connectionTimes,
       tls,
       cors: advertised.cors,
       advertised: () => advertised.address(),

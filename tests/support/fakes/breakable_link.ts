@@ -16,6 +16,12 @@ export interface BreakableLink {
   freeze(): void;
   /** Passes them on again. */
   thaw(): void;
+  /** Holds back the bytes of the connections that exist now, until `thaw`. New connections work. */
+  forget(): void;
+  /** How many of those connections their client has written to since. */
+  readonly wasted: number;
+  /** The number of open connections. */
+  readonly open: number;
   /** Closes all connections. */
   cut(): void;
   /** Closes all connections, and accepts no more. */
@@ -29,14 +35,19 @@ export async function breakableLink(
 ): Promise<BreakableLink> {
   const sockets = new Set<Socket>();
   let held: (() => void)[] | undefined;
-  const pass = (work: () => void): void => held === undefined ? work() : void held.push(work);
+  /** If there are any, only their bytes are held back. */
+  let forgotten: ReadonlySet<Socket> | undefined;
+  const wasted = new Set<Socket>();
+  const pass = (from: Socket, work: () => void): void =>
+    held === undefined || forgotten?.has(from) === false ? work() : void held.push(work);
   const server = createServer((client) => {
     const upstream = connect(port, "127.0.0.1");
     if (rewrite !== undefined) upstream.on("data", (data: Buffer) => rewrite(data, client.localPort!));
+    client.on("data", () => forgotten?.has(client) && wasted.add(client));
     for (const [from, to] of [[client, upstream], [upstream, client]] as const) {
       sockets.add(from.setNoDelay());
-      from.on("data", (data) => pass(() => to.write(data))).on("error", () => {});
-      from.on("close", () => pass(() => (sockets.delete(from), to.end())));
+      from.on("data", (data) => pass(from, () => to.write(data))).on("error", () => {});
+      from.on("close", () => pass(from, () => (sockets.delete(from), to.end())));
     }
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
@@ -45,7 +56,17 @@ export async function breakableLink(
     freeze: () => void (held ??= []),
     thaw() {
       for (const work of held ?? []) work();
-      held = undefined;
+      held = forgotten = undefined;
+    },
+    forget() {
+      held ??= [];
+      forgotten = new Set(sockets);
+    },
+    get wasted() {
+      return wasted.size;
+    },
+    get open() {
+      return sockets.size / 2;
     },
     cut: () => sockets.forEach((socket) => socket.destroy()),
     kill() {
