@@ -117,6 +117,7 @@ test("a large input gets the time that a slow link needs for it, until the peer 
     call(new Uint8Array(16_000));
     await pair.settle();
     if (isConfirmed) await pass(15_000, both);
+    call();
     await pass(QUIET + ANSWER);
     const found = examine();
     await pass(time - 50);
