@@ -6,7 +6,7 @@
  */
 
 import type { NearPick, OwnNodes } from "../client/client_core.ts";
-import type { Filter, PickContext } from "../model/selection.ts";
+import type { Decision, Filter, PickContext } from "../model/selection.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Components } from "./components.ts";
 import type { Neighbour, Neighbours } from "./neighbours.ts";
@@ -65,9 +65,27 @@ export class OwnServices implements OwnNodes {
   pick(call: PickContext): NearPick | undefined {
     for (const neighbour of this.#started()) {
       const pick = neighbour.offer(call, this.#options.filters);
-      if (pick !== undefined) return pick;
+      if (pick === undefined) continue;
+      call.explain?.(this.#decision(call, pick));
+      return pick;
     }
     return undefined;
+  }
+
+  #decision({ service, endpoint }: PickContext, { candidate }: NearPick): Decision {
+    const { registry, selector } = this.#options;
+    const { id, address } = candidate.node;
+    return {
+      service,
+      endpoint,
+      registry: registry.name,
+      strategy: "this process",
+      picked: id,
+      known: 0,
+      nodes: [{ id, address, version: candidate.service.version, leftOutBy: "" }],
+      services: [],
+      registryAway: selector.away,
+    };
   }
 
   /** The `createService` of this mesh, and those that could not register in the same registry. */

@@ -41,6 +41,9 @@ test("calls stay in the process without a lookup each, until the registry knows 
   dns.asked = 0;
   for (let n = 0; n < 10; n++) assert.equal(await who(service), "own");
   assert.equal(dns.asked, 0);
+  const decisions = [];
+  await who(service, { explain: ({ known, strategy }) => decisions.push([known, strategy]) });
+  assert.deepEqual(decisions, [[0, "this process"]]);
 
   await cluster.start((other) => other.handle(new Quotes("listed")), {
     address: "127.0.0.2:8080",

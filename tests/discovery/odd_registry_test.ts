@@ -131,15 +131,18 @@ describe("a registry that returns invalid records", () => {
     });
     const { service: one } = service(made, { registry, stopTimeout: 1_000 });
     await one.start();
+    // The service itself would find its own node.
+    const mesh = await connect({ system: made.system, log: made.options.log, registry });
     const ids: string[][] = [];
     for (let i = 0; i < 3; i++) {
       const seen: string[] = [];
       ids.push(seen);
       const explain = ({ nodes }: { nodes: readonly { id: string }[] }) =>
         nodes.forEach(({ id }) => seen.push(id));
-      const call = one.call("greeter", "Greeter.Hello", undefined, { explain });
+      const call = mesh.call("greeter", "Greeter.Hello", undefined, { explain });
       await within(made.clock, Promise.resolve(call)).catch((error) => seen.push(String(error.status)));
     }
+    await within(made.clock, Promise.resolve(mesh[Symbol.asyncDispose]()), 1_000);
     await within(made.clock, one.stop(), 1_000);
     const why = made.lines.filter(({ level }) => level === "warn")
       .map(({ service, version, node, why }) => `${service} ${version} ${node}: ${why}`);

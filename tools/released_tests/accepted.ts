@@ -52,6 +52,13 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "The test expects a warning about the misses that an unread header causes. These calls are now hits.",
   },
   {
+    file: "tests/discovery/odd_registry_test.ts",
+    test: "null is an empty list and an empty map, as in Go",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects that a service cannot call itself while its registry knows no node of it. The call now stays in the process.",
+  },
+  {
     file: "toolkit/cli/commands/check_test.ts",
     test: "events of subscribe() and buckets outside of uses are compared, and --accept passes what it names",
     kind: "text of a message",
