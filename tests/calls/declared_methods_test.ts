@@ -7,6 +7,7 @@ import { once } from "../../os/mod.ts";
 import { DeclaredMethods } from "../../runtime/client/declared_methods.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
+import { AUTHORITY } from "../../runtime/model/record/foreign_nodes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
@@ -294,4 +295,26 @@ test("over HTTP, a node is asked again in the background, and silence keeps what
   assert.deepEqual([await nameAfter(1), await nameAfter(1), connection.asked], ["Old", "Old", 2]);
   respond = declares("New");
   assert.deepEqual([await nameAfter(1_000), await nameAfter(1)], ["Old", "New"]);
+});
+
+test("shared results hold only for their service, address and authority", async () => {
+  const methods = new DeclaredMethods(new VirtualClock(), { shared: new Map() });
+  const ask = (node, service) => methods.of(fakeConnection(declares("A")), node, service);
+  await ask(NODE, "a");
+  assert.equal(ask(NODE, "a").endpoints[0].name, "A");
+  assert.ok(ask(NODE, "b") instanceof Promise);
+  assert.ok(ask({ ...NODE, address: "127.0.0.2:8080" }, "a") instanceof Promise);
+  assert.ok(ask({ ...NODE, metadata: { [AUTHORITY]: "other" } }, "a") instanceof Promise);
+});
+
+test("the question waits for a node that may be busy, and ends if its host is gone", async () => {
+  let [sink, canceled] = [undefined, 0];
+  const cancel = (error) => (canceled++, sink.fail(error));
+  const connection = { isMuon: true, unary: (_head, _body, given) => (sink = given, { cancel }) };
+  const asking = new DeclaredMethods(new VirtualClock()).of(connection, NODE, "a");
+  sink.stranded("unknown");
+  assert.equal(canceled, 0);
+  sink.stranded("gone");
+  assert.equal(canceled, 1);
+  await asking;
 });
