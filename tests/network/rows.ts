@@ -20,6 +20,8 @@ export interface Row extends Layout {
   readonly goal: Goal;
   /** The speed that the benchmark expects, in MB/s. Such a row runs with no other beside it. */
   readonly leastSpeed?: number;
+  /** Whether some ms without CPU would fail a call. No other row starts while such a row runs. @default {false} */
+  readonly needsCpu?: boolean;
   /** Brings about the fault in a running system. */
   run(system: Deployment): Promise<Figures>;
 }
@@ -175,6 +177,7 @@ export const ROWS: readonly Row[] = [
     nodes: 1,
     link: { rtt: 80 },
     cold: true,
+    needsCpu: true,
     goal: { failed: 3 },
     async run({ caller }) {
       const faultAt = Date.now();

@@ -72,8 +72,11 @@ export class Runner {
   run(row: Row, variant: Variant): Promise<Outcome> {
     return this.#running.run(async () => {
       await using system = new Deployment(row, variant);
-      await this.#starting.run(() => system.start());
-      return { figures: await row.run(system), log: system.log };
+      const figures = await this.#starting.run(async () => {
+        await system.start();
+        return row.needsCpu ? await row.run(system) : undefined;
+      }) ?? await row.run(system);
+      return { figures, log: system.log };
     });
   }
 }
