@@ -286,7 +286,10 @@ export class Inbox implements AsyncIterableIterator<Uint8Array, undefined>, Take
   [TAKE](): Uint8Array | typeof NOTHING {
     const head = this.#head;
     const value = this.#queue[head];
-    if (value === undefined) return NOTHING;
+    if (value === undefined) {
+      if (this.#growth !== undefined) this.#growth.readerWaited = true;
+      return NOTHING;
+    }
     const cost = this.#costs[head]!;
     this.#queue[head] = undefined;
     this.#head = head + 1;

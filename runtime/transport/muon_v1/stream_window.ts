@@ -31,6 +31,8 @@ export class WindowBudget {
 /** The bytes by which the default window of one stream has grown. Times are in ms on the steady clock. */
 export class WindowGrowth {
   bytes = 0;
+  /** Whether the reader has found no message since it began with the current window. Otherwise more credit is no use. */
+  readerWaited = false;
   readonly #budget: WindowBudget;
   /** When the reader began with the current window, and how much of it is read. */
   #since: number;
@@ -53,9 +55,12 @@ export class WindowGrowth {
     let change = roundTrips > ROUND_TRIPS.shrinks ? -Math.min(read, this.bytes) : 0;
     this.#read += read;
     if (this.#read >= window) {
-      if (roundTrips < ROUND_TRIPS.grows) change = Math.min(window, LARGEST_WINDOW - window, budget.left);
+      if (this.readerWaited && roundTrips < ROUND_TRIPS.grows) {
+        change = Math.min(window, LARGEST_WINDOW - window, budget.left);
+      }
       this.#since = now;
       this.#read = 0;
+      this.readerWaited = false;
     }
     this.bytes += change;
     budget.left -= change;

@@ -86,6 +86,14 @@ describe("the window of a stream", () => {
     });
   }
 
+  test("stays if the reader never waits, however long the first round trip took", async () => {
+    const link = new Link(400);
+    const stream = await link.open();
+    link.rtt = 2;
+    await link.read(stream, { trips: 50, most: 1 });
+    assert.ok(await link.ahead(stream) <= ITEMS_IN_WINDOW);
+  });
+
   test("grows only by what the other streams of its connection leave", async () => {
     const link = new Link(80, { held: 16 * WIRE.window });
     const first = await link.open();
