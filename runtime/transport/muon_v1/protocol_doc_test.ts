@@ -5,7 +5,7 @@ import { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { Explainer } from "../../../tests/support/explain_muon_v1.ts";
-import { WIRE } from "./limits.ts";
+import { SLACK, WIRE } from "./limits.ts";
 import { hex, TestEnd, TestPair, toHex } from "../../../tests/support/worlds/muon_v1.ts";
 
 interface Example {
@@ -131,4 +131,13 @@ describe("contributing/protocol.md", () => {
       'HEADER 1 metadata={"x-a":"42"}',
     ]);
   });
+});
+
+test("the manual has the limit of a frame", async () => {
+  const page = await readFile(new URL("../../../docs/reference/protocol.md", import.meta.url), "utf8");
+  const [, slack, limit] = /^\| frame: .* \+ (\d+) KiB +\| ([\d,]+) KiB /m.exec(page)!;
+  assert.deepEqual(
+    [Number(slack) * 1_024, Number(limit!.replace(",", "")) * 1_024],
+    [SLACK, WIRE.fragment + WIRE.maxMetadata + SLACK],
+  );
 });
