@@ -9,7 +9,7 @@
  * overload spends no time on orphans.
  *
  * `slices.ts` decides when handlers have the thread, `waiting_calls.ts` which calls are refused, and `pacer.ts` how fast
- * calls start whose work comes after I/O.
+ * calls start whose work comes after I/O. `tuning.ts` has their numbers.
  *
  * @module
  */
@@ -22,16 +22,8 @@ import { type Link, LinkedList } from "../../util/linked_list.ts";
 import { type LoopSample, LoopWatch } from "./loop_watch.ts";
 import { Pacer, type QueuedMethod } from "./pacer.ts";
 import { type SlicedWork, Slices } from "./slices.ts";
+import { BYTES_OF_CALL, MAX_WAITING_BYTES, SWEEP, WATCH } from "./tuning.ts";
 import { endingOf, mayRunLast, type QueuedCall, type WaitingCall, WaitingCalls } from "./waiting_calls.ts";
-
-/** Time between two checks of all waiting calls, in ms. The oldest calls are checked before each slice. */
-const SWEEP = 100;
-/** How long the event loop is watched after a call has arrived, if handlers still run, in ms. */
-export const WATCH = 2_000;
-/** Most memory of the waiting calls, in bytes. */
-export const MAX_WAITING_BYTES: number = 128 * 1_048_576;
-/** What a waiting call counts besides its input, in bytes. */
-export const BYTES_OF_CALL = 2_048;
 
 /** Options of a {@link CallQueue}. */
 export interface CallQueueOptions {
@@ -72,8 +64,8 @@ export class CallQueue implements SlicedWork {
   #isSharing = false;
   /** The lane that was served last. */
   #last: Lane | undefined;
-  /** When a call started that still has the thread; `undefined` if there is none. */
-  #starting: number | undefined;
+  /** Whether a handler has the thread since its start. */
+  #isStarting = false;
   #swept = -Infinity;
   #lastArrival = -Infinity;
   #isClosed = false;
@@ -120,11 +112,10 @@ export class CallQueue implements SlicedWork {
   ended(method: QueuedMethod): void {
     const lane = this.#lanes.get(method);
     if (lane === undefined) return;
+    lane.pacer.ended();
     // Reading the clock is a noticeable part of a quick call.
-    if (this.#starting !== undefined) return lane.pacer.ended(this.#starting);
-    const now = this.#clock.now();
-    lane.pacer.ended(now);
-    this.#watch.ended(lane, now);
+    if (this.#isStarting) return;
+    this.#watch.ended(lane, this.#clock.now());
     this.#slices.wake();
   }
 
@@ -170,13 +161,13 @@ export class CallQueue implements SlicedWork {
     const lane = this.#isSharing ? this.#leastServed(now) : this.#firstOrUrgent(now);
     if (lane === undefined || !lane.pacer.admits(now)) return false;
     this.#last = lane;
-    this.#starting = now;
+    this.#isStarting = true;
     lane.waiting.releaseNext(now);
     return true;
   }
 
   returned(began: number, now: number): void {
-    this.#starting = undefined;
+    this.#isStarting = false;
     this.#watch.excuse(began, now);
     this.#last!.waiting.returned(began, now);
     if (this.#isSharing) this.#last!.served += now - began;
@@ -253,7 +244,7 @@ export class CallQueue implements SlicedWork {
     lane.pacer.review(now, lane.orphans.size);
     if (!lane.pacer.admits(now) || !lane.pacer.isWithinBatch) return false;
     this.#last = lane;
-    this.#starting = now;
+    this.#isStarting = true;
     this.#releaseOrphan(lane, lane.orphans.first!, this.#keeps(lane.orphans.first!.value, now));
     return true;
   }
@@ -289,14 +280,14 @@ export class CallQueue implements SlicedWork {
 
   /** Starts a call outside of a slice. The pacers ignore its time, because they limit only work after I/O. */
   #atOnce(now: number, start: () => void): void {
-    const outer = this.#starting;
-    this.#starting = now;
+    const outer = this.#isStarting;
+    this.#isStarting = true;
     try {
       start();
     } finally {
-      this.#starting = outer;
+      this.#isStarting = outer;
     }
-    if (outer === undefined) this.#watch.excuse(now, this.#clock.now());
+    if (!outer) this.#watch.excuse(now, this.#clock.now());
   }
 
   /** Adapts the pacers. Returns whether the event loop is still of interest. */

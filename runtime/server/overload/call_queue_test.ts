@@ -4,10 +4,16 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { burst, ModelNode, type Plan, type Result, steady } from "../../../tests/support/fakes/event_loop.ts";
 import { seeded } from "../../system/random.ts";
-import { BYTES_OF_CALL, MAX_WAITING_BYTES, WATCH } from "./call_queue.ts";
-import { LOOK } from "./loop_watch.ts";
-import { LONGEST_SLICE, SLICE } from "./slices.ts";
-import { MOST_OVERTAKERS, OVERTAKERS } from "./waiting_calls.ts";
+import {
+  BYTES_OF_CALL,
+  LONGEST_SLICE,
+  LOOK,
+  MAX_WAITING_BYTES,
+  MOST_OVERTAKERS,
+  OVERTAKERS,
+  SLICE,
+  WATCH,
+} from "./tuning.ts";
 
 const timeout = 2_000;
 const PEAK = { until: 10_000, settled: 4_000 };

@@ -6,13 +6,20 @@
  */
 
 import type { Clock, Timer } from "../../system/clock.ts";
-import type { CostSample } from "./thread_cost.ts";
+import { LOOK } from "./tuning.ts";
 
-/** Time between two looks at the event loop, in ms. */
-export const LOOK = 20;
+/** What a method did to the event loop between two looks. All times are in ms. */
+export interface MethodSample {
+  /** How long the method may have blocked the loop. */
+  readonly blocked: number;
+  /** The part of that time which passed between the ends of its handlers. */
+  readonly certain: number;
+  /** How long the loop was not blocked. */
+  readonly idle: number;
+}
 
 /** Returns what a method did to the event loop since the last look. */
-export type LoopSample<Method> = (method: Method) => Pick<CostSample, "blocked" | "certain" | "idle">;
+export type LoopSample<Method> = (method: Method) => MethodSample;
 
 /** The times that passed before the handlers of one method ended, in ms. */
 interface Gaps {

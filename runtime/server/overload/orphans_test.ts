@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { burst, ModelNode, steady } from "../../../tests/support/fakes/event_loop.ts";
-import { BYTES_OF_CALL, MAX_WAITING_BYTES } from "./call_queue.ts";
+import { BYTES_OF_CALL, MAX_WAITING_BYTES } from "./tuning.ts";
 
 const timeout = 2_000;
 const bytes = 4 * 1_048_576 - BYTES_OF_CALL;

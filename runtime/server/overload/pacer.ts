@@ -3,26 +3,23 @@
  *
  * Starting such a handler takes no time, so a node could start thousands at once. Their work would then block the event
  * loop until all their deadlines have passed. If the turns of the loop show that the calls cannot all end in time, they
- * start only as fast as the thread does their work. Handlers that only wait for I/O are never slowed down.
+ * start only as fast as the thread does their work. `thread_cost.ts` says what counts as evidence for that.
  *
  * @module
  */
 
-import { type CostSample, FEWEST_CALLS, GROWTH, LONG_TURN, ThreadCost } from "./thread_cost.ts";
+import type { MethodSample } from "./loop_watch.ts";
+import { ThreadCost } from "./thread_cost.ts";
+import {
+  ASSUMED_TIMEOUT,
+  FIRST_BATCH,
+  GROWTH,
+  PAUSE_AFTER,
+  RECENT,
+  SHARE_OF_TIMEOUT,
+  WORK_AHEAD,
+} from "./tuning.ts";
 import type { WaitingCalls } from "./waiting_calls.ts";
-
-/** How many calls of a method may run before further ones wait for a slice, unless more have run just before. */
-const FIRST_BATCH = 16;
-/** The timeout that is assumed for calls without a deadline, in ms. */
-const ASSUMED_TIMEOUT = 2_000;
-/** Most work that is started in advance, in ms. */
-const WORK_AHEAD = 60;
-/** Most work that is started at once to make up for a long turn, in ms. */
-const CATCH_UP = 100;
-/** Neither of these is more than this share of the calls' timeout. */
-const SHARE_OF_TIMEOUT = 1 / 16;
-/** After a long turn with several running calls, their number grows only slowly until the loop was idle for this share of it. */
-const CAUTION = 1 / 4;
 
 /** A method, as the queue sees it. */
 export interface QueuedMethod {
@@ -36,12 +33,13 @@ export class Pacer {
   readonly #cost = new ThreadCost();
   #timeout = ASSUMED_TIMEOUT;
   #batch = FIRST_BATCH;
-  /** Idle time for which the batch also limits the waiting calls. */
-  #caution = 0;
+  /** The calls that have started in this period and in the one before it, and the age of this period. */
+  readonly #starts = { now: 0, before: 0, age: 0 };
   /** When the thread will have done the work of the calls that have started; `undefined`: calls are not paced. */
   #doneAt: number | undefined;
   // The following fields are for the time since the last sample.
   #running = 0;
+  #started = 0;
   #ended = 0;
   #longestTimeout = 0;
 
@@ -54,12 +52,27 @@ export class Pacer {
    * that nothing can interrupt. So a sudden burst goes through the slices.
    */
   get isWithinBatch(): boolean {
-    return this.#method.inflight < this.#batch;
+    return this.#method.inflight < this.#batch && this.#isWithinGrowth;
+  }
+
+  /** The running calls without those that began long ago, such as idle streams. These do no work that waiting could avoid. */
+  get #recent(): number {
+    return Math.min(this.#method.inflight, this.#starts.now + this.#starts.before);
+  }
+
+  /** The next turn will show whether the method has caused the last one. With all waiting calls, it could take many timeouts. */
+  get #isWithinGrowth(): boolean {
+    const { lastTurn, started } = this.#cost;
+    if (lastTurn === undefined) return true;
+    const limit = Math.max(FIRST_BATCH, GROWTH * lastTurn.calls);
+    return Math.min(this.#recent, started + this.#started) < limit;
   }
 
   /** Whether a waiting call may start. */
   admits(now: number): boolean {
-    if (this.#doneAt === undefined) return this.#caution <= 0 || this.isWithinBatch;
+    if (this.#doneAt === undefined) return this.#isWithinGrowth;
+    // If the turns stay long during this pause, they are other work, and the pacing ends.
+    if (this.#cost.unproven >= PAUSE_AFTER) return false;
     return this.#doneAt - now < Math.min(WORK_AHEAD, this.#timeout * SHARE_OF_TIMEOUT);
   }
 
@@ -70,17 +83,15 @@ export class Pacer {
 
   /** Reports that a handler has started. */
   started(now: number): void {
-    this.#running = Math.max(this.#running, this.#method.inflight);
-    if (this.#doneAt === undefined) return;
-    const earliest = now - Math.min(CATCH_UP, this.#timeout * SHARE_OF_TIMEOUT);
-    this.#doneAt = Math.max(earliest, this.#doneAt) + this.#cost.perCall;
+    this.#started++;
+    this.#starts.now++;
+    this.#running = Math.max(this.#running, this.#recent);
+    if (this.#doneAt !== undefined) this.#doneAt = Math.max(now, this.#doneAt) + this.#cost.perCall;
   }
 
   /** Reports that a handler has ended. */
-  ended(now: number): void {
+  ended(): void {
     this.#ended++;
-    // No work is left, however high its estimate was.
-    if (this.#method.inflight === 0 && this.#doneAt !== undefined) this.#doneAt = Math.min(this.#doneAt, now);
   }
 
   /**
@@ -89,37 +100,31 @@ export class Pacer {
    * @param waiting Number of the method's calls that wait.
    */
   review(now: number, waiting: number): boolean {
-    const { evidence, lastTurn, perCall } = this.#cost;
-    const work = evidence === "none" ? 0 : (waiting + this.#method.inflight) * perCall;
-    // A call may have waited in its socket for the whole last turn. That alone must not slow down a blameless method.
-    const unseen = evidence === "certain" ? lastTurn : 0;
-    if (unseen + work > Math.max(this.#timeout, this.#longestTimeout)) this.#doneAt ??= now;
+    const time = this.#cost.timeFor(waiting + this.#recent);
+    if (time > Math.max(this.#timeout, this.#longestTimeout)) this.#doneAt ??= now;
     return this.#doneAt !== undefined;
   }
 
   /** Adapts to the event loop. */
   observe(
-    loop: Pick<CostSample, "blocked" | "certain" | "idle">,
+    loop: MethodSample,
     waiting: Pick<WaitingCalls, "size" | "isOverloaded">,
   ): void {
     if (this.#longestTimeout > 0) this.#timeout = this.#longestTimeout;
     this.#cost.observe({
       ...loop,
       running: this.#running,
+      started: this.#started,
       ended: this.#ended,
       timeout: this.#timeout,
       isOverloaded: waiting.size > 0 && waiting.isOverloaded,
     });
-    if (this.#cost.evidence === "none" || waiting.size === 0) this.#doneAt = undefined;
-    if (loop.blocked >= LONG_TURN && this.#running >= FEWEST_CALLS) {
-      // The next turn will show whether the method is the cause. With all waiting calls, it could take many timeouts.
-      this.#caution = CAUTION * loop.blocked + loop.idle;
-      this.#batch = GROWTH * this.#running;
-    } else {
-      this.#caution = this.#cost.hasMemory ? this.#caution - loop.idle : 0;
-      if (this.#caution <= 0) this.#batch = Math.max(FIRST_BATCH, 2 * this.#running);
-    }
-    this.#running = this.#method.inflight;
-    this.#ended = this.#longestTimeout = 0;
+    if (!this.#cost.isKnown || waiting.size === 0) this.#doneAt = undefined;
+    const starts = this.#starts;
+    starts.age += Math.max(0, loop.blocked) + loop.idle;
+    if (starts.age >= RECENT * this.#timeout) Object.assign(starts, { now: 0, before: starts.now, age: 0 });
+    this.#batch = Math.max(FIRST_BATCH, 2 * Math.max(this.#running, this.#method.inflight));
+    this.#running = this.#recent;
+    this.#started = this.#ended = this.#longestTimeout = 0;
   }
 }

@@ -9,29 +9,16 @@
 
 import type { Clock } from "../../system/clock.ts";
 import type { Platform } from "../../system/platform.ts";
-
-/** How long handlers have the thread before the node reads its sockets again, in ms. */
-export const SLICE = 20;
-/** A turn between two slices that takes this long counts as other work of the program, in ms. */
-const OTHER_WORK = 5;
-/** The next slice is this many times as long as such work, so that handlers keep most of the thread. */
-const SLICE_PER_WORK = 4;
-/** Longest slice, in ms. */
-export const LONGEST_SLICE = 400;
-/** Longest time between two slices while calls arrive, in ms. */
-const LONGEST_READING = 100;
-/**
- * Turns of the event loop after each {@link SLICE} ms of handlers. While it has other work, Deno polls its sockets only in
- * every 61st turn, and a request over HTTP needs several polls.
- */
-const READING_TURNS = 64;
-/**
- * Node accepts one connection in a turn, so callers can pile up although no turn is long. While calls arrive without a
- * `gap`, a call therefore goes through a slice once in `every` ms. If it takes `costly` ms, the node reads its sockets.
- */
-const PROBE = { gap: 50, every: 250, costly: 1 };
-/** Range of the limit on the calls that start in a turn. Tasks that come after the end of the slice are wasted. */
-const CALLS_OF_TURN = { fewest: 16, most: 4_096 };
+import {
+  CALLS_OF_TURN,
+  LONGEST_READING,
+  LONGEST_SLICE,
+  OTHER_WORK,
+  PROBE,
+  READING_TURNS,
+  SLICE,
+  SLICE_PER_WORK,
+} from "./tuning.ts";
 
 /** The calls that {@link Slices} starts. All times are in ms, on the steady clock. */
 export interface SlicedWork {

@@ -14,22 +14,7 @@ import { MuonError } from "../../model/errors.ts";
 import type { PipeliningPeer } from "../../system/host.ts";
 import type { IncomingCall } from "../../transport/transport.ts";
 import { type Link, LinkedList } from "../../util/linked_list.ts";
-
-/** Under overload, a call is refused when only this share of its timeout is left. */
-const RESERVE = 0.25;
-/** A caller's timer starts before the deadline here does. Leaving within this share of the timeout counts as a miss. */
-const HEAD_START = 0.1;
-/** How many newer calls start first for each oldest call that is lost. */
-export const OVERTAKERS = 8;
-/** Most calls that start before the oldest call does, so that no call waits for ever. */
-export const MOST_OVERTAKERS = 128;
-/**
- * Time in ms after which a waiting call loses its place if its caller has left or its deadline has passed. Until then the
- * handler runs as on an idle node: a program may give a call a very short timeout. Over HTTP, watching a caller is also costly.
- */
-const WATCHED_AFTER = 100;
-/** A call that has waited for this share of its timeout may start before calls of other methods that have more time. */
-const URGENT = 0.5;
+import { HEAD_START, MOST_OVERTAKERS, OVERTAKERS, RESERVE, URGENT, WATCHED_AFTER } from "./tuning.ts";
 
 /** What the queue needs to know about a call. */
 export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over" | "signal"> {

@@ -155,7 +155,11 @@ export class ModelNode {
   #handle(result: Result, method: { inflight: number }): void {
     const { before, holds = 0, after } = result;
     const wait = (ms: number | undefined, run: () => void) =>
-      ms === undefined ? run() : ms === 0 ? this.#microtasks.push(run) : this.#after(ms, run);
+      ms === undefined
+        ? run()
+        : ms === 0
+        ? this.#microtasks.push(run)
+        : ms < Infinity && this.#after(ms, run);
     result.startedAt = this.now;
     this.started.push(result);
     method.inflight++;
