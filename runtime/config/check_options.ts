@@ -60,6 +60,7 @@ const TYPES: Readonly<
   stopTimeout: "number",
   checkTimeout: "number",
   maxConcurrentCalls: "number",
+  overloadQueue: "boolean",
   insecure: "boolean",
   reconnectStreams: "boolean",
   publicReusePort: "boolean",

@@ -132,6 +132,14 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: "Calls at a time, more are refused",
     initial: "no limit",
   },
+  overload_queue: {
+    sets: "overloadQueue",
+    yields: true,
+    sharesVariables: true,
+    kind: "boolean",
+    help: "Queue calls while the thread is busy; false turns it off",
+    initial: "true",
+  },
   register_ttl: {
     sets: "registerTtl",
     zeroIsDefault: true,

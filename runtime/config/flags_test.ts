@@ -72,6 +72,7 @@ const OPTIONS: Readonly<Record<string, readonly [text: string, option: string, v
   server_cors: ["https://app.example", "cors", ["https://app.example"]],
   server_metadata: ["a=b=c", "metadata", { a: "b=c" }],
   max_concurrent_calls: ["100", "maxConcurrentCalls", 100],
+  overload_queue: ["false", "overloadQueue", false],
   log_file: ["a.log", "logFile", "a.log"],
   register_ttl: ["90", "registerTtl", 90_000],
   register_interval: ["1m30s", "registerInterval", 90_000],

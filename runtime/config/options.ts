@@ -304,6 +304,11 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    */
   readonly maxConcurrentCalls?: number;
   /**
+   * Whether calls wait in a queue while the thread is busy, and are refused if they would be late. `false`: each call
+   * starts when it is read. @default {true, unless the clock is virtual}
+   */
+  readonly overloadQueue?: boolean;
+  /**
    * How events are redelivered after their handler failed. `retry` of a subscription overrides it.
    *
    * @default {the broker's: 20 times over 7 to 14 minutes with `sqlite`, 3 times within a second with `http` and
@@ -432,6 +437,7 @@ export const SERVICE_OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
   registerInterval: true,
   stopTimeout: true,
   maxConcurrentCalls: true,
+  overloadQueue: true,
   eventRetry: true,
   interceptors: true,
   withScope: true,

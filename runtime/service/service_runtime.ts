@@ -124,7 +124,7 @@ export class ServiceRuntime {
       log,
     });
     // A handler takes no time on a virtual clock.
-    this.#queue = clock.virtual ? undefined : new CallQueue(system);
+    this.#queue = (options.overloadQueue ?? !clock.virtual) ? new CallQueue(system) : undefined;
     this.server = createServer({
       clock,
       platform: system.platform,

@@ -18,7 +18,13 @@ const cell = new Int32Array(new SharedArrayBuffer(4));
 const hold = (ms: number) => Atomics.wait(cell, 0, 0, ms);
 
 async function start(
-  { limits = undefined, transport = "ws", stopTimeout = 10_000, beforeStop = () => {} } = {},
+  {
+    limits = undefined,
+    transport = "ws",
+    stopTimeout = 10_000,
+    beforeStop = () => {},
+    overloadQueue = undefined,
+  } = {},
 ) {
   const started: number[] = [];
   @Service("busy")
@@ -58,7 +64,9 @@ async function start(
   const mesh = stack.use(
     await connect({ ...shared, policy: { retries: 0, timeout: 60_000 } }),
   );
-  const service = stack.use(createService({ ...shared, stopTimeout, beforeStop, limits }).handle(Busy));
+  const service = stack.use(
+    createService({ ...shared, stopTimeout, beforeStop, limits, overloadQueue }).handle(Busy),
+  );
   await service.start();
   const busy = mesh.client<Busy>("busy");
   await busy.work({ id: -1, holds: 0 });
@@ -157,6 +165,20 @@ test("pipelined HTTP requests are all answered, although they make the event loo
   await using node = await start();
   const socket = await openSocket(node);
   socket.write(ids(10).map((id) => workRequest({ id, holds: 30 })).join(""));
+  let text = "";
+  const answers = () => Array.from(text.matchAll(/\r\n\r\n(\d)/g), ([, id]) => Number(id));
+  for await (const chunk of socket) {
+    text += chunk;
+    if (answers().length === 10) break;
+  }
+  assert.deepEqual(answers(), ids(10));
+});
+
+test("without the queue, a client that pipelines keeps its connection, whatever its headers are", async () => {
+  await using node = await start({ overloadQueue: false });
+  const socket = await openSocket(node);
+  const headers = ["user-agent: curl/8", "connect-timeout-ms: 60000"];
+  socket.write(ids(10).map((id) => workRequest({ id, holds: 30 }, headers)).join(""));
   let text = "";
   const answers = () => Array.from(text.matchAll(/\r\n\r\n(\d)/g), ([, id]) => Number(id));
   for await (const chunk of socket) {
@@ -300,7 +322,7 @@ test("the gateway passes on the calls whose clients have left, but keeps no stre
 });
 
 /** Starts a gateway whose middleware holds the thread. */
-async function startSite() {
+async function startSite(options = {}) {
   const node = await start();
   const passed: number[] = [];
   const app = new Hono().use(async (c, next) => {
@@ -311,7 +333,7 @@ async function startSite() {
   app.get("/own", (c) => c.text("own"));
   const origin = "https://app.example";
   const web = defineWeb({ app, cors: [origin], errors: ({ status }) => ({ body: { problem: status } }) });
-  const gateway = node.use(await createGateway({ mesh: node.mesh, web }));
+  const gateway = node.use(await createGateway({ mesh: node.mesh, web, ...options }));
   const send = (path: string, { headers = {}, ...init } = {}) =>
     gateway.fetch(new Request(`http://localhost${path}`, { ...init, headers: { origin, ...headers } }));
   const work = (id: number, headers = {}) =>
@@ -331,6 +353,12 @@ test("at the gateway, requests wait before the middleware, and get the site's fo
   assert.equal(refused.length, 200 - site.passed.length);
   assert.equal(refused[0].headers.get("access-control-allow-origin"), site.origin);
   assert.deepEqual(await refused[0].json(), { problem: "resource_exhausted" });
+});
+
+test("a gateway without the queue lets each request reach the middleware", async () => {
+  await using site = await startSite({ overloadQueue: false });
+  await Promise.all(ids(40).map((id) => site.work(id, { "connect-timeout-ms": "100" })));
+  assert.deepEqual(site.passed, ids(40));
 });
 
 test("at the gateway, a request whose client has left does not reach the middleware", async () => {

@@ -61,6 +61,8 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly limits?: Partial<Limits> | undefined;
   /** The `policy.timeout` of the mesh, in ms. It tells browsers when a response is overdue. @default {not known} */
   readonly defaultTimeout?: number | undefined;
+  /** Whether requests wait in a queue while the thread is busy, and are refused if they would be late. @default {true} */
+  readonly overloadQueue?: boolean | undefined;
   /** Log. @default {none} */
   readonly log?: Logger;
   /** Clock. @default {that of the runtime} */
@@ -123,6 +125,7 @@ export async function createGateway(options: GatewayOptions): Promise<ListedGate
       "details",
       "limits",
       "defaultTimeout",
+      "overloadQueue",
       "log",
       "clock",
       "handlers",
@@ -174,7 +177,7 @@ export async function openGateway(
     site?.checkRoutes();
     options.changed?.(routes);
   };
-  const queue = await queueFor(clock);
+  const queue = options.overloadQueue === false ? undefined : await queueFor(clock);
   // A request waits only once: before the middleware if there is some, and otherwise before it is passed on.
   const inTurn = queue && web?.app && queuedRequests(queue, clock);
   const backend = new MeshBackend({

@@ -125,6 +125,18 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
   },
   {
     file: "help.txt",
+    line: 529,
+    was:
+      "  --tls_client_ca_file TEXT   File: authorities for those who call, PEM; callers must show a certificate",
+    now: [
+      "  --tls_client_ca_file TEXT   File: authorities for those who call, PEM; callers must show a certificate",
+      "  --overload_queue            Queue calls while the thread is busy; false turns it off",
+    ],
+    kind: "text of a message",
+    reason: "The help names a further flag.",
+  },
+  {
+    file: "help.txt",
     line: 769,
     was: "  --wait_timeout TIME             How long to wait for them (default: 30s)",
     now: ["  --wait_timeout TIME             How long to wait for them (default: 30s)", ...KEEPALIVE_FLAGS],

@@ -137,6 +137,7 @@ async function start(
       defaultTimeout: isProvider(policy) ? undefined : policy?.timeout ?? CALL_POLICY.timeout,
       ...trustedProxies > 0 && { trustedProxies },
       details: flags.api_details,
+      overloadQueue: line.options.overloadQueue,
       clock,
       handlers,
       log: line.log,

@@ -27,7 +27,7 @@ export default defineCommand({
     'It serves what methods declare, as @Method({ http: "GET /users/:id" }), and what --expose names.\n' +
     "Beyond this machine it needs to know who calls: --api_auth.",
   flags: API_FLAGS,
-  serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file"],
+  serviceFlags: ["enable_tls", "insecure", "tls_client_ca_file", "overload_queue"],
   logLevel: "warn",
   serves: true,
   needs: "mesh",
