@@ -5,6 +5,7 @@
  * @module
  */
 
+import { MuonError } from "../model/errors.ts";
 import { isObject, type Node, type ServiceRecord } from "../model/record/record.ts";
 import { applyChange } from "../model/record/record_set.ts";
 import { type Clock, sleep } from "../system/clock.ts";
@@ -14,8 +15,11 @@ import type { AskHealth } from "./readiness_probes.ts";
 
 /** Time between two questions to a node that is kept, in ms. */
 export const ASK_AGAIN = 5_000;
-/** How long a node that is blocked has for its answer, in ms. muon.v1 gives up its connection after this time, too. */
-const ANSWER = 30_000;
+/**
+ * How long a node has for its answer, in ms. A question keeps the process alive, so only the last node of a service gets
+ * as long as muon.v1 keeps the connection to a node that is blocked.
+ */
+const ANSWER = { usual: 2_000, ofLast: 30_000 } as const;
 /** A node that needs longer for its answer was blocked, in ms. */
 const BLOCKED = 500;
 /** Time in which the record of a node that was blocked comes back, in ms. */
@@ -31,6 +35,8 @@ export interface MissingNodesOptions {
   readonly log: Logger;
   /** Whether this process cannot reach the registry, so that it would not see a record come back. */
   readonly isAway: () => boolean;
+  /** Whether the service has no node left. */
+  readonly isEmpty: () => boolean;
   /** Called when a node is kept, or no longer is. */
   readonly changed: () => void;
   /** Ends all questions. */
@@ -78,12 +84,12 @@ export class MissingNodes {
   }
 
   async #decide(missing: NodeState): Promise<void> {
-    const { clock, log, changed, signal } = this.#options;
+    const { clock, log, isEmpty, changed, signal } = this.#options;
     const { node, service } = missing;
     const began = clock.now();
-    if (!await this.#hasLostRegistry(missing)) {
+    if (!await this.#hasLostRegistry(missing, isEmpty() ? ANSWER.ofLast : ANSWER.usual)) {
       // Gossip removes a node that is blocked, and takes it back when it wakes up. Calls can wait for that.
-      if (clock.now() - began > BLOCKED) await sleep(clock, RETURN, { signal, background: true });
+      if (isEmpty() && clock.now() - began > BLOCKED) await sleep(clock, RETURN, { signal });
       return;
     }
     const record = { ...service, nodes: [node] };
@@ -104,7 +110,12 @@ export class MissingNodes {
     for (let reaches = 0; reaches < 2;) {
       await sleep(clock, ASK_AGAIN, { signal, background: true });
       if (this.#kept.get(missing.node.address) !== record) return;
-      reaches = await this.#hasLostRegistry(missing) || isAway() ? 0 : reaches + 1;
+      const hasLost = await this.#hasLostRegistry(missing, ANSWER.usual).catch((error) => {
+        // A node that is only busy stays. If it is gone, the question ends in another way.
+        if (MuonError.from(error).status === "deadline_exceeded") return true;
+        throw error;
+      });
+      reaches = hasLost || isAway() ? 0 : reaches + 1;
     }
   }
 
@@ -117,8 +128,8 @@ export class MissingNodes {
   }
 
   /** @throws If the node does not answer, or does not want calls. */
-  async #hasLostRegistry(missing: NodeState): Promise<boolean> {
-    const health = await this.#options.ask(missing, { timeout: ANSWER, endsWhenGone: true });
+  async #hasLostRegistry(missing: NodeState, timeout: number): Promise<boolean> {
+    const health = await this.#options.ask(missing, { timeout, endsWhenGone: true });
     this.#options.signal.throwIfAborted();
     if (!isObject(health) || health.status !== "ok" || health.unready !== undefined) {
       throw new Error("the node is not ready");

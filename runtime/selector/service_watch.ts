@@ -110,6 +110,7 @@ export class ServiceWatch implements AsyncDisposable {
       log,
       signal: this.#controller.signal,
       isAway: () => this.away > 0,
+      isEmpty: () => this.nodes.size === 0,
       changed: () => this.#set(this.#listed),
     });
   }

@@ -83,11 +83,37 @@ for (const end of ["crashes", "stops", "vanishes"]) {
       if (end === "crashes") nodes.a.crash();
       else if (end === "stops") await (await nodes.a.result).stop();
       else sim.partition("a");
-      await sim.sleep(8_000);
+      await sim.sleep(13_000);
       const { error, took } = await call("read");
       assert.ok(/No node of service "shop"/.test(error.detail) && took < 20, error.message);
     }));
 }
+
+test("a kept node stays while it is busy", () =>
+  once(async (sim) => {
+    const { load, registryFaults, nodes, call } = await shop(sim, ["a"], SHORT);
+    await load(200);
+    registryFaults.set("a", "unavailable");
+    await sim.sleep(4_000);
+    await call("read");
+    nodes.a.block(12_000);
+    await sim.sleep(11_000);
+    assert.equal((await call("write")).by, "a");
+  }));
+
+test("a kept node is dropped if it reaches the registry again, and its record does not come back", () =>
+  once(async (sim) => {
+    const { load, registryFaults, call } = await shop(sim, ["a"], SHORT);
+    await load(200);
+    registryFaults.set("a", "unavailable");
+    await sim.sleep(4_000);
+    await call("read");
+    registryFaults.set("a", "permission_denied");
+    await sim.sleep(7_000);
+    assert.equal((await call("read")).by, "a", "the watch of the caller may lag behind");
+    await sim.sleep(4_000);
+    assert.match((await call("read")).error.detail, /No node of service "shop"/);
+  }));
 
 test("calls wait for an only node whose record has expired while it was blocked", () =>
   once(async (sim) => {

@@ -124,7 +124,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   get peerStops(): boolean {
-    return this.#http2.retired && this.peerIsMuon;
+    return this.#http2.retired && !this.renewed;
   }
 
   #closing(): MuonError {

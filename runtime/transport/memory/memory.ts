@@ -73,7 +73,18 @@ export interface MemoryOptions extends MuonOptions {
  */
 export function createMemoryTransport(options: MemoryOptions): Transport {
   warnOfNames(options, {
-    names: ["network", "schedule", "system", "limits", "connectionTimes", "wire", "node", "agent", "onConnection", "onLink"],
+    names: [
+      "network",
+      "schedule",
+      "system",
+      "limits",
+      "connectionTimes",
+      "wire",
+      "node",
+      "agent",
+      "onConnection",
+      "onLink",
+    ],
     of: "createMemoryTransport",
     takesMore: true,
   });

@@ -137,7 +137,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
    * Set when the peer has sent GOAWAY and accepts no more calls: its reason, and whether it shuts down in an orderly
    * way.
    */
-  #farewell: { readonly text: string; readonly orderly: boolean } | undefined;
+  #farewell: { readonly text: string; readonly orderly: boolean; readonly renews: boolean } | undefined;
 
   constructor(from: SessionOptions) {
     const { options, wire } = from;
@@ -276,7 +276,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
 
   /** Whether the peer has announced an orderly shutdown. */
   get peerStops(): boolean {
-    return this.#farewell?.orderly === true;
+    return this.#farewell?.orderly === true && !this.#farewell.renews;
   }
 
   /** Returns the error for new calls, if none can be made. */
@@ -505,7 +505,9 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     const last = reader.varint();
     const status = reader.byte();
     const text = reader.text(Infinity, "a reason");
-    this.#farewell = { text, orderly: status === 0 };
+    // The second GOAWAY of a renewal looks like that of a stop.
+    const renews = last === EVERY_CALL || this.#farewell?.renews === true;
+    this.#farewell = { text, orderly: status === 0, renews };
     const error = last === EVERY_CALL
       ? renewalError("muon.wire")
       : unavailable(`the peer ${this.peer.address} takes no more calls: ${text}`);
