@@ -48,11 +48,12 @@ export async function callThroughRenewal(transport: string, caller: typeof muon 
   await service.handle(new Aging()).start();
   const problems: unknown[] = [];
   const note = (problem: unknown): void => void problems.push(problem);
+  const log: muon.Logger = { debug() {}, info() {}, warn: note, error: note, with: () => log };
   await using mesh = await caller.connect({
     ...shared,
     policy: { retries: 0, timeout: realLimit(60_000) },
     ejection: { consecutiveFailures: 1 },
-    log: { debug() {}, info() {}, warn: note, error: note },
+    log,
   });
   const client = mesh.client<Aging>("aging");
   const items = client.items()[Symbol.asyncIterator]();
