@@ -68,9 +68,13 @@ for (const transport of ["ws", "http", "grpc", "mucp"]) {
 
 test("a node that others have listed may be without a namespace, but not in another one", async () => {
   for (
-    const [own, other, runs] of [["a", "b", false], ["a", "a", true], ["a", undefined, true], [
+    const [own, other, runs] of [["staging", "production", false], ["staging", "staging", true], [
+      "staging",
       undefined,
-      "b",
+      true,
+    ], [
+      undefined,
+      "production",
       true,
     ]]
   ) {

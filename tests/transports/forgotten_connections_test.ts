@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, SILENT } from "../../mod.ts";
 import * as muon from "../../mod.ts";
-import { SILENCE } from "../../runtime/transport/unanswered_calls.ts";
+import { SILENCE } from "../../runtime/transport/silent_timeouts.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { breakableLink } from "../support/fakes/breakable_link.ts";
 import { createFeed, FeedState } from "../support/feed.ts";

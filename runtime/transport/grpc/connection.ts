@@ -18,7 +18,7 @@ import { untilAborted } from "../../util/async.ts";
 import { toHex } from "../../util/bytes.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
-import { UnansweredCalls } from "../unanswered_calls.ts";
+import { SilentTimeouts } from "../silent_timeouts.ts";
 import { type GrpcContext, ID } from "./context.ts";
 import { MIXED } from "../../model/trace.ts";
 import { TRACE_SEED } from "./headers.ts";
@@ -45,7 +45,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   readonly #waiting = new Set<OutboundCall>();
   readonly #ready = new LazyPromise<void>();
   readonly #closed = new LazyPromise<MuonError | undefined>();
-  readonly #unanswered = new UnansweredCalls();
+  readonly #timeouts = new SilentTimeouts();
   /** The time between pings that the user has set, in ms. */
   readonly #keepaliveTime: number | undefined;
   /** Whether new calls use another connection, because nothing has arrived on this one. */
@@ -168,7 +168,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   timedOut({ head }: OutboundCall): void {
-    if (!this.#http2.accepting || !this.#unanswered.timedOut(head.timeout, this.context.clock.now())) return;
+    if (!this.#http2.accepting || !this.#timeouts.timedOut(head.timeout, this.context.clock.now())) return;
     this.#silent = true;
     this.#http2.leave();
   }
@@ -188,7 +188,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   }
 
   #changed(): void {
-    this.#unanswered.heard();
+    this.#timeouts.heard();
     if (this.#handshake !== undefined && this.#http2.ready) {
       this.#handshake.cancel();
       this.#handshake = undefined;

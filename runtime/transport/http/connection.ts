@@ -14,7 +14,7 @@ import { headersRefusal } from "../metadata_limit.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
-import { UnansweredCalls } from "../unanswered_calls.ts";
+import { SilentTimeouts } from "../silent_timeouts.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
 import { NAMESPACES, writeMetadata } from "./headers.ts";
 import type { Outbound, OutboundHost } from "./outbound.ts";
@@ -53,7 +53,7 @@ export class HttpConnection implements Connection, OutboundHost {
   readonly #context: HttpConnectionContext;
   readonly #base: string;
   readonly #calls = new Set<Outbound>();
-  readonly #unanswered = new UnansweredCalls();
+  readonly #timeouts = new SilentTimeouts();
   readonly #closed = new LazyPromise<MuonError | undefined>();
   readonly #idle = new LazyPromise<void>();
   /** Largest message that the server accepts, in bytes; `undefined` if it did not say. */
@@ -219,11 +219,11 @@ export class HttpConnection implements Connection, OutboundHost {
   }
 
   heard(): void {
-    this.#unanswered.heard();
+    this.#timeouts.heard();
   }
 
   timedOut({ timeout }: RequestHeader): void {
-    if (!this.#accepting || !this.#unanswered.timedOut(timeout, this.clock.now())) return;
+    if (!this.#accepting || !this.#timeouts.timedOut(timeout, this.clock.now())) return;
     this.#context.dropIdleConnections?.(this.#base);
     this.#stop(undefined);
   }

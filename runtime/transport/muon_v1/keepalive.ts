@@ -40,6 +40,12 @@ export interface KeepaliveContext {
  */
 const NEAR = 50;
 
+/**
+ * Most PINGs that follow each other at once when a connection opens, while a round trip takes at least so many ms. The
+ * first ones also measure how long both processes take to load their code.
+ */
+const OPENING = { pings: 3, slow: 5 } as const;
+
 /** How late the peer's PING may be before the connection counts as doubtful, in ms. */
 const LATE = 1_000;
 /** How long to wait for a response to a probe, in ms. */
@@ -125,6 +131,7 @@ export class Keepalive extends WheelTimer {
     this.fastest = this.rtt === undefined ? sample : Math.min(this.fastest, sample);
     // Smoothed like TCP's round-trip time, see RFC 6298 §2.
     this.rtt = this.rtt === undefined ? sample : this.rtt + (sample - this.rtt) / 8;
+    if (this.#pings < OPENING.pings && this.fastest >= OPENING.slow) this.#ping();
   }
 
   /** Called when the connection is over. */

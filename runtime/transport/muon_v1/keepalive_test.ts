@@ -19,6 +19,21 @@ describe("keepalive", () => {
     assert.equal(pair.dialler.session.rtt, 10, "an eighth of 80 ms");
   });
 
+  test("a first round trip that is slow is measured again, twice at most", async () => {
+    for (const [delays, fastest] of [[[400, 2], 2], [[400, 90, 80], 80]] as const) {
+      const pair = new TestPair();
+      const pass = (from: TestEnd, to: TestEnd) => from.take().map((message) => to.session.receive(message));
+      pass(pair.listener, pair.dialler);
+      for (const delay of delays) {
+        pass(pair.dialler, pair.listener);
+        await pair.clock.advance(delay);
+        pass(pair.listener, pair.dialler);
+      }
+      assert.equal(pair.dialler.session.fastest, fastest);
+      assert.ok(!kinds(pair.dialler.take()).includes(frames.PING));
+    }
+  });
+
   test("a peer that sends nothing counts as dead after two PINGs", async () => {
     const pair = new TestPair();
     await pair.settle();

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { UnansweredCalls } from "./unanswered_calls.ts";
+import { SilentTimeouts } from "./silent_timeouts.ts";
 
 test("calls that time out together count from their beginning, and anything that arrives ends the count", () => {
-  const calls = new UnansweredCalls();
+  const calls = new SilentTimeouts();
   const timeOut = (count: number, timeout: number) =>
     Array.from({ length: count }, () => calls.timedOut(timeout, 60_000));
   assert.deepEqual(timeOut(3, 1_000), [false, false, true]);

@@ -9,7 +9,7 @@
 export const SILENCE = { calls: 3, time: 1_000 } as const;
 
 /** Counts the calls of a connection that have timed out since the peer last sent something. */
-export class UnansweredCalls {
+export class SilentTimeouts {
   #count = 0;
   #since = 0;
 
