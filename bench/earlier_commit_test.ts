@@ -45,8 +45,8 @@ test("the last release has each file that the benchmarks import, although files 
   using earlier = new EarlierCommit(LAST_RELEASE);
   const [page] = await questions(["workload_page"]);
   const bench = join(earlier.addTo(page!).variants[0]!.load.root!, "bench");
-  // The files directly in the folder run in the checkout, unless a variant imports them.
-  const programs = (await pathsIn(bench)).filter((path) => /\/.*(?<!_test)\.ts$/.test(path));
+  // The files directly in the folder run in the checkout, unless a variant imports them. So does `bench:network`.
+  const programs = (await pathsIn(bench)).filter((path) => /^(?!network\/).*\/.*(?<!_test)\.ts$/.test(path));
   const missing = programs.flatMap((path) =>
     [...readFileSync(join(bench, path), "utf8").matchAll(/(?:from|import) ?\(?"(\.\.\/[^"]+)"/g)]
       .filter(([, file]) => !existsSync(join(bench, path, "..", file))).map(([, file]) => `${path}: ${file}`)

@@ -9,8 +9,10 @@ import { hasEndpoint } from "../model/record/node_endpoints.ts";
 import type { NearPick } from "../client/client_core.ts";
 import type { Filter, PickContext } from "../model/selection.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
+import type { Registry } from "../registry/registry.ts";
+import type { Selector } from "../selector/selector.ts";
+import type { System } from "../system/platform.ts";
 import type { CallHandler, Connection, Listener, Transport } from "../transport/transport.ts";
-import type { Components } from "./components.ts";
 import { until } from "./phases.ts";
 
 /** Work for other processes. When a process stops, it finishes calls first, then events. */
@@ -47,7 +49,7 @@ export interface NeighbourOptions {
   /** All services of the process. */
   readonly neighbours: Neighbours;
   /** The parts of its own mesh. */
-  readonly components: Pick<Components, "system" | "registry" | "selector">;
+  readonly components: { readonly system: System; readonly registry: Registry; readonly selector: Selector };
   /** Returns the transport for calls within the process. */
   readonly transport: () => Promise<Transport>;
   /** Handles the calls. */

@@ -71,7 +71,7 @@ export async function reusedAddresses(sim: Simulation): Promise<void> {
       nodes[n]!.crash();
       nodes[n] = start(8_000 + n, sim.pick([0, 1]), `node${n}.${id}`);
     }
-    const call = callers[id % 2]!.client<Shop>("shop").write({ id });
+    const call = callers[id % 2]!.client<Shop>("shop").write({ id, wait: 0 });
     await call.catch(({ status }) => assert.equal(status, "unavailable"));
     await sim.sleep(sim.between(0, 200));
   }

@@ -74,6 +74,8 @@ export class Keepalive extends WheelTimer {
   #ahead = 0;
   /** Bytes of the largest batch that was sent before a PING that has no answer yet. */
   #largestBeforePing = 0;
+  /** Whether the last PING is one of the {@link OPENING} after the first. */
+  #isRepeat = false;
   #probing = false;
   #confirming: PromiseWithResolvers<void> | undefined;
 
@@ -129,9 +131,13 @@ export class Keepalive extends WheelTimer {
     const sample = Math.max(0, now - this.#pinged);
     this.#largestBeforePing = 0;
     this.fastest = this.rtt === undefined ? sample : Math.min(this.fastest, sample);
+    const wasRepeat = this.#isRepeat;
+    this.#isRepeat = this.#pings < OPENING.pings && this.fastest >= OPENING.slow;
+    if (this.#isRepeat) this.#ping();
+    // A repeat finds a shorter time, but should not weigh as much as a measurement that is 15 s later.
+    if (wasRepeat) return;
     // Smoothed like TCP's round-trip time, see RFC 6298 §2.
     this.rtt = this.rtt === undefined ? sample : this.rtt + (sample - this.rtt) / 8;
-    if (this.#pings < OPENING.pings && this.fastest >= OPENING.slow) this.#ping();
   }
 
   /** Called when the connection is over. */

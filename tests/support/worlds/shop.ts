@@ -10,34 +10,35 @@ import { sleep, type System } from "../../../plugin.ts";
 import { createMemoryRegistry } from "../../../runtime/registry/memory.ts";
 import { simulate, type Simulation } from "../../../testing.ts";
 
-const Work = z.object({ id: z.number(), wait: z.number().default(0) });
+const Work = z.object({ id: z.number(), wait: z.number() });
+type Work = z.infer<typeof Work>;
 
 /** Answers with the name of its host. `read` is idempotent. */
 @Service("shop")
 export class Shop {
-  constructor(readonly system: System, readonly ran: number[]) {}
+  readonly #system: System;
+  readonly #ran: number[];
 
-  @Method({ input: Work })
-  async write({ id, wait }, { signal }: Context) {
-    this.ran.push(id);
-    if (wait > 0) await sleep(this.system.clock, wait, { signal });
-    return this.system.platform.hostname;
+  constructor(system: System, ran: number[]) {
+    this.#system = system;
+    this.#ran = ran;
   }
 
-  @Method({ input: Work, idempotent: true })
-  read(work, ctx: Context) {
+  @Method({ input: Work, output: z.string() })
+  async write({ id, wait }: Work, { signal }: Context) {
+    this.#ran.push(id);
+    if (wait > 0) await sleep(this.#system.clock, wait, { signal });
+    return this.#system.platform.hostname;
+  }
+
+  @Method({ input: Work, output: z.string(), idempotent: true })
+  read(work: Work, ctx: Context) {
     return this.write(work, ctx);
   }
 
-  @Method({ input: z.number(), kind: "client" })
+  @Method({ input: z.number(), output: z.number(), kind: "client" })
   async sum(items: AsyncIterable<number>) {
     return (await Array.fromAsync(items)).reduce((a, b) => a + b, 0);
-  }
-
-  @Method()
-  async *quiet(_: unknown, { signal }: Context) {
-    yield 1;
-    await sleep(this.system.clock, 3_600_000, { signal });
   }
 }
 
@@ -72,9 +73,9 @@ export async function shop(
     new Proxy(registry, {
       get(target, name) {
         if (name === Symbol.asyncDispose) return async () => {};
-        const member = target[name];
+        const member = Reflect.get(target, name);
         if (typeof member !== "function") return member;
-        return (...args) =>
+        return (...args: unknown[]) =>
           registryFaults.has(host)
             ? Promise.reject(new MuonError(registryFaults.get(host)!, "the registry fails"))
             : member.apply(target, args);
@@ -119,7 +120,7 @@ export async function shop(
   };
   /** Removes a node's record, as an operator does. */
   const remove = async (host: string): Promise<void> => {
-    const [record] = await registry.getService("shop");
+    const record = (await registry.getService("shop"))[0]!;
     const nodes = record.nodes.filter(({ address }) => address.startsWith(`${sim.addressOf(host)}:`));
     await registry.deregister({ ...record, nodes });
     await sim.sleep(0);
