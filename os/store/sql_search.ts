@@ -8,6 +8,9 @@
 import { isField, isName } from "./names.ts";
 import type { DbFilter, DbItem, DbQuery, DbValue } from "./db.ts";
 
+/** Two numbers, or a text and perhaps another. */
+type Range = { readonly from: number | string; readonly to?: number | string | undefined };
+
 /** What differs between databases. */
 export interface Dialect {
   /** Returns the expressions that compare a field as {@link DbValue} describes. */
@@ -18,6 +21,8 @@ export interface Dialect {
   has(item: DbItem, bind: (parameter: string | number) => string): string;
   /** Returns the placeholder of a parameter, or its literal. Positions begin at 1. */
   placeholder(position: number, value: string | number): string;
+  /** Returns the condition for a range whose ends have one type. @default {a comparison with each end} */
+  range?(columns: readonly string[], range: Range, bind: (parameter: string | number) => string): string;
   /** The column of the keys. @default {"key"} */
   readonly key?: string;
   /** Whether an index serves a comparison of rows, as `(a, b) > (1, 2)`. If not, a field is one expression. @default {true} */
@@ -68,6 +73,10 @@ export function searchSql(
     const field = `(${columnsOf(dialect, condition.field).join()})`;
     if ("in" in condition) {
       conditions.push(condition.in.length === 0 ? "1 = 0" : `${field} IN (${condition.in.map(bind).join()})`);
+      continue;
+    }
+    if (dialect.range !== undefined && typeof condition.from === typeof (condition.to ?? "")) {
+      conditions.push(dialect.range(dialect.field(condition.field), condition, (end) => row([end])));
       continue;
     }
     conditions.push(`${field} >= ${bind(condition.from)}`);

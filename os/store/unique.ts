@@ -60,7 +60,8 @@ export function notUniqueField(error: unknown): string | undefined {
   return fieldIn(error, NOT_UNIQUE);
 }
 
-function fieldIn(error: unknown, type: string): string | undefined {
+/** Returns the field that an error names in its detail of a type. */
+export function fieldIn(error: unknown, type: string): string | undefined {
   if (!(error instanceof MuonError)) return undefined;
   return Object(error.details?.find((detail) => detail.type === type)?.value).field;
 }

@@ -8,7 +8,14 @@ import type { DbField, DbFilter } from "../../../os/store/db.ts";
 import { columnsOf, inTable, searchSql } from "../../../os/store/sql_search.ts";
 import type { Constraint, Constraints } from "../../../os/store/sql_unique.ts";
 import { failureOf } from "../../../runtime/engine/errors.ts";
-import { buildIndex, INDEXING, type Link, type Maintenance, missingIndex } from "./schema.ts";
+import {
+  buildIndex,
+  explainLongTexts,
+  INDEXING,
+  type Link,
+  type Maintenance,
+  missingIndex,
+} from "./schema.ts";
 import { ALIVE, DIALECT, dialectIn } from "./sql.ts";
 
 /** The name of an index is a hash, so its table and field are read from its definition. */
@@ -43,7 +50,9 @@ export class PostgresConstraints implements Constraints {
       await buildIndex(this.#maintenance, { name, definition, kind: "UNIQUE INDEX" });
       return true;
     } catch (error) {
-      if (!this.isViolation(error)) throw error;
+      if (!this.isViolation(error)) {
+        throw await explainLongTexts(this.#maintenance, error, { name, table, field });
+      }
       // A concurrent build that fails leaves its index, which may go on refusing writes.
       const left = (await this.list()).find((one) => one.name === name && !one.complete);
       if (left !== undefined) await this.drop(left);

@@ -4,7 +4,13 @@
  * @module
  */
 
-import { loadPostgres, type Postgres, PostgresLink, type PostgresOptions } from "../client/postgres.ts";
+import {
+  loadPostgres,
+  type Postgres,
+  PostgresLink,
+  type PostgresOptions,
+  type PostgresSession,
+} from "../client/postgres.ts";
 import { type PostgresAddress, readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/place.ts";
 import type { Condition } from "../client/polls.ts";
@@ -13,7 +19,6 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { countAmong, findAmong, type FindCandidates } from "../../../os/store/list_scan.ts";
-import { searchSql } from "../../../os/store/sql_search.ts";
 import { SqlUnique } from "../../../os/store/sql_unique.ts";
 import {
   type KvChange,
@@ -29,9 +34,17 @@ import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
 import { Watches } from "../../../os/store/watches.ts";
 import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
-import { indexField, type Link, migrate, missingIndex, prepareTables, readOrigin } from "./schema.ts";
-import { findRows, selectRows } from "./search.ts";
-import { ALIVE, CANDIDATES, DIALECT, withinBytes } from "./sql.ts";
+import {
+  explainLongKey,
+  indexField,
+  type Link,
+  migrate,
+  missingIndex,
+  prepareTables,
+  readOrigin,
+} from "./schema.ts";
+import { countRows, findRows, selectRows } from "./search.ts";
+import { ALIVE, CANDIDATES, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { PostgresWriter } from "./writer.ts";
 import { endOfRange, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
@@ -116,13 +129,16 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
-    return this.#unique.commit(steps, options);
+    return this.#unique.commit(steps, options).catch((error) => {
+      throw explainLongKey(error, steps);
+    });
   }
 
   list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     const { before } = options;
     return inPages(options, async (after, size) => {
-      const range = [after, prefix, endOfRange(prefix, before)];
+      // PostgreSQL's texts have no U+0000, so the same keys follow the text before it.
+      const range = [after.split("\0", 1)[0], prefix, endOfRange(prefix, before)];
       const rows = await this.#read(LIST, [...range, size], { options, ifFound: [HAS_RANGE, range] });
       return rows.map(entryOf);
     });
@@ -166,20 +182,13 @@ export class PostgresKv implements Db, WithOrigin {
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     if (this.#scansLists(query)) return await findAmong(this.#candidates(options), query);
-    const hasIndex = (field: string) => this.#indexed.has(`${query.table}/${field}`);
-    return (await this.#reader.run((session) => findRows(session, query, hasIndex), options)).map(entryOf);
+    return (await findRows(this.#searcher(options), query, this.#hasIndex(query.table))).map(entryOf);
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
     const filter = { table, where, has };
     if (this.#scansLists(filter)) return await countAmong(this.#candidates(options), filter);
-    const { sql, parameters } = searchSql(DIALECT, filter);
-    const query = `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${sql}`;
-    const [row] = await this.#reader.run(
-      (session) => session.query<{ count: string }>(query, parameters),
-      options,
-    );
-    return Number(row!.count);
+    return await countRows(this.#searcher(options), filter, this.#hasIndex(table));
   }
 
   addUnique(unique: DbField): Promise<void> {
@@ -226,8 +235,19 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   #candidates(options?: KvOptions): FindCandidates {
-    return async (query) =>
-      (await this.#reader.run((session) => selectRows(session, query, CANDIDATES), options)).map(entryOf);
+    return async (query) => (await selectRows(this.#searcher(options), query, CANDIDATES)).map(entryOf);
+  }
+
+  /** Runs each statement of a search by itself, so that none is sent after the caller has given up. */
+  #searcher(options?: KvOptions): Pick<PostgresSession, "query"> {
+    return {
+      query: <Result>(statement: string, parameters?: readonly unknown[]) =>
+        this.#reader.run((session) => session.query<Result>(statement, parameters), options),
+    };
+  }
+
+  #hasIndex(table: string): (field: string) => boolean {
+    return (field) => this.#indexed.has(`${table}/${field}`);
   }
 
   async #index(table: string, field: string): Promise<void> {

@@ -1,6 +1,7 @@
 /** What is special to PostgreSQL. The conformance suites are in `os/store/servers_test.ts`. */
 // test: slow, on bun
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { chownSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
@@ -20,6 +21,7 @@ import { startServer } from "../../../tools/servers/server.ts";
 import { search } from "../../../os/store/memory_search.ts";
 import { compile, positionOf } from "../../../os/store/query.ts";
 import { table } from "../../../os/mod.ts";
+import { checkRowsRead } from "../test_support/rows_read.ts";
 import { findRows } from "./search.ts";
 import { storeSql } from "./sql.ts";
 
@@ -299,6 +301,55 @@ describe("the store postgres", { skip }, () => {
       await sql.end();
     }
   });
+
+  test("a last page, a far page and a count read about as many rows as their best index has", async () => {
+    await checkRowsRead(newDatabase().url, 10_000);
+  });
+
+  test("a key that is too long for the server is invalid, and a list can begin after any text", async () => {
+    await using store = await openStore(newDatabase().url);
+    const keyOf = (bytes: number) => `a/${randomBytes(bytes).toString("base64url")}`.slice(0, bytes);
+    await store.kv.commit(put(keyOf(2_692)));
+    const results = await Promise.allSettled(
+      ["b/1", keyOf(2_693), "b/2"].map((key) => store.kv.commit(put(key))),
+    );
+    assert.deepEqual(results.map(({ reason }) => reason?.status), [undefined, "invalid_argument", undefined]);
+    const listed = await Array.fromAsync(store.kv.list("b/", { after: "b/1\0x" }));
+    assert.deepEqual(listed.map(({ key }) => key), ["b/2"]);
+  });
+
+  for (const others of [0, 10_000]) {
+    test(`texts that are too long for a new index are named, beside ${others} other rows`, async () => {
+      const database = newDatabase();
+      const lines = [];
+      await using mesh = await connect({
+        ...withStore({ kv: database.url }),
+        log: lineLogger((line) => lines.push(line)),
+      });
+      const Page = z.object({ url: z.string() });
+      const [indexed, unique] = [{ index: ["url"] }, { unique: ["url"] }].map((options) =>
+        table("pages", Page, options)
+      );
+      // The server compresses an entry, so the text must be random.
+      const url = randomBytes(3_000).toString("hex");
+      await mesh.use(table("pages", Page)).set("secret", { url });
+      psql(
+        database,
+        `INSERT INTO muon_kv SELECT 'other/' || n, 1, NULL, '1' FROM generate_series(1, ${others}) n`,
+      );
+      await indexed.ready(mesh.use(indexed));
+      assert.match(lines.join(), /an index is missing.*field url of the table pages.*secret/);
+      assert.equal(await mesh.use(indexed).count({ where: { url } }), 1);
+      await assert.rejects(mesh.use(unique).set("1", { url: "a" }), /field url of the table pages.*secret/);
+      await assert.rejects(unique.ready(mesh.use(unique)), {
+        detail:
+          "The table pages has texts that are too long in its unique field url. The service's log has their keys",
+      });
+      assert.equal(psql(database, "SELECT count(*) FROM pg_index WHERE NOT indisvalid"), "0");
+      await mesh.use(unique).delete("secret");
+      await mesh.use(unique).set("1", { url: "a" });
+    });
+  }
 
   for (
     const [operation, perform] of Object.entries({

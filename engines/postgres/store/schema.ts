@@ -6,14 +6,18 @@
 
 import type { PostgresLink, PostgresSession } from "../client/postgres.ts";
 import { explainDenial, findPlace, type PlaceOptions, SCHEMA_LOCK } from "../client/place.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { utf8 } from "../../../runtime/util/bytes.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
+import { longTextsError, MAX_INDEXED, REPORTED_KEYS } from "../../../os/store/long_texts.ts";
 import { listOf } from "../../../os/store/names.ts";
 import { columnsOf, inTable } from "../../../os/store/sql_search.ts";
-import type { KvMigrateOptions, KvMigration } from "../../../os/store/kv.ts";
+import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv.ts";
 import {
   ADD_HEAD,
+  DIALECT,
   dialectIn,
   END_OF_FORMAT_1,
   listFunctionSql,
@@ -36,6 +40,11 @@ const NO_TIMEOUTS = `SELECT set_config(name, '0', false) FROM pg_settings
   WHERE name IN ('statement_timeout', 'lock_timeout', 'transaction_timeout')`;
 /** The errors of `lock_timeout` and `statement_timeout`. */
 const TIMEOUTS: readonly string[] = ["55P03", "57014"];
+
+/** The error for an entry that is too large for an index. */
+const PROGRAM_LIMIT_EXCEEDED = "54000";
+/** The longest key that fits into an entry of an index without compression, in bytes. */
+const MAX_KEY = 2_692;
 
 const HEAD =
   `SELECT version, to_regclass('muon_kv_revisions') IS NOT NULL AND to_regproc('muon_kv_next') IS NOT NULL AND
@@ -158,7 +167,39 @@ export async function indexField(
   if (list !== undefined) return await indexList(maintenance, { name, table, field: list });
   const definition = (schema: string): string =>
     `(${columnsOf(dialectIn(schema), field).join()}, key) WHERE ${inTable(table)}`;
-  await buildIndex(maintenance, { name, definition });
+  await buildIndex(maintenance, { name, definition }).catch(async (error) => {
+    throw await explainLongTexts(maintenance, error, { name, table, field });
+  });
+}
+
+/** Returns the error of a failed build. If texts are too long for the index, it has their keys, and the index is removed. */
+export async function explainLongTexts(
+  { link }: Maintenance,
+  error: unknown,
+  { name, table, field }: Readonly<Record<"name" | "table" | "field", string>>,
+): Promise<unknown> {
+  if (Object(error).cause?.code !== PROGRAM_LIMIT_EXCEEDED) return error;
+  const [, text] = columnsOf(DIALECT, field);
+  const rows = await link.run(async (session, { schema }) => {
+    // A concurrent build that fails leaves its index, which may go on refusing writes.
+    const [state] = await session.query<IndexState>(INDEX_STATE, [name]);
+    if (state!.valid === false && !state!.busy) {
+      await session.query(`DROP INDEX CONCURRENTLY IF EXISTS ${schema}.${name}`);
+    }
+    return await session.query<{ key: string }>(
+      `SELECT key FROM muon_kv WHERE ${inTable(table)} AND octet_length(value) > ${MAX_INDEXED}
+        AND octet_length(${text}) > ${MAX_INDEXED} ORDER BY key LIMIT ${REPORTED_KEYS + 1}`,
+    );
+  }, { timeout: INDEXING });
+  return rows.length === 0 ? error : longTextsError({ table, field }, rows.map(({ key }) => key));
+}
+
+/** Returns the error of a failed commit. Only a caller of the service `muon.kv` can send a key that is too long. */
+export function explainLongKey(error: unknown, steps: readonly KvStep[]): unknown {
+  if (Object(error).cause?.code !== PROGRAM_LIMIT_EXCEEDED) return error;
+  if (steps.every(({ key }) => utf8(key).length <= MAX_KEY)) return error;
+  const message = `A key in PostgreSQL may have at most ${MAX_KEY} bytes`;
+  return new MuonError("invalid_argument", message, { id: "muon.kv", cause: error });
 }
 
 /** `jsonb_path_ops` keeps hashes, so an item may have any length. With `fastupdate`, each search would read a backlog. */

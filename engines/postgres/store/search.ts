@@ -1,60 +1,67 @@
 /**
- * Finds a page of rows in the store `postgres`.
+ * Finds and counts rows in the store `postgres`.
  *
  * PostgreSQL's planner does not use the statistics of partial indexes, so it may read a whole table for a narrow range, or
- * sort a large part of it for a few rows. So a search first tries each way that may be short, up to a number of rows.
+ * sort a large part of it for a few rows. So a search with several useful indexes tries each of them up to a number of rows,
+ * and raises that number until one has the result. `contributing/decisions.md` says why `CREATE STATISTICS` is no substitute.
  *
  * @module
  */
 
-import type { DbCondition, DbItem, DbQuery } from "../../../os/store/db.ts";
-import { bytesIn } from "../../../os/store/ranges.ts";
+import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { type Dialect, searchSql } from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import { ALIVE, DIALECT, withinBytes } from "./sql.ts";
+import { ALIVE, DIALECT, NARROW_RANGES, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
 
-/** How many rows a try reads: in the order of the query, of one condition, and of an item that may be rare. */
-const TRY = { ordered: 4_096, condition: 8_192, rare: 256 } as const;
+/** How many rows the tries of the first round parse at most, and the factor from one round to the next. */
+const TRY = { first: 256, growth: 4 } as const;
+/** How many times more rows a try may read if it parses none of them before it knows that they are few. */
+const UNPARSED = 2;
 const COLUMNS = "key, value, revision";
 
-/**
- * Returns the rows of a query.
- *
- * @param hasIndex Whether a field of the table is known to have an index.
- */
+type Session = Pick<PostgresSession, "query">;
+type Search = DbFilter & Partial<DbQuery>;
+/** Whether a field of the table is known to have an index. */
+type HasIndex = (field: string) => boolean;
+
+/** Returns a statement that reads along one index, up to about `most` rows. Its column `complete` says if that was enough. */
+type Try = (most: number) => { readonly sql: string; readonly parameters: readonly unknown[] };
+
+/** Returns the rows of a query. */
 export async function findRows(
-  session: PostgresSession,
+  session: Session,
   query: DbQuery,
-  hasIndex: (field: string) => boolean,
+  hasIndex: HasIndex,
 ): Promise<readonly Row[]> {
-  const { where, has = [], order } = query;
-  const items = has.filter(({ field }) => hasIndex(`${field}[]`));
-  const indexed = where.filter(({ field }) => hasIndex(field) && field !== order?.field);
-  const [first] = indexed;
-  const isObvious = order === undefined && indexed.length === 1 && "in" in first! && first.in.length === 1;
-  const lists = indexed.filter((condition) => "in" in condition);
-  const tries = items.length === 0 && (first === undefined || isObvious) ? [] : [
-    // These are cheap: no field is read from a row until they are known to be few.
-    ...lists.map((condition) => () => ofCondition(session, query, condition)),
-    // The server parses each row that the index of a list returns, so the first try is short.
-    ...items.map((item) => () => ofItem(session, query, { item, most: TRY.rare })),
-    ...order === undefined || hasIndex(order.field) ? [() => inOrder(session, query)] : [],
-    ...items.map((item) => () => ofItem(session, query, { item, most: TRY.condition })),
-    ...indexed.filter((condition) => !("in" in condition)).map((condition) => () =>
-      ofCondition(session, query, condition)
-    ),
-  ];
-  for (const attempt of tries) {
-    const rows = await attempt();
-    if (rows !== undefined) return rows;
-  }
-  return await selectRows(session, query, DIALECT);
+  const { where, order } = query;
+  const tries = conditionTries(query, hasIndex, COLUMNS);
+  const isOrdered = order === undefined || hasIndex(order.field);
+  // The index of a field has the rows with one value in the order of their keys.
+  const isObvious = order === undefined && tries.length === 1 &&
+    where.some((condition) => hasIndex(condition.field) && "in" in condition && condition.in.length === 1);
+  if (tries.length === 0 || isObvious) return await selectRows(session, query, DIALECT);
+  if (tries.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES);
+  const rows = await firstComplete<Row>(session, isOrdered ? [...tries, inOrder(query)] : tries);
+  return rows.filter(({ key }) => key !== null);
+}
+
+/** Returns the number of rows that match. */
+export async function countRows(session: Session, filter: DbFilter, hasIndex: HasIndex): Promise<number> {
+  const tries = conditionTries(filter, hasIndex, "count(*)");
+  const { sql, parameters } = searchSql(NARROW_RANGES, filter);
+  const [row] = tries.length > 1
+    ? await firstComplete<{ count: string }>(session, tries)
+    : await session.query<{ count: string }>(
+      `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${sql}`,
+      parameters,
+    );
+  return Number(row!.count);
 }
 
 /** Returns the rows of a query in the way that the planner chooses. */
 export async function selectRows(
-  session: PostgresSession,
+  session: Session,
   query: DbQuery,
   dialect: Dialect,
 ): Promise<readonly Row[]> {
@@ -63,71 +70,84 @@ export async function selectRows(
   return await session.query<Row>(withinBytes(select, query.bytes), parameters);
 }
 
-/** Returns the page if the next rows in the order of the query fill it. */
-async function inOrder(session: PostgresSession, query: DbQuery): Promise<readonly Row[] | undefined> {
-  const { table, where, has, order, after, offset = 0, limit, bytes } = query;
+/** Returns the result of the first try that is complete. An empty result is one row of nulls. */
+async function firstComplete<Result>(session: Session, tries: readonly Try[]): Promise<Result[]> {
+  for (let most: number = TRY.first;; most *= TRY.growth) {
+    for (const attempt of tries) {
+      const { sql, parameters } = attempt(most);
+      const rows = await session.query<Result & { readonly complete: boolean }>(sql, parameters);
+      if (rows[0]!.complete) return rows;
+    }
+  }
+}
+
+/** Returns a try for each condition with an index. One on the field of the order belongs to {@link inOrder}. */
+function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Try[] {
+  const { table, where, has = [], order } = search;
+  const ofFields = where.filter(({ field }) => hasIndex(field) && field !== order?.field).map((condition) => {
+    const rest = { ...search, where: where.filter((other) => other !== condition) };
+    const attempt = amongFew({ table, where: [condition] }, rest, columns);
+    return (most: number) => attempt(UNPARSED * most);
+  });
+  // The server parses each row that the index of a list returns.
+  const ofItems = has.filter(({ field }) => hasIndex(`${field}[]`)).map((item) => {
+    const rest = { ...search, has: has.filter((other) => other !== item) };
+    return amongFew({ table, where: [], has: [item] }, rest, columns);
+  });
+  return [...ofFields, ...ofItems];
+}
+
+/** Searches among the rows that meet one condition. It is complete if those are few. */
+function amongFew(first: DbFilter, rest: Search, columns: string): Try {
+  const { inner, outer, parameters } = nested(NARROW_RANGES, first, rest);
+  const page = withinBytes(`SELECT ${columns} FROM met WHERE complete AND ${ALIVE} AND ${outer}`, rest.bytes);
+  return (most) => ({
+    sql: `WITH met AS MATERIALIZED (SELECT * FROM muon_kv WHERE ${inner} ${hiddenLimit(most)})
+      SELECT complete, page.* FROM (SELECT count(*) < ${most} AS complete FROM met) counted
+      LEFT JOIN LATERAL (${page}) page ON true`,
+    parameters,
+  });
+}
+
+/** Reads the next rows in the order of the query. It is complete if they fill the page, or are the last. */
+function inOrder({ table, where, has, order, after, offset = 0, limit, bytes }: DbQuery): Try {
   const own = ({ field }: DbCondition) => field === order?.field;
   const { inner, outer, parameters } = nested(
-    { table, order, after, where: where.filter(own), limit: TRY.ordered },
+    DIALECT,
+    { table, order, after, where: where.filter(own), limit },
     { table, has, where: where.filter((condition) => !own(condition)) },
   );
-  // Before a table is analyzed, the planner expects fewer rows than the limit, and would sort them all. It cannot read this limit.
-  const next = inner.replace(/LIMIT (\d+)$/, "LIMIT (SELECT $1)");
-  const select = `SELECT ${COLUMNS} FROM (SELECT * FROM muon_kv WHERE ${next}) next
-    WHERE ${ALIVE} AND ${outer} LIMIT ${Number(limit)} OFFSET ${Number(offset)}`;
-  const rows = await session.query<Row>(withinBytes(select, bytes), parameters);
-  return rows.length === limit || bytesIn(rows) >= (bytes ?? Infinity) ? rows : undefined;
-}
-
-/** Returns the page if few rows meet a condition. */
-function ofCondition(
-  session: PostgresSession,
-  query: DbQuery,
-  condition: DbCondition,
-): Promise<readonly Row[] | undefined> {
-  const { table, where } = query;
-  const isList = "in" in condition;
-  // The order makes the planner choose the index of a range.
-  const sorted = isList ? {} : { order: { field: condition.field, descending: false }, limit: TRY.condition };
-  const rest = { ...query, where: where.filter((other) => other !== condition) };
-  return amongFew(session, rest, { first: { table, where: [condition], ...sorted }, most: TRY.condition });
-}
-
-/** Returns the page if fewer than `most` rows have an item. */
-function ofItem(
-  session: PostgresSession,
-  query: DbQuery,
-  { item, most }: { readonly item: DbItem; readonly most: number },
-): Promise<readonly Row[] | undefined> {
-  const rest = { ...query, has: query.has?.filter((other) => other !== item) };
-  return amongFew(session, rest, { first: { table: query.table, where: [], has: [item] }, most });
-}
-
-/** Returns the page among the rows of a first search, if those are fewer than `most`. */
-async function amongFew(
-  session: PostgresSession,
-  query: DbQuery,
-  { first, most }: { readonly first: Search; readonly most: number },
-): Promise<readonly Row[] | undefined> {
-  const { inner, outer, parameters } = nested(first, query);
-  const limit = first.limit === undefined ? `LIMIT ${most}` : "";
-  const page = withinBytes(`SELECT ${COLUMNS} FROM met WHERE few AND ${ALIVE} AND ${outer}`, query.bytes);
-  const rows = await session.query<Row & { readonly few: boolean }>(
-    `WITH met AS MATERIALIZED (SELECT * FROM muon_kv WHERE ${inner} ${limit})
-    SELECT few, page.* FROM (SELECT count(*) < ${most} AS few FROM met) counted
-    LEFT JOIN LATERAL (${page}) page ON true`,
-    parameters,
+  const page = withinBytes(
+    `SELECT ${COLUMNS} FROM next WHERE ${ALIVE} AND ${outer} LIMIT ${Number(limit)} OFFSET ${Number(offset)}`,
+    bytes,
   );
-  return rows[0]!.few ? rows.filter(({ key }) => key !== null) : undefined;
+  const hasBytes = bytes === undefined ? "false" : `sum(octet_length(value)) >= ${Number(bytes)}`;
+  return (most) => {
+    // If half of the rows match, the first try is enough.
+    const rows = most + 2 * (offset + limit);
+    // The server reads only as much of `next` as is asked for.
+    const sql = `WITH next AS MATERIALIZED (
+        SELECT * FROM muon_kv WHERE ${inner.replace(/LIMIT \d+$/, hiddenLimit(rows))}
+      ), page AS MATERIALIZED (${page})
+      SELECT complete, page.* FROM (
+        SELECT CASE WHEN count(*) = ${Number(limit)} OR ${hasBytes} THEN true
+          ELSE (SELECT count(*) < ${rows} FROM next) END AS complete FROM page
+      ) counted LEFT JOIN page ON complete`;
+    return { sql, parameters };
+  };
 }
 
-type Search = Parameters<typeof searchSql>[1];
+/** Returns a limit that the planner cannot read. If it expected fewer rows than that, it would collect or sort them all. */
+function hiddenLimit(rows: number): string {
+  return `LIMIT (SELECT ${Number(rows)})`;
+}
 
 function nested(
+  dialect: Dialect,
   first: Search,
   second: Search,
 ): { readonly inner: string; readonly outer: string; readonly parameters: unknown[] } {
-  const inner = searchSql(DIALECT, first);
+  const inner = searchSql(dialect, first);
   const placeholder = (position: number) => `$${inner.parameters.length + position}`;
   const outer = searchSql({ ...DIALECT, placeholder }, second);
   return { inner: inner.sql, outer: outer.sql, parameters: [...inner.parameters, ...outer.parameters] };

@@ -249,6 +249,19 @@ export const DIALECT: Dialect = {
   placeholder: (position) => `$${position}`,
 };
 
+/**
+ * As {@link DIALECT}, but the planner takes each range for narrow, and so chooses its index. That suits no search that
+ * continues after a position in that index: the server might begin at the start of the range.
+ */
+export const NARROW_RANGES: Dialect = {
+  ...DIALECT,
+  range([rank, text], { from, to }, bind) {
+    if (typeof from === "number") return `${rank} BETWEEN ${bind(from)} AND ${bind(to!)}`;
+    const end = to === undefined ? "" : ` AND ${text} <= ${bind(to)}`;
+    return `${rank} = 'Infinity' AND ${text} >= ${bind(from)}${end}`;
+  },
+};
+
 /** As {@link DIALECT}, but `has` finds only candidates. `muon_kv_list` exists only once a list has an index. */
 export const CANDIDATES: Dialect = {
   ...DIALECT,

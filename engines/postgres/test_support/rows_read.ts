@@ -1,0 +1,89 @@
+/**
+ * Counts the rows that PostgreSQL reads for the queries of a table.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import postgres from "postgres";
+import { search } from "../../../os/store/memory_search.ts";
+import { compile } from "../../../os/store/query.ts";
+import { openStore } from "../../../tests/support/engines.ts";
+import { psql } from "../../../tools/servers/postgres.ts";
+import { countRows, findRows } from "../store/search.ts";
+
+/** Returns queries of orders that are numbered by `created`, each with the number of rows that its best index has for it. */
+export function orderQueries(rows: number) {
+  const [today, middle] = [{ from: rows - 99 }, { from: rows / 2, to: rows / 2 + 99 }];
+  const day = { from: String(rows - 99).padStart(8, "0") };
+  return [
+    { best: 100, query: { where: { status: "paid", created: today }, order: "-created", limit: 256 } },
+    { best: 100, query: { where: { status: "paid", created: today } } },
+    { best: 100, query: { where: { status: "paid", created: middle }, limit: 20 } },
+    { best: 100, query: { where: { status: "paid", day }, limit: 256 } },
+    { best: 100, query: { where: { day } } },
+    { best: 100, query: { where: { created: middle }, order: "-note", limit: 20 } },
+    { best: 0, query: { where: { status: "lost", created: { from: 0 } }, order: "created", limit: 20 } },
+    { best: 600, query: { where: { status: "paid", created: { to: 600 } } } },
+    { best: 1_000, query: { where: { status: "open" }, order: "-created", limit: 20 } },
+    { best: 4_306, query: { where: { status: "paid" }, order: "-created", limit: 20, offset: 4_200 } },
+  ];
+}
+
+/**
+ * Checks the results of {@link orderQueries} in an empty database, before and after the server has analyzed the table. A
+ * query without a limit is counted.
+ *
+ * @returns The rows that each query has read.
+ */
+export async function checkRowsRead(url: string, rows: number): Promise<number[][]> {
+  await using store = await openStore(url);
+  const indexed = ["status", "created", "day"];
+  await store.kv.get("orders/1");
+  psql(
+    { url },
+    "ALTER TABLE muon_kv SET (autovacuum_enabled = off)",
+    `INSERT INTO muon_kv SELECT 'orders/' || md5(n::text), 1, NULL, convert_to(json_build_object(
+      'status', CASE WHEN n % 50 = 0 THEN 'open' ELSE 'paid' END, 'created', n, 'day', lpad(n::text, 8, '0'), 'note', n % 7
+    )::text, 'UTF8') FROM generate_series(1, ${rows}) n`,
+  );
+  for (const field of indexed) await store.kv.index("orders", field);
+  const all = await Array.fromAsync(store.kv.list("orders/"));
+  const cases = orderQueries(rows).map(({ best, query }) => {
+    const compiled = compile("orders", query);
+    return { best, query, compiled, keys: search(all, compiled).map(({ key }) => key) };
+  });
+  const hasIndex = (field: string) => indexed.includes(field);
+  const sql = postgres(url, { max: 1 });
+  const session = { query: (text, parameters) => sql.unsafe(text, parameters) };
+  const readSoFar = async () =>
+    Number(
+      (await sql`SELECT seq_tup_read + idx_tup_fetch AS n FROM pg_stat_xact_user_tables WHERE relname = 'muon_kv'`)[
+        0
+      ]
+        .n,
+    );
+  const measured: number[][] = [];
+  try {
+    for (const prepare of ["BEGIN; SET max_parallel_workers_per_gather = 0", "ANALYZE muon_kv"]) {
+      await sql.unsafe(prepare);
+      measured.push([]);
+      for (const { best, query, compiled, keys } of cases) {
+        const before = await readSoFar();
+        if (query.limit === undefined) {
+          const { table, where } = compiled;
+          assert.equal(await countRows(session, { table, where }, hasIndex), keys.length);
+        } else assert.deepEqual((await findRows(session, compiled, hasIndex)).map(({ key }) => key), keys);
+        const read = await readSoFar() - before;
+        measured.at(-1)!.push(read);
+        assert.ok(
+          read <= 3_200 + 1.1 * best,
+          `${JSON.stringify(query)} has read ${read} rows after ${prepare}`,
+        );
+      }
+    }
+  } finally {
+    await sql.end();
+  }
+  return measured;
+}
