@@ -24,12 +24,15 @@ import {
 import type { Recent } from "../recent.ts";
 import { LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
+import { longTextsField, MAX_INDEXED } from "../store/long_texts.ts";
 import { checkName, isField, listOf } from "../store/names.ts";
 import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
 import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
-import { notUniqueField } from "../store/unique.ts";
+import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
 import { databases, searchable } from "./databases.ts";
+import { digestFieldOf, isStoredAsRead, searchableRow, withParsedTexts } from "./row_values.ts";
+import type { StoredValue } from "../kv/stored_value.ts";
 import type { Db, DbFilter } from "../store/db.ts";
 import {
   type AnyQuery,
@@ -52,8 +55,6 @@ export const PAGE = 256;
 const GROWTH = { slow: 20, limit: 1_000, rows: 8_192, bytes: 4 * 2 ** 20 } as const;
 /** How long the first query waits for the indexes, in ms. */
 const INDEXING = 2_000;
-/** Maximum size of a text in an index, in bytes. With the key, it must fit into a third of a PostgreSQL page. */
-const MAX_INDEXED = 1_024;
 
 /** An entry that a query found. */
 export interface Row<T> extends Entry<T> {
@@ -135,6 +136,8 @@ function checkFields(option: string, fields: unknown, isValid: (field: unknown) 
 /** Time between two looks at the indexes of a table, in ms. Readiness is checked far more often. */
 const INDEX_CHECK = 60_000;
 
+const NOT_COMPARED = "a unique field is compared as it was given, not as it is read";
+
 /** What all handlers of a table share. */
 export interface SharedTable extends BucketOptions {
   /** The fields with an index. */
@@ -143,6 +146,8 @@ export interface SharedTable extends BucketOptions {
   readonly unique?: readonly string[];
   /** Until when the store is taken to keep these fields unique, in ms on the steady clock. */
   uniqueUntil?: number;
+  /** By unique field: until when its digests are taken to be unique, and the wait for that. */
+  digestChecks?: Map<string, { readonly until: number; readonly waited: Promise<void> }>;
   /** The last report of existing duplicates that was logged. */
   duplicates?: string;
   /** Has the log and the clock. @default {queries do not create the indexes} */
@@ -151,7 +156,7 @@ export interface SharedTable extends BucketOptions {
   indexed?: boolean;
   /** Until when readiness checks take the indexes for complete, in ms on the steady clock. */
   trustedUntil?: number;
-  /** The reasons for missing indexes that were logged. */
+  /** The reasons of the warnings that were logged. */
   warned?: Set<string>;
 }
 
@@ -198,21 +203,70 @@ export class TableCore extends BucketCore {
   #whenUnique<T>(write: () => Promise<T>): Promise<T> {
     if (!this.#shared.unique?.length) return write();
     return (this.#isUnique ? write() : this.#makeUnique().then(write)).catch((error) => {
+      const field = this.#shared.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
+      if (field !== undefined) throw duplicateError({ table: this.#shared.name, field });
       throw this.#call === undefined ? error : this.#withoutKeys(error);
     });
   }
 
-  /** Moves the keys of existing duplicates from an error to the log. Callers of a handler or of `/readyz` must not learn them. */
+  override async storedInput(key: string, input: StoredValue): Promise<StoredValue> {
+    const { name, schema, unique = [] } = this.#shared;
+    const row = await searchableRow(input, { schema, unique });
+    for (const field of unique) {
+      const given = Object(input.stored)[field];
+      const { [field]: stored, [digestFieldOf(field)]: digest } = Object(row.stored);
+      if (stored !== given && (stored ?? null) !== null) await this.#refuseIfTaken(key, { field, given });
+      if (isStoredAsRead(row, field)) continue;
+      if (digest !== undefined) await this.#makeDigestsUnique(field);
+      else {this.#warnOnce(
+          NOT_COMPARED,
+          `The schema of ${name} transforms ${field}, and keeps or refuses unknown fields`,
+        );}
+    }
+    return row;
+  }
+
+  /** Earlier releases have stored such a field as it was given, and the index does not relate that to its parsed form. */
+  async #refuseIfTaken(
+    key: string,
+    { field, given }: { readonly field: string; readonly given: unknown },
+  ): Promise<void> {
+    if (typeof given !== "number" && !(typeof given === "string" && isSearchable(given))) return;
+    const { name: table } = this.#shared;
+    const where = [{ field, in: [given] }];
+    const [row] = await this.#use("find", (db, options) => db.find({ table, where, limit: 1 }, options));
+    if (row !== undefined && row.key !== `${table}/${key}`) throw duplicateError({ table, field });
+  }
+
+  /** The field itself is unique already, so writes go on if this fails or is slow. */
+  async #makeDigestsUnique(field: string): Promise<void> {
+    const { name: table, store, context } = this.#shared;
+    const { clock } = context!.system;
+    const checks = this.#shared.digestChecks ??= new Map();
+    if (clock.now() >= (checks.get(field)?.until ?? -Infinity)) {
+      // Without the call, whose end must not end it for other writes.
+      const adding = store.use((kv) => addUnique(searchable(kv), { table, field: digestFieldOf(field) }))
+        .catch((error) => this.#warnOnce(NOT_COMPARED, MuonError.from(error).detail));
+      const waited = Promise.withResolvers<void>();
+      const timer = clock.after(INDEXING, waited.resolve);
+      void adding.finally(() => (timer.cancel(), waited.resolve()));
+      checks.set(field, { until: clock.now() + INDEX_CHECK, waited: waited.promise });
+    }
+    await checks.get(field)!.waited;
+  }
+
+  /** Moves the keys of rows that prevent a unique field from an error to the log. Callers of a handler or of `/readyz` must not learn them. */
   #withoutKeys(error: MuonError): MuonError {
     const { name, context } = this.#shared;
-    const field = notUniqueField(error);
+    const field = notUniqueField(error) ?? longTextsField(error);
     if (field === undefined) return error;
     if (this.#shared.duplicates !== error.detail) {
       context?.log.error("a table takes no writes", { table: name, reason: error.detail });
     }
     this.#shared.duplicates = error.detail;
+    const problem = notUniqueField(error) === undefined ? "texts that are too long" : "duplicates";
     const message =
-      `The table ${name} has duplicates in its unique field ${field}. The service's log has their keys`;
+      `The table ${name} has ${problem} in its unique field ${field}. The service's log has their keys`;
     return new MuonError("failed_precondition", message, { id: "muon.db" });
   }
 
@@ -261,17 +315,18 @@ export class TableCore extends BucketCore {
     return store.recent(`indexes ${name} ${index.join()}`, Infinity);
   }
 
-  /** An account that may not create an index can still use the table. The error says what its owner must do. */
+  /** A table works without an index that this account may not create, or that its rows do not fit. The error says what to do. */
   #refused({ can }: Db, error: unknown): void {
     if (can.unindexed === false) throw error;
     if (!(error instanceof MuonError && error.status === "failed_precondition")) throw error;
+    this.#warnOnce("an index is missing, so queries read more rows", error.detail);
+  }
+
+  #warnOnce(message: string, reason: string): void {
     const { name, context } = this.#shared;
-    if ((this.#shared.warned ??= new Set()).has(error.detail)) return;
-    this.#shared.warned.add(error.detail);
-    context?.log.warn("an index is missing, so queries read more rows", {
-      table: name,
-      reason: error.detail,
-    });
+    if ((this.#shared.warned ??= new Set()).has(reason)) return;
+    this.#shared.warned.add(reason);
+    context?.log.warn(message, { table: name, reason });
   }
 
   override report(): ResourceFact[] {
@@ -306,12 +361,14 @@ export class TableCore extends BucketCore {
   ): AsyncGenerator<Row<unknown>, void> {
     warnOfNames(others, { names: ["onInvalid"], of: "table.find" });
     const { offset, ...compiled } = compile(this.#shared.name, query);
+    const where = await withParsedTexts(this.#shared.schema, compiled.where);
     if (!this.#shared.indexed) await this.#indexSoon();
     const now = () => this.#shared.context?.system.clock.now() ?? 0;
     for (let { after, limit } = compiled, size = PAGE; limit > 0;) {
       const isFirst = after === compiled.after;
       const page = {
         ...compiled,
+        where,
         ...(isFirst && offset ? { offset } : {}),
         after,
         limit: Math.min(limit, size),
@@ -339,7 +396,7 @@ export class TableCore extends BucketCore {
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
     const { table, where, has } = compile(this.#shared.name, query);
-    const filter = { table, where, ...has && { has } };
+    const filter = { table, where: await withParsedTexts(this.#shared.schema, where), ...has && { has } };
     if (!this.#shared.indexed) await this.#indexSoon();
     return await this.#use("count", (db, options) => {
       this.#check(db, filter);

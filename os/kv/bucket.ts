@@ -22,7 +22,7 @@ import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_
 import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, keyIn } from "../store/names.ts";
-import { checkReadsBack, storedValue } from "./stored_value.ts";
+import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
 import { type Store, type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
@@ -166,6 +166,11 @@ export class BucketCore implements Bucket<unknown> {
   /** Throws if a value may not be stored, although it fits the schema. */
   checkValue(_key: string, _stored: unknown): void {}
 
+  /** Returns what to store for a value whose schema has a result that cannot be stored. */
+  storedInput(_key: string, value: StoredValue): StoredValue | Promise<StoredValue> {
+    return value;
+  }
+
   async #set(
     { key, value, isUpdate }: { readonly key: string; readonly value: unknown; readonly isUpdate: boolean },
     options: WriteOptions,
@@ -182,7 +187,8 @@ export class BucketCore implements Bucket<unknown> {
     );
     const checked = isPromise(checking) ? await checking : checking;
     if (isUpdate) checkReadsBack(json, checked, full);
-    this.checkValue(key, checked.stored);
+    const row = checked.isInput ? await this.storedInput(key, checked) : checked;
+    this.checkValue(key, row.stored);
     const { ttl, revision, keepTtl = false } = options;
     if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {
       throw new RangeError(
@@ -194,7 +200,7 @@ export class BucketCore implements Bucket<unknown> {
     }
     const step = {
       key: full,
-      value: utf8(checked.json),
+      value: utf8(row.json),
       ...(ttl === undefined ? {} : { ttl }),
       ...(keepTtl ? { keepTtl } : {}),
       ...(revision === undefined ? {} : { revision }),

@@ -16,6 +16,8 @@ export interface StoredValue {
   readonly stored: unknown;
   /** What a read will return. */
   readonly read: unknown;
+  /** Whether the schema's result cannot be stored, so that fields may read otherwise than they are stored. */
+  readonly isInput?: boolean;
 }
 
 /**
@@ -48,12 +50,14 @@ async function changedValue(
     try {
       const result = JSON.stringify(candidate);
       const again = await validate(schema, JSON.parse(result), what);
-      if (isSame(read, again)) return { json: result, stored: JSON.parse(result), read };
+      if (isSame(read, again)) {
+        return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
+      }
     } catch {
       // It is not one of the schema's inputs.
     }
   }
-  return { json, stored, read };
+  return { json, stored, read, isInput: true };
 }
 
 /** Returns a value with the fields that its schema has added. */
@@ -108,7 +112,8 @@ function changedPath(written: unknown, read: unknown): string[] | undefined {
   return undefined;
 }
 
-function fold(text: string): string {
+/** Returns a text without its case, its surrounding space and its Unicode form. */
+export function fold(text: string): string {
   return text.normalize("NFKC").trim().toUpperCase();
 }
 
@@ -121,7 +126,8 @@ function isSame(a: unknown, b: unknown): boolean {
   return names.length === Object.keys(b).length && names.every((name) => isSame(a[name], b[name]));
 }
 
-function isContainer(value: unknown): value is Readonly<Record<string, unknown>> {
+/** Whether a value is a plain object or an array. */
+export function isContainer(value: unknown): value is Readonly<Record<string, unknown>> {
   if (typeof value !== "object" || value === null) return false;
   const prototype = Object.getPrototypeOf(value);
   return prototype === Object.prototype || prototype === Array.prototype || prototype === null;

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { valueText } from "../../runtime/model/errors.ts";
+import { valueText, withReason } from "../../runtime/model/errors.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 
 /** Whether a value is a valid name. It has no `/`, which separates it from a key. */
@@ -44,11 +44,13 @@ export function checkName(kind: "bucket" | "table" | "lock" | "config", name: st
 /**
  * Returns `name/key`.
  *
- * @throws {TypeError} If the key is invalid.
+ * @throws {TypeError} If the key is invalid. For a text, the caller of a handler gets `invalid_argument`.
  */
 export function keyIn(name: string, key: string): string {
   if (isKey(key)) return `${name}/${key}`;
-  throw new TypeError(
+  const error = new TypeError(
     `A key must be a text of 1 to 512 bytes without control characters: current value is ${valueText(key)}`,
   );
+  // Any other type is a mistake of the program.
+  throw withReason(error, typeof key === "string" ? "invalid_key" : undefined);
 }

@@ -60,7 +60,7 @@ export interface Query<T> {
 export type AnyQuery = Query<Record<string, Scalar>>;
 
 /** Maximum numbers of fields in `where`, and of values in `in`. */
-const MAX = { fields: 16, values: 1_000 } as const;
+export const MAX = { fields: 16, values: 1_000 } as const;
 
 /**
  * Checks a query, which may come from another process, and translates it for a store.

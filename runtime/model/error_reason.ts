@@ -20,6 +20,8 @@ export type ErrorReason =
   | "body_too_large"
   /** Metadata has too many bytes or entries. */
   | "metadata_too_large"
+  /** A text cannot be the key of an entry or a lock. */
+  | "invalid_key"
   /** The codec cannot write an input or an event. */
   | "unencodable"
   /** The server of a store, broker or registry is full. The text has its address. */

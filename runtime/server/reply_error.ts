@@ -21,6 +21,9 @@ const INNER: Readonly<Record<"unavailable" | "deadline_exceeded" | "canceled" | 
   internal: "A call to another service failed",
 };
 
+/** Without the key, which a handler may have made of more than its input. */
+const INVALID_KEY = "A key must be a text of 1 to 512 bytes without control characters";
+
 type Served = Pick<TableEntry, "service" | "definition">;
 
 /** Whether an error says only that a call that the handler made has failed. */
@@ -34,6 +37,7 @@ export function isOfInnerCall(error: MuonError): boolean {
  *
  * - If it has no `id`, the name of the service becomes its `id`.
  * - `notProcessed` is removed, because the handler did run.
+ * - The `TypeError` for a text that cannot be a key becomes `invalid_argument`.
  * - If it comes from a call that the handler made, the caller only learns whether a retry may help. The exceptions are
  *   errors that this method declares, too, and the statuses in `passOn`.
  *
@@ -49,6 +53,9 @@ export function asReply(
   try {
     const passed = passedOn(thrown, entry);
     if (passed !== undefined) return passed;
+    if (!(thrown instanceof MuonError) && givenReason(thrown) === "invalid_key") {
+      return new MuonError("invalid_argument", INVALID_KEY, { id: service, cause: thrown });
+    }
     inner = declaredOf(thrown) === undefined ? innerStatus(thrown, over) : "internal";
   } catch {
     // The error throws when it is read. It is converted below, as far as possible.

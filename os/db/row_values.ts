@@ -1,0 +1,119 @@
+/**
+ * What a table stores and searches for if its schema changes values. Indexes see the stored JSON, and programs what the
+ * schema makes of it, so the two must agree as far as they can.
+ *
+ * @module
+ */
+
+import { isSchema, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { toHex, utf8 } from "../../runtime/util/bytes.ts";
+import { sha256 } from "../../runtime/util/sha256.ts";
+import { fold, isContainer, type StoredValue } from "../kv/stored_value.ts";
+import type { DbCondition } from "../store/db.ts";
+import { MAX_INDEXED } from "../store/long_texts.ts";
+import { isField } from "../store/names.ts";
+import { isSearchable, MAX } from "../store/query.ts";
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** Ends the name of the field that has the digest of a unique field. */
+const DIGEST = "__sha256";
+
+/** Returns the field that stands in for a unique field whose value cannot be stored as it is read. */
+export function digestFieldOf(field: string): string {
+  return field + DIGEST;
+}
+
+/** Whether a stored value of a field is the one that is read, as an index compares them. */
+export function isStoredAsRead({ stored, read }: StoredValue, field: string): boolean {
+  return viewOf(Object(stored)[field] ?? null) === viewOf(Object(read)[field] ?? null);
+}
+
+/**
+ * Improves a row that would be stored as its input. Each field that can be searched gets the value that is read, and a unique
+ * field for which that is no input gets its digest beside it. A change is made only if the row still reads the same.
+ */
+export async function searchableRow(
+  row: StoredValue,
+  { schema, unique }: { readonly schema: StandardSchemaV1; readonly unique: readonly string[] },
+): Promise<StoredValue> {
+  if (typeof row.stored !== "object" || row.stored === null || Array.isArray(row.stored)) return row;
+  const read: Fields = Object(row.read);
+  const changed = [...new Set([...Object.keys(read).filter((field) => fitsIndex(read[field])), ...unique])]
+    .filter((field) => !isStoredAsRead(row, field));
+  if (changed.length === 0) return row;
+  const again: Fields = Object(await parsed(schema, JSON.parse(row.json)));
+  let best = row;
+  const change = async (field: string, value: unknown): Promise<boolean> => {
+    const json = JSON.stringify({ ...best.stored as Fields, [field]: value });
+    const result = await parsed(schema, JSON.parse(json));
+    if (result === undefined) return false;
+    // Another field that differs at each read, such as a random default, says nothing about this change.
+    const isSame = [...Object.keys(read), ...Object.keys(Object(result)), ...unique, field].every((name) =>
+      viewOf(Object(result)[name]) === viewOf(read[name]) ||
+      name !== field && viewOf(again[name]) !== viewOf(read[name])
+    );
+    if (isSame) best = { ...row, json, stored: JSON.parse(json) };
+    return isSame;
+  };
+  for (const field of changed) {
+    const value = read[field];
+    if ((value === undefined || fitsIndex(value)) && await change(field, value)) continue;
+    if (!unique.includes(field) || (value ?? null) === null || !isField(digestFieldOf(field))) continue;
+    await change(digestFieldOf(field), toHex(sha256(utf8(viewOf(value)))));
+  }
+  return best;
+}
+
+/**
+ * Adds to the texts in conditions what the schema of their field makes of them, if that differs only in case, surrounding
+ * space or Unicode form. Any other result, such as a fallback for an invalid text, would find rows that nobody asked for.
+ */
+export async function withParsedTexts(
+  schema: StandardSchemaV1,
+  where: readonly DbCondition[],
+): Promise<readonly DbCondition[]> {
+  // Standard Schema does not describe fields. These are the public members of zod's and valibot's objects.
+  const fields: Fields = Object(Object(schema).shape ?? Object(schema).entries);
+  return await Promise.all(where.map(async (condition) => {
+    const ofField = fields[condition.field];
+    if (!("in" in condition) || !isSchema(ofField)) return condition;
+    const values = await Promise.all(condition.in.map(async (given) => {
+      if (typeof given !== "string") return given;
+      const text = await parsed(ofField, given);
+      return typeof text === "string" && fold(text) === fold(given) ? text : given;
+    }));
+    // Rows that were written with another schema may have the given text.
+    return { ...condition, in: [...new Set([...values, ...condition.in])].slice(0, MAX.values) };
+  }));
+}
+
+/** Returns what a schema makes of a value, or `undefined` if it refuses the value. */
+async function parsed(schema: StandardSchemaV1, value: unknown): Promise<unknown> {
+  try {
+    const result = await schema["~standard"].validate(value);
+    return result.issues === undefined ? result.value : undefined;
+  } catch {
+    return undefined; // A transform may throw.
+  }
+}
+
+/** Whether any field can have a value, so that storing it makes no write fail. */
+function fitsIndex(value: unknown): boolean {
+  if (typeof value === "string") return isSearchable(value) && utf8(value).length <= MAX_INDEXED;
+  return value === null || typeof value === "boolean" || Number.isFinite(value);
+}
+
+/** Returns all that a value shows of itself, as a text. Instances, such as a `URL`, show their JSON and their text. */
+function viewOf(value: unknown): string {
+  try {
+    return String(JSON.stringify(value, (_, part) => {
+      if (typeof part === "bigint") return `${part}n`;
+      if (typeof part !== "object" || part === null || Array.isArray(part)) return part;
+      if (Symbol.iterator in part) return [...part];
+      return isContainer(part) ? part : [String(part), ...Object.values(part)];
+    }));
+  } catch {
+    return "a value that contains itself";
+  }
+}

@@ -1,0 +1,190 @@
+/** Unique fields, queries and keys of tables whose schemas change values. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as v from "valibot";
+import { z } from "zod";
+import { connect, type Context, createService, Method, Service } from "../../mod.ts";
+import { lineLogger } from "../../runtime/system/log.ts";
+import { VirtualClock } from "../../testing.ts";
+import { createVirtualSystem } from "../../testing/virtual_platform.ts";
+import { withStore } from "../../tests/support/stores.ts";
+import { stores } from "../kv/stores.ts";
+import { duplicateField, kv, table } from "../mod.ts";
+
+type Row = Record<string, string | number>;
+
+const email = z.string().toLowerCase();
+const mailto = email.transform((address) => `mailto:${address}`);
+const url = z.string().transform((text) => new URL(text));
+/** Reads and writes the rows of `users` as they are stored. */
+const raw = kv("users", z.any());
+
+function optionsOf(lines: string[] = [], clock = new VirtualClock()) {
+  const options = withStore({ kv: "memory:" }, createVirtualSystem({ clock }));
+  return { ...options, log: lineLogger((line) => lines.push(line)) };
+}
+
+function usersOf(schema: z.ZodType) {
+  return table("users", schema as z.ZodType<Row>, { unique: ["email"] });
+}
+
+class Hidden {
+  readonly #text: string;
+  constructor(text: string) {
+    this.#text = text;
+  }
+  toString(): string {
+    return this.#text;
+  }
+}
+
+let reads = 0;
+const SCHEMAS: Record<string, z.ZodType> = {
+  "a bigint": z.object({ email, other: z.string().transform((text) => BigInt(text.length)) }),
+  "a URL": z.object({ email, other: url }),
+  "a class with private state": z.object({ email, other: z.string().transform((text) => new Hidden(text)) }),
+  "a transform that changes its own result": z.object({
+    email,
+    other: z.string().transform((text) => `${text}!`),
+  }),
+  "a field that differs at each read": z.object({ email, other: z.string().transform(() => reads++) }),
+  "a strict schema": z.strictObject({ email, other: url }),
+  "a transform of the unique field": z.object({ email: mailto, other: url }),
+  "a transform of the whole row": z.object({ email, other: url }).transform((row) => ({
+    ...row,
+    email: `<${row.email}>`,
+  })),
+};
+
+for (const [name, schema] of Object.entries(SCHEMAS)) {
+  test(`${name} lets no duplicate into a unique field, and no other write is refused`, async () => {
+    await using mesh = await connect(optionsOf());
+    const users = mesh.use(usersOf(schema));
+    const other = "https://example.com/";
+    await users.set("1", { email: "Ann@example.com", other });
+    await assert.rejects(
+      users.set("2", { email: "aNN@example.com", other }),
+      (error) => duplicateField(error) === "email",
+    );
+    await users.set("1", { email: "ANN@example.com", other });
+    await users.set("2", { email: "Bob@example.com", other });
+    const expected = schema.parse({ email: "ANN@example.com", other }) as object;
+    const found = await users.get("1");
+    assert.deepEqual([found.email, Object.keys(found)], [expected["email"], Object.keys(expected)]);
+    assert.equal((await mesh.use(raw).get("1")).other, other);
+    await users.delete("1");
+    await users.set("3", { email: "ann@example.com", other });
+  });
+}
+
+test("a field is stored as it was given if another field would read otherwise", async () => {
+  await using mesh = await connect(optionsOf());
+  const users = mesh.use(usersOf(
+    z.object({ email: z.string() }).transform(({ email }) => ({
+      email: email.toLowerCase(),
+      typed: new Hidden(email),
+    })),
+  ));
+  await users.set("1", { email: "Ann" });
+  assert.equal(String((await users.get("1")).typed), "Ann");
+  assert.equal(await users.set("2", { email: "ANN" }).catch(duplicateField), "email");
+});
+
+test("a row that an earlier release has stored as it was given is found, and keeps its value", async () => {
+  await using mesh = await connect(optionsOf());
+  const users = mesh.use(usersOf(z.object({ email, other: url })));
+  const ann = { email: "Ann@example.com", other: "https://example.com/" };
+  await mesh.use(raw).set("1", ann);
+  assert.equal(await users.count({ where: { email: ann.email } }), 1);
+  assert.equal(await users.set("2", ann).catch(duplicateField), "email");
+  await users.set("1", ann);
+  assert.equal(await users.count({ where: { email: "ann@example.com" } }), 1);
+});
+
+test("a generated default stays fixed beside an instance, and a missing unique value is none", async () => {
+  await using mesh = await connect(optionsOf());
+  const users = mesh.use(usersOf(z.object({
+    email: z.string().optional().transform((text) => text || undefined),
+    id: z.number().default(() => reads++),
+    other: url,
+  })));
+  for (const key of ["1", "2"]) await users.set(key, { email: "", other: "https://example.com/" });
+  assert.equal((await users.get("1")).id, (await users.get("1")).id);
+});
+
+for (const object of [z.strictObject, z.looseObject]) {
+  test(`the log says once that ${object.name} has no room for the digest of a unique field`, async () => {
+    const lines: string[] = [];
+    await using mesh = await connect(optionsOf(lines));
+    const users = mesh.use(usersOf(object({ email: mailto })));
+    for (const email of ["Ann", "Bob"]) await users.set(email, { email });
+    assert.deepEqual(await users.get("Ann"), { email: "mailto:ann" });
+    assert.equal(
+      lines.filter((line) => /compared as it was given.*users transforms email/.test(line)).length,
+      1,
+    );
+  });
+}
+
+for (
+  const [how, adding] of Object.entries({
+    fails: () => Promise.reject(new Error("only the owner can")),
+    "is slow": () => new Promise(() => {}),
+  })
+) {
+  test(`writes go on if the index of the digests ${how}`, async () => {
+    const [lines, clock] = [[] as string[], new VirtualClock()];
+    await using mesh = await connect(optionsOf(lines, clock));
+    const users = mesh.use(usersOf(z.object({ email: mailto })));
+    await users.ready();
+    Object.assign(await mesh.use(stores).of("").open(), { addUnique: adding });
+    await Promise.all([users.set("1", { email: "Ann" }), clock.advance(2_500)]);
+    await users.set("2", { email: "Bob" });
+    await clock.advance(10_000);
+    assert.match(lines.join(), /compared as it was given/);
+  });
+}
+
+for (
+  const [library, schema] of Object.entries({
+    zod: z.object({ email: email.trim(), role: z.enum(["admin", "guest"]).catch("admin") }),
+    valibot: v.object({
+      email: v.pipe(v.string(), v.toLowerCase(), v.trim()),
+      role: v.fallback(v.picklist(["admin", "guest"]), "admin"),
+    }),
+  })
+) {
+  test(`where finds a text as it was typed, but not by a fallback, with ${library}`, async () => {
+    await using mesh = await connect(optionsOf());
+    const users = mesh.use(table("users", schema as z.ZodType<Row>));
+    await users.set("1", { email: "Ann@example.com", role: "admin" });
+    const found = await Array.fromAsync(users.find({ where: { email: " ANN@example.com" } }));
+    assert.deepEqual(found.map(({ key }) => key), ["1"]);
+    const many = Array.from({ length: 999 }, (_, n) => `User${n}`);
+    assert.equal(await users.count({ where: { email: { in: [...many, "aNN@example.com"] } } }), 1);
+    assert.equal(await users.count({ where: { role: "nobody" } }), 0);
+  });
+}
+
+test("a text that cannot be a key is a TypeError for the program, and an invalid argument for its caller", async () => {
+  @Service("shop")
+  class Shop {
+    @Method()
+    async read({ key }: { key?: string }, ctx: Context) {
+      await ctx.use(raw).get(key!);
+    }
+  }
+  const lines: string[] = [];
+  await using service = createService(optionsOf(lines)).handle(Shop);
+  await service.start();
+  const shop = service.client<Shop>("shop");
+  for (const key of ["", "a\nb", "a\0b", "x".repeat(3_000)]) {
+    await assert.rejects(service.use(raw).get(key), TypeError);
+    await assert.rejects(shop.read({ key }), {
+      status: "invalid_argument",
+      detail: /^A key must be .* characters$/,
+    });
+  }
+  assert.doesNotMatch(lines.join(), /error/i);
+  await assert.rejects(shop.read({}), { status: "internal" });
+});
