@@ -224,7 +224,7 @@ export class Attempt implements ReplySink, CalledMethod {
 
   /** Gives the attempt up if the next one would do better. Otherwise the call waits, because a cut may heal. */
   stranded(finding: Finding, mayHaveRun: boolean): void {
-    const isLost = finding === "gone" || this.#pick?.isRemoved === true;
+    const isLost = finding === "gone" || (this.#pick?.isRemoved === true && !this.#nodeStops);
     if (finding !== "cut_off" && !(isLost && this.#mayLeave())) return;
     if (mayHaveRun && !this.#plan.client.endsWhenGone && !this.#call.mayRunAgain) return;
     this.isStranded = true;
@@ -298,11 +298,13 @@ export class Attempt implements ReplySink, CalledMethod {
     return knowsAnother(this.#plan, [...tried, this.node.id]);
   }
 
-  /** Lets calls prefer other nodes until this one answers. Returns `false` if that changes nothing. */
+  /** Lets calls prefer other nodes until this one answers. Returns whether another pick may do better. */
   #avoid(): boolean {
     const { client: { connections }, options } = this.#plan;
-    return options?.ejection !== false &&
-      this.#pick?.avoid?.(connections.silenceOf(this.#peer, this.#transport)) === true;
+    const isSilent = options?.ejection === false
+      ? undefined
+      : connections.silenceOf(this.#peer, this.#transport);
+    return isSilent !== undefined && this.#pick?.avoid?.(isSilent) === true;
   }
 
   #leaveIfSilent(connection: Connection): void {

@@ -26,6 +26,8 @@ export interface ConnectOptions {
    * lets a process exit during a connect.
    */
   readonly lingers: boolean;
+  /** Whether a further attempt may begin now. */
+  readonly repeats: () => boolean;
 }
 
 /**
@@ -87,13 +89,13 @@ export class Connect {
   }
 
   #tick(): void {
-    const { clock, lingers } = this.#options;
+    const { clock, lingers, repeats } = this.#options;
     const elapsed = ++this.#ticks * CONNECT_TICK;
     if (elapsed >= CONNECT_LIMIT || (!lingers && this.#ticks - this.#wantedAt >= UNWANTED)) {
       return this.abort(noConnectionWithin(elapsed));
     }
     this.#timer = clock.after(CONNECT_TICK, () => this.#tick());
-    if (elapsed % CONNECT_AGAIN !== 0) return;
+    if (elapsed % CONNECT_AGAIN !== 0 || !repeats()) return;
     if (this.#latest !== undefined) this.#attempts.delete(this.#latest);
     this.#latest?.abort();
     this.#latest = this.#attempt(() => {});

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { Connect, CONNECT_AGAIN, CONNECT_LIMIT, CONNECT_TICK } from "./connect.ts";
 
-function connecting(lingers = true) {
+function connecting({ lingers = true, repeats = () => true } = {}) {
   const clock = new VirtualClock();
   const attempts = [];
   const connect = new Connect((signal) => {
@@ -14,7 +14,7 @@ function connecting(lingers = true) {
     };
     attempts.push({ signal, connection, reject, succeed: () => resolve(connection) });
     return promise;
-  }, { clock, lingers });
+  }, { clock, lingers, repeats });
   const running = () => attempts.flatMap(({ signal }, index) => signal.aborted ? [] : [index]);
   return { clock, connect, attempts, running };
 }
@@ -52,7 +52,7 @@ test("only the failure of the first attempt counts, because a busy node may refu
 });
 
 test("a connect that must not linger ends soon after it was last wanted", async () => {
-  const { clock, connect, running } = connecting(false);
+  const { clock, connect, running } = connecting({ lingers: false });
   for (let i = 0; i < 4; i++) {
     await clock.advance(CONNECT_TICK);
     connect.want();

@@ -81,7 +81,6 @@ export class ConnectionPool implements AsyncDisposable {
   readonly #byNode = new WeakMap<Node, Pooled>();
   readonly #all = new Set<Pooled>();
   readonly #connects = new Map<string, Opening>();
-  readonly #connectOptions: ConnectOptions;
   #idleTimer: Timer | undefined;
   #closed = false;
 
@@ -89,8 +88,6 @@ export class ConnectionPool implements AsyncDisposable {
   constructor(transports: readonly Transport[], options: ConnectionPoolOptions) {
     this.#transports = transports;
     this.#options = options;
-    // A process that accepts calls stays alive anyway.
-    this.#connectOptions = { clock: options.clock, lingers: options.accept !== undefined };
   }
 
   /**
@@ -193,10 +190,12 @@ export class ConnectionPool implements AsyncDisposable {
 
   /**
    * Returns a function that says whether a node is still silent: its connection is, or it has none. While the function
-   * is called from time to time, the pool tries to connect, so that no call has to probe the node.
+   * is called from time to time, the pool tries to connect, so that no call has to probe the node. Returns `undefined`
+   * if the transport does not allow that.
    */
-  silenceOf(node: Node, name: string | undefined): () => boolean {
+  silenceOf(node: Node, name: string | undefined): (() => boolean) | undefined {
     const way = { node, transport: this.transport(node, name) };
+    if (!way.transport.dialsFreely) return undefined;
     let isOver = false;
     return () => {
       if (isOver || this.#closed) return false;
@@ -240,6 +239,7 @@ export class ConnectionPool implements AsyncDisposable {
   #opening(way: Way): Opening {
     const key = keyOf(way.node, way.transport);
     return this.#share(key, {
+      way,
       dial: (signal) =>
         this.#dial(way, { signal }).catch((error) => explainDialError(error, { ...way, signal })),
       take: async (opened) => this.#add({ key, way, connection: await opened, owner: undefined }).connection,
@@ -253,6 +253,7 @@ export class ConnectionPool implements AsyncDisposable {
   #openingExtra(first: Pooled, { service, endpoint, streams }: CalledMethod): Opening {
     const { key, way, connection: beside } = first;
     return this.#share(`extra ${key}`, {
+      way,
       dial: async (signal) => {
         const connection = await this.#dial(way, { signal, extra: { beside, streams } });
         // A node that has too many connections says so with its greeting.
@@ -273,20 +274,27 @@ export class ConnectionPool implements AsyncDisposable {
   /** Returns the connect that has this key. If there is none, starts one with `dial`, and passes its result to `take`. */
   #share(
     key: string,
-    { dial, take }: {
+    { way, dial, take }: {
+      readonly way: Way;
       readonly dial: (signal: AbortSignal) => Promise<Connection>;
       readonly take: (opened: Promise<Connection>) => Promise<Connection>;
     },
   ): Opening {
     let opening = this.#connects.get(key);
     if (opening === undefined) {
-      const connect = this.#options.run(() => new Connect(dial, this.#connectOptions));
+      const connect = this.#options.run(() => new Connect(dial, this.#connectOptions(way)));
       const done = take(connect.connection).finally(() => this.#connects.delete(key));
       // The waiting calls report a failure. If none is left, the failure must not count as an unhandled rejection.
       done.catch(() => {});
       this.#connects.set(key, opening = { connect, done });
     }
     return opening;
+  }
+
+  /** A process that accepts calls stays alive anyway. But an attempt that is never repeated must not block the next. */
+  #connectOptions({ transport: { dialsFreely = false } }: Way): ConnectOptions {
+    const { clock, accept } = this.#options;
+    return { clock, lingers: dialsFreely && accept !== undefined, repeats: () => dialsFreely };
   }
 
   #dial({ node, transport }: Way, options: DialOptions): Promise<Connection> {
@@ -313,7 +321,9 @@ export class ConnectionPool implements AsyncDisposable {
     else this.#extras.set(key, [...this.#extras.get(key) ?? [], pooled]);
     this.#all.add(pooled);
     if (this.#idleTimer === undefined) this.#closeIdleLater();
-    connection.onSilence?.((silence) => this.#options.run(() => this.#examine(pooled, silence)));
+    if (opened.way.transport.dialsFreely) {
+      connection.onSilence?.((silence) => this.#options.run(() => this.#examine(pooled, silence)));
+    }
     void connection.closed.then(() => this.#remove(pooled));
     return pooled;
   }
@@ -322,7 +332,7 @@ export class ConnectionPool implements AsyncDisposable {
     const { key, way, connection } = pooled;
     const { node, transport } = way;
     pooled.examination = new Examination(silence, {
-      ...this.#connectOptions,
+      ...this.#connectOptions(way),
       connection,
       dial: (signal) => this.#dial(way, { signal }),
       knock: transport.knock && ((signal) => transport.knock!(node, signal)),
@@ -330,7 +340,7 @@ export class ConnectionPool implements AsyncDisposable {
         const isFirst = this.#open.get(key) === pooled && !this.#closed;
         if (!pooled.closing) void this.#close(pooled);
         if (isFirst) this.#add({ key, way, connection: second, owner: undefined });
-        return isFirst;
+        else Promise.resolve(second[Symbol.asyncDispose]()).catch(() => {});
       },
     });
   }

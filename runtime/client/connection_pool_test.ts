@@ -93,3 +93,26 @@ test("without connections the pool sets no timer", async () => {
   assert.equal(clock.pending, 0);
   await pool[Symbol.asyncDispose]();
 });
+
+test("a transport that does not allow it is dialled only for a call, and once at a time", async () => {
+  const clock = new VirtualClock();
+  const signals: AbortSignal[] = [];
+  const opened = {
+    accepting: true,
+    closed: new Promise(() => {}),
+    onSilence: () => assert.fail("it is watched"),
+  };
+  const dial = ({ address }, { signal }) =>
+    address === "a:1" ? (signals.push(signal), new Promise(() => {})) : Promise.resolve(opened);
+  const options = { clock, run: (callback, ...args) => callback(...args), accept() {} };
+  const pool = new ConnectionPool([{ name: "line", speaks: () => true, dial }], options);
+  assert.equal(await pool.connect(nodeAt("b:1"), {}), opened);
+  const waiting = new AbortController();
+  const connecting = assert.rejects(pool.connect(nodeAt("a:1"), { signal: waiting.signal }));
+  await clock.advance(20_000);
+  assert.deepEqual([signals.length, pool.silenceOf(nodeAt("a:1"), undefined)], [1, undefined]);
+  waiting.abort();
+  await connecting;
+  await clock.advance(1_500);
+  assert.equal(signals[0].aborted, true);
+});

@@ -75,6 +75,8 @@ export function pickOfAddress(given: string, transport?: string, authority?: str
   if (!isHostPort(address) && scheme !== "memory") {
     const advice = scheme === "dns"
       ? "; for all addresses of a name, write dns+grpc://host:port or dns+grpcs://host:port"
+      : /^dns\+/i.test(given)
+      ? "; after dns+ come a scheme, a host and a port, as in dns+grpc://payments:50051"
       : known !== undefined && /^[^/?#@]+[/?#]/.test(address)
       ? "; leave out the path, endpoints are found by their names"
       : "";

@@ -7,7 +7,7 @@
  * | is accepted, and not greeted                       | `unknown` |
  * | is not accepted in time, or refused                | `gone`    |
  * | reaches a node that reads nothing from the first   | `cut_off` |
- * | reaches another node, or one that cannot say so    | `unknown` |
+ * | reaches another process, as behind a balancer      | `unknown` |
  *
  * @module
  */
@@ -27,15 +27,15 @@ const ACCEPT_STEPS = 5;
 const PAUSE_STEPS = 4;
 
 /** Options of an {@link Examination}. */
-export interface ExaminationOptions extends ConnectOptions {
+export interface ExaminationOptions extends Omit<ConnectOptions, "repeats"> {
   /** The silent connection. */
   readonly connection: Connection;
   /** Opens another connection to the same address. */
   readonly dial: (signal: AbortSignal) => Promise<Connection>;
   /** Opens a bare TCP connection to that address, and closes it. `undefined` if that is not possible. */
   readonly knock: ((signal: AbortSignal) => Promise<void>) | undefined;
-  /** Retires the silent connection. Returns whether new calls now use the second one, which is closed otherwise. */
-  readonly replace: (second: Connection) => boolean;
+  /** Retires the silent connection, and takes the second one over. */
+  readonly replace: (second: Connection) => void;
 }
 
 /** Examines one silence. It ends when the peer sends something or the connection is closed. */
@@ -45,6 +45,7 @@ export class Examination {
   #finding: Finding = "unknown";
   #connect: Connect | undefined;
   #isWanted = true;
+  #isAccepted = false;
 
   constructor(silence: Silence, options: ExaminationOptions) {
     this.#silence = silence;
@@ -69,32 +70,33 @@ export class Examination {
     }
   }
 
+  /** Calls stay on the first connection, in their order, until the second one shows that it would serve them better. */
   async #examine(): Promise<void> {
-    const { replace } = this.#options;
     const silence = this.#silence;
     const greeted = new AbortController();
     this.#checkHost(AbortSignal.any([silence.ended, greeted.signal])).catch(() => {});
-    const second = await this.#secondConnection();
-    greeted.abort();
-    this.#finding = "unknown";
-    silence.moveUnsent();
-    const isReplaced = replace(second);
-    try {
-      if (await untilAborted(silence.isCutOff(second), silence.ended)) this.#find("cut_off");
-    } finally {
-      if (!isReplaced) await second[Symbol.asyncDispose]();
+    for (;; await this.#wait(PAUSE_STEPS)) {
+      const second = await this.#secondConnection();
+      if (second === undefined) continue;
+      greeted.abort();
+      this.#finding = "unknown";
+      const finding = await silence.compareWith(second).catch(() => undefined);
+      if (finding !== undefined) {
+        silence.moveUnsent();
+        this.#options.replace(second);
+        return this.#find(finding);
+      }
+      await second[Symbol.asyncDispose]();
     }
   }
 
-  async #secondConnection(): Promise<Connection> {
-    for (;;) {
-      if (this.#isWanted || this.#options.connection.inflight > 0) {
-        this.#connect = new Connect((signal) => this.#dialGreeted(signal), this.#options);
-        const second = await this.#connect.connection.catch(() => undefined);
-        if (second !== undefined) return second;
-      }
-      await this.#wait(PAUSE_STEPS);
-    }
+  async #secondConnection(): Promise<Connection | undefined> {
+    const { clock, lingers, connection } = this.#options;
+    if (!this.#isWanted && connection.inflight === 0) return undefined;
+    // Each attempt takes a place in the queue of a blocked node. When that is full, its host seems to be gone.
+    const repeats = (): boolean => !this.#isAccepted;
+    this.#connect = new Connect((signal) => this.#dialGreeted(signal), { clock, lingers, repeats });
+    return await this.#connect.connection.catch(() => undefined);
   }
 
   /** A node that stops, or has too many connections, says so with its greeting. Calls must then stay where they are. */
@@ -111,13 +113,13 @@ export class Examination {
     if (knock === undefined) return;
     const over = new AbortController();
     const either = AbortSignal.any([signal, over.signal]);
-    const isAccepted = await Promise.race([
+    this.#isAccepted = await Promise.race([
       // A node that stops has closed its port, and still finishes its calls.
       knock(either).then(() => true, () => connection.peerStops === true),
       this.#wait(ACCEPT_STEPS, either).then(() => false, () => false),
     ]);
     over.abort();
-    if (!isAccepted && !signal.aborted) this.#find("gone");
+    if (!this.#isAccepted && !signal.aborted) this.#find("gone");
   }
 
   #find(finding: Finding): void {

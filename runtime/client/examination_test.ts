@@ -14,7 +14,7 @@ function examining({ knock = never, dial = never, ...connection } = {}) {
   const silence = {
     ended: ending.signal,
     answerTime: 250,
-    isCutOff: () => Promise.resolve(false),
+    compareWith: () => Promise.resolve(undefined),
     report: (finding) => seen.finding = finding,
     moveUnsent() {},
   };
@@ -24,7 +24,7 @@ function examining({ knock = never, dial = never, ...connection } = {}) {
     connection: first,
     dial: (signal) => (seen.dials.push(signal), dial()),
     knock: (signal) => (seen.knocks.push(signal), knock()),
-    replace: () => ++seen.replaced > 0,
+    replace: () => void seen.replaced++,
   });
   const isDialling = () => seen.dials.some(({ aborted }) => !aborted);
   return { clock, ending, seen, first, examination, isDialling };
@@ -57,6 +57,21 @@ test("a second connection that takes no calls is closed, and replaces nothing", 
   });
   await clock.advance(2_500);
   assert.deepEqual([seen.replaced, seen.finding, seen.dials.length, closed], [0, "unknown", 3, 3]);
+});
+
+test("a second connection that ends without an answer is opened again", async () => {
+  const second = { accepting: true, [Symbol.asyncDispose]: () => Promise.resolve() };
+  const { clock, seen } = examining({ dial: () => Promise.resolve(second) });
+  await clock.advance(2_500);
+  assert.deepEqual([seen.replaced, seen.finding, seen.dials.length], [0, "unknown", 3]);
+});
+
+test("a blocked node gets no further attempts, which would fill its queue, but a host that is gone does", async () => {
+  for (const [knock, dials] of [[() => Promise.resolve(), 1], [never, 3]]) {
+    const { clock, seen } = examining({ knock });
+    await clock.advance(9_000);
+    assert.equal(seen.dials.length, dials);
+  }
 });
 
 test("it connects only while a call waits, or would use the node", async () => {

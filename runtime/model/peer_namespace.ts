@@ -35,9 +35,13 @@ export function wrongNamespace(wanted: string | undefined, own: string | undefin
     return undefined;
   }
   const where = own === NO_NAMESPACE ? "in no namespace" : `in the namespace "${own}"`;
-  return new MuonError("unimplemented", `The node at this address is ${where}, and the caller is not`, {
-    id: "muon.server",
-    code: 404,
-    notProcessed: true,
-  });
+  return new MuonError(
+    "unimplemented",
+    `The node at this address is ${where}, and the caller is not. To call across namespaces, pass the option address`,
+    {
+      id: "muon.server",
+      code: 404,
+      notProcessed: true,
+    },
+  );
 }

@@ -96,7 +96,7 @@ export class MissingNodes {
     this.#kept.set(node.address, record);
     changed();
     if (this.#kept.get(node.address) !== record) return;
-    log.warn("node kept without a record, as it cannot reach the registry", {
+    log.warn("node kept without a record, as it could not renew the record in time", {
       service: service.name,
       node: node.id,
       address: node.address,

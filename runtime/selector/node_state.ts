@@ -168,9 +168,11 @@ export class NodeState implements Candidate {
     return !this.#group.all.includes(this);
   }
 
-  /** As {@link Pick.avoid}. Without ejection, no node is avoided. */
+  /** Marks the node as {@link Pick.avoid} says, and returns whether it is avoided. Without ejection, or without another node, none is avoided. */
   avoid(isSilent: () => boolean): boolean {
-    if (this.silence !== undefined || this.#group.ejection.consecutiveFailures === Infinity) return false;
+    const { ejection, all } = this.#group;
+    if (ejection.consecutiveFailures === Infinity || all.length < 2) return false;
+    if (this.silence !== undefined) return true;
     this.silence = isSilent;
     this.#group.healthChanged();
     this.#group.avoided(this);

@@ -347,7 +347,11 @@ class RegistrySelector implements Selector {
         weights: this.#weights,
         ejected: (node, why) => this.#ejected(node, why),
         avoided: ({ node: { id, address } }) =>
-          this.#log.info("node left out until it answers again", { service, node: id, address }),
+          this.#log.info("node left out while it is silent: it is busy, or cannot be reached", {
+            service,
+            node: id,
+            address,
+          }),
         clock,
         random,
         log: this.#log,
@@ -465,11 +469,13 @@ class NodePick implements Picked {
   readonly candidate: NodeState;
   readonly #endpoint: string;
   readonly #probe: Probe | undefined;
+  readonly #wasSilent: boolean;
   #open = true;
 
   constructor(candidate: NodeState, endpoint: string) {
     this.candidate = candidate;
     this.#endpoint = endpoint;
+    this.#wasSilent = candidate.silence !== undefined;
     this.#probe = candidate.begin(endpoint);
   }
 
@@ -478,7 +484,7 @@ class NodePick implements Picked {
   }
 
   avoid(isSilent: () => boolean): boolean {
-    return this.candidate.avoid(isSilent);
+    return !this.#wasSilent && this.candidate.avoid(isSilent);
   }
 
   done(outcome: Outcome): void {

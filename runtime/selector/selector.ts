@@ -29,7 +29,7 @@ export interface Pick {
   done(outcome: Outcome): void;
   /**
    * Lets calls prefer other nodes for as long as `isSilent` returns `true`. The selector asks that function about twice
-   * a second while the service is called. Returns `false` if that changes nothing.
+   * a second while the service is called. Returns `false` if another pick would do no better, as this one knew of the silence.
    *
    * @default {no node is avoided}
    */

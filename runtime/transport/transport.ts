@@ -78,14 +78,18 @@ export interface ReplySink extends Lender {
  */
 export type Finding = "unknown" | "gone" | "cut_off";
 
-/** A time in which calls wait, and the peer does not even answer a ping. The connection sends no new calls meanwhile. */
+/** A time in which calls wait, and the peer does not even answer a ping. */
 export interface Silence {
   /** Aborted when the peer sends something, or the connection is closed. */
   readonly ended: AbortSignal;
   /** Time in which a peer that is not blocked answers, in ms. */
   readonly answerTime: number;
-  /** Asks the peer of a second connection to the same address whether it has the silent one, and reads nothing from it. */
-  isCutOff(second: Connection): Promise<boolean>;
+  /**
+   * Asks the peer of a second connection to the same address about the silent one. Resolves with `cut_off` if it reads
+   * nothing from that, with `unknown` if it is another process, and with `undefined` if the second connection is closed.
+   * Goes on asking while the peer reads, and rejects when the silence ends.
+   */
+  compareWith(second: Connection): Promise<Finding | undefined>;
   /** Passes a finding to the {@link ReplySink.stranded} of each call that waits for its response. */
   report(finding: Finding): void;
   /** Ends the calls that are not sent yet, so that the client makes them over the next connection. */
@@ -340,6 +344,13 @@ export interface Transport {
   speaks(node: Node): boolean;
   /** Connects to a node. */
   dial(node: Node, options?: DialOptions): Promise<Connection>;
+  /**
+   * Whether the client may dial a node while another attempt or connection is open, and when no call asks for it. Only
+   * then does it examine silent connections, and repeat a connect that hangs.
+   *
+   * @default {false}
+   */
+  readonly dialsFreely?: boolean;
   /**
    * Resolves if the node's host accepts a connection, as its kernel does even while the node is blocked.
    *

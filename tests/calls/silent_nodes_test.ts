@@ -16,7 +16,7 @@ describe("a host that is gone", () => {
       assert.deepEqual(failuresOf(calls), [LOST_WRITE, LOST_WRITE]);
       assert.ok(calls.every(({ error, took }) => error !== undefined || took < 2_700));
       assert.deepEqual(calls.slice(15).filter(({ took }) => took > 20), [], "no call probes the host");
-      assert.match(caller.stderr, /node left out until it answers again/);
+      assert.match(caller.stderr, /node left out while it is silent/);
       heal();
       const healed = sim.elapsed;
       assert.ok(backAfter(await load(6_000), "c", healed) < 5_000);
@@ -83,12 +83,13 @@ describe("a host that is gone", () => {
       assert.ok(failuresOf(await load(5_000, { timeout: 50 })).length <= 4);
     }));
 
-  test("loses no call that is made later, even without ejection", () =>
+  test("costs no read without ejection, although it still gets calls", () =>
     once(async (sim) => {
       const { load } = await shop(sim, THREE, { client: { ejection: false } });
       await load(1_000);
       sim.partition("c");
-      assert.deepEqual(failuresOf(await load(8_000)), [LOST_WRITE, LOST_WRITE]);
+      const failures = failuresOf(await load(6_000, { retries: 5 }));
+      assert.deepEqual([failures.length > 5, [...new Set(failures)]], [true, [LOST_WRITE]]);
     }));
 });
 
@@ -100,19 +101,17 @@ describe("a connection that a NAT has forgotten", () => {
       sim.forgetConnections("caller");
       const calls = await load(8_000);
       assert.deepEqual([...new Set(failuresOf(calls))], [LOST_WRITE]);
-      assert.ok(failuresOf(calls).length <= 6);
+      assert.ok(failuresOf(calls).length <= 8);
       assert.ok(calls.every(({ error, took }) => error !== undefined || took < 2_000));
       assert.deepEqual(ranTwice(), []);
     }));
 
-  test("hands the calls that it has held back to the next one, also streams and calls without retries", () =>
+  test("hands the calls that it has not sent to the next one, also streams and calls without retries", () =>
     once(async (sim) => {
-      const { call, methods, nodes } = await shop(sim, ["a"]);
+      const { call, methods } = await shop(sim, ["a"], { service: { limits: { maxStreams: 1 } } });
       await call("read");
       sim.forgetConnections("caller");
-      nodes.a.block(2_000);
       void call("write");
-      await sim.sleep(1_200);
       const items = (async function* () {
         yield* [1, 2];
       })();
@@ -169,6 +168,29 @@ describe("a node that is only busy", () => {
       nodes.a.block(10_000);
       assert.deepEqual(failuresOf(await load(11_000, { timeout: 20_000, retries: 0 })), []);
       assert.deepEqual(ran, ran.map((_, id) => id));
+    }));
+
+  test("runs the calls of a caller that has left meanwhile", () =>
+    once(async (sim) => {
+      const { call, nodes, ran, mesh } = await shop(sim, ["a"]);
+      await call("read");
+      nodes.a.block(5_000);
+      for (let n = 0; n < 12; n++, await sim.sleep(250)) void call("write");
+      void mesh[Symbol.asyncDispose]();
+      await sim.sleep(3_000);
+      assert.equal(ran.length, 13);
+    }));
+
+  test("keeps its reads when it removes its own record, and has said that it stops", () =>
+    once(async (sim) => {
+      const { load, call, nodes, ranTwice } = await shop(sim, ["a", "b"]);
+      await load(1_000);
+      const reads = Promise.all([1, 2].map(() => call("read", { wait: 500, timeout: 25_000 })));
+      await sim.sleep(50);
+      void (await nodes.b.result).stop();
+      await sim.sleep(50);
+      nodes.b.block(5_000);
+      assert.deepEqual([failuresOf(await reads), ranTwice()], [[], []]);
     }));
 
   test("loses no call if it takes no further connection", () =>

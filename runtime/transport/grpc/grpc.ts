@@ -77,6 +77,7 @@ export function createGrpcTransport(options: GrpcOptions): Transport {
   return {
     name: NAME,
     speaks,
+    dialsFreely: true,
     dial: async (node, options = {}) => (await loadClient()).dialGrpc(node, context(), options),
     protocol: (accept) =>
       new GrpcProtocol(async () => new (await loadServer()).GrpcServer(context(), accept)),

@@ -93,6 +93,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
   return {
     name: "http",
     speaks: (node) => (node.metadata.muon ?? "").split(",").some((name) => name.trim() === NAME),
+    dialsFreely: options.fetch === undefined,
     async dial(node, { signal, headers: more, extra } = {}) {
       const host = authorityUrlOf(node)?.host;
       // A standard `fetch` drops the header silently.

@@ -119,7 +119,7 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
       if (!system.clock.virtual) near.hold = holdBy(system.clock);
       near.hold?.(true);
       return Promise.resolve(
-        maker.dialled(near, { peer: { address: node.address }, accept, extra, isLocal: true }),
+        maker.dialled(near, { peer: { address: node.address }, accept, extra }),
       );
     },
     // deno-lint-ignore require-await -- a refused address is a rejection

@@ -43,7 +43,7 @@ export interface MuonConnectionOptions
    * @default {the connection keeps the process alive}
    */
   readonly idling?: IdleContext | undefined;
-  /** Runs the timer that watches for silence. @default {the peer cannot go silent, as it is in this process} */
+  /** Runs the timer that watches for silence. @default {it is not watched} */
   readonly watching?: TimerWheel | undefined;
 }
 

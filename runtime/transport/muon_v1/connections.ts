@@ -87,19 +87,19 @@ export class ConnectionFactory {
     this.#idling = { clock: from.system.clock, wheel: this.#context.wheel };
   }
 
-  /** Creates a connection over a socket that this side opened. `isLocal`: the peer is in this process. */
+  /** Creates a connection over a socket that this side opened. */
   dialled(
     socket: MessageSocket,
-    options: { readonly peer: Peer; readonly isLocal?: boolean } & Pick<DialOptions, "accept" | "extra">,
+    options: { readonly peer: Peer } & Pick<DialOptions, "accept" | "extra">,
   ): MuonConnection {
-    const { peer, accept, extra, isLocal } = options;
+    const { peer, accept, extra } = options;
     const context = this.#dialled++ < CROWD.connections ? this.#context : this.#crowded.dialling;
     return new MuonConnection(socket, context, {
       gone: this.#dialledGone,
       peer,
       accept: accept ?? unimplemented,
       dialler: true,
-      watching: isLocal ? undefined : this.#watching,
+      watching: this.#watching,
       backlog: extra?.beside instanceof MuonConnection ? extra.beside.backlog : undefined,
       // A connection that accepts calls keeps the process alive, because calls may arrive at any time.
       idling: accept === undefined ? this.#idling : undefined,

@@ -72,8 +72,6 @@ export class Keepalive extends WheelTimer {
    * stops.
    */
   #ahead = 0;
-  /** Bytes of the largest batch that was sent before a PING that has no answer yet. */
-  #largestBeforePing = 0;
   /** Whether the last PING is one of the {@link OPENING} after the first. */
   #isRepeat = false;
   #probing = false;
@@ -96,11 +94,6 @@ export class Keepalive extends WheelTimer {
     const most = options.ping + LATE;
     const steady = clock.now();
     return steady - now > most || clock.wall() - steady - this.#ahead > most;
-  }
-
-  /** Bytes of the largest batch that the peer is not known to have read. */
-  get largestUnconfirmed(): number {
-    return Math.max(this.#largestBeforePing, this.#context.sender.largest);
   }
 
   /** Sends a PING and expects a response soon. */
@@ -129,7 +122,6 @@ export class Keepalive extends WheelTimer {
     if (new DataView(payload.buffer, payload.byteOffset).getUint32(4) !== this.#pings) return;
     this.#confirming?.resolve();
     const sample = Math.max(0, now - this.#pinged);
-    this.#largestBeforePing = 0;
     this.fastest = this.rtt === undefined ? sample : Math.min(this.fastest, sample);
     const wasRepeat = this.#isRepeat;
     this.#isRepeat = this.#pings < OPENING.pings && this.fastest >= OPENING.slow;
@@ -171,8 +163,6 @@ export class Keepalive extends WheelTimer {
   #ping(wait = this.#confirming === undefined ? scheduleOf(this.#context.options).step : CONFIRM): void {
     const { clock, wheel, sender } = this.#context;
     sender.trim();
-    this.#largestBeforePing = this.largestUnconfirmed;
-    sender.largest = 0;
     const payload = new Uint8Array(8);
     new DataView(payload.buffer).setUint32(4, ++this.#pings);
     this.#pinged = clock.now();

@@ -29,7 +29,7 @@ export class Progress {
    * Asks the peer. A peer that does not know the frame does not answer.
    *
    * @param trace The first 8 bytes of the trace ids of the connection in question.
-   * @returns `undefined` if the peer does not have that connection, or this connection is over.
+   * @returns 0 if the peer does not have that connection, and `undefined` if this connection is over.
    */
   ask(trace: Uint8Array): Promise<number | undefined> {
     this.#answer = Promise.withResolvers();
@@ -41,7 +41,7 @@ export class Progress {
   read(kind: number, reader: Reader): void {
     if ((kind & ANSWER) !== 0) {
       const messages = reader.varint();
-      return this.#answer?.resolve(messages === 0 ? undefined : messages);
+      return this.#answer?.resolve(messages);
     }
     const trace = toHex(readPing(reader));
     const subject = this.#subject ??= { trace, connection: this.#find?.(trace) };

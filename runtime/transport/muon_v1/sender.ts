@@ -100,8 +100,6 @@ export class Sender {
   lastCall = 0;
   /** Id of the last call passed to the socket. */
   sentCall = 0;
-  /** Bytes of the largest batch that was sent since this was last set to 0. */
-  largest = 0;
   readonly #wire: Wire;
   readonly #options: WireOptions;
   readonly #traffic: Traffic;
@@ -114,6 +112,9 @@ export class Sender {
   /** Most bytes of tokens that this side stores at the peer. */
   #tokens = 0;
   #frames = 0;
+  #batches = 0;
+  /** For each power of two, the number of the last batch whose size it is the next one above. Short ones do not count. */
+  #lastOfSize: number[] | undefined;
   #awake = false;
   #corked = false;
   /** Streams with bodies to send. Those before index `#turn` had their turn. */
@@ -154,6 +155,12 @@ export class Sender {
   /** Whether so many bytes wait that no more can be added (limit `unsent`). */
   get full(): boolean {
     return this.unsent >= this.#options.unsent;
+  }
+
+  /** Returns a bound for the bytes of each batch that was sent after so many others; 0 if they are all short. */
+  largestAfter(batches: number): number {
+    const power = this.#lastOfSize?.findLastIndex((last) => last > batches) ?? -1;
+    return power < 0 ? 0 : 2 ** power;
   }
 
   /** Returns the error for data above that limit. */
@@ -460,7 +467,8 @@ export class Sender {
   #send(batch: Uint8Array): void {
     this.#frames = 0;
     this.sentCall = this.lastCall;
-    if (batch.length > this.largest) this.largest = batch.length;
+    this.#batches++;
+    if (batch.length > SHORT) (this.#lastOfSize ??= [])[32 - Math.clz32(batch.length)] = this.#batches;
     const wire = this.#wire;
     wire.send(batch);
     if (wire.buffered >= this.#options.highWater) this.congested = true;

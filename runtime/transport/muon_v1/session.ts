@@ -186,8 +186,8 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
   }
 
   /** Begins to watch for silence. Tell the result of each call that is made. */
-  watch(options: Omit<SilenceWatchOptions, "keepalive">): SilenceWatch {
-    this.#watch = new SilenceWatch(this, { ...options, keepalive: this.#keepalive });
+  watch(options: SilenceWatchOptions): SilenceWatch {
+    this.#watch = new SilenceWatch(this, options);
     if (this.over) this.#watch.stop();
     return this.#watch;
   }
@@ -323,6 +323,7 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     this.now = this.clock.now();
     this.received++;
     this.#keepalive.heard = true;
+    this.#watch?.heard();
     const corked = frames.isLoneCall(message) && this.sender.cork();
     const reader = new Reader(message);
     let fault: { readonly thrown: unknown } | undefined;
@@ -338,7 +339,6 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     }
     if (this.doubted) {
       this.doubted = false;
-      this.#watch?.heard();
       this.#outgoing?.advance({ greeted: true, doubted: true });
     }
     // Send now if no open call could add its response in this event-loop turn.

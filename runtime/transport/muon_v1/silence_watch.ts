@@ -5,20 +5,20 @@
  */
 
 import { type Clock, sleep } from "../../system/clock.ts";
+import { untilAborted } from "../../util/async.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { Connection, Finding, Silence } from "../transport.ts";
 import type { Outgoing } from "./client_calls.ts";
-import type { Keepalive } from "./keepalive.ts";
 import type { Sender } from "./sender.ts";
 
 /** Time for which calls wait without a message from the peer before it gets a PING, in ms, plus one round trip. */
-export const QUIET = 750;
+export const QUIET = 500;
 /** That time is at least this share of the time since the last call, so that a call that takes hours needs few PINGs. */
 const SHARE_OF_WAIT = 1 / 16;
 /** Time that the peer has for an answer, in ms, plus two round trips. */
 export const ANSWER = 250;
 /** Speed of the slowest link on which a message that is still under way is not taken for lost, in bytes per ms. */
-const SLOWEST_LINK = 16;
+const SLOWEST_LINK = 32;
 
 /** A PING with this payload measures no round trip: the peer may be blocked. */
 const UNTIMED = new Uint8Array(8);
@@ -35,22 +35,17 @@ export interface WatchedSession {
   readonly received: number;
   /** When the last message arrived, in ms on the steady clock. */
   readonly now: number;
-  /** Whether new calls wait until the peer sends something. */
-  doubted: boolean;
+  /** Shortest round trip so far, in ms. */
+  readonly fastest: number;
 }
 
 /** Options of a {@link SilenceWatch}. */
 export interface SilenceWatchOptions {
   /** Runs the timer. It is not the wheel of the deadlines, whose timer it would set again and again. */
   readonly wheel: TimerWheel;
-  /** Knows the round-trip time, and what the peer has confirmed. */
-  readonly keepalive: Keepalive;
   /** Called when a silence begins. */
   readonly listener: (silence: Silence) => void;
-  /**
-   * Asks over another connection how many messages its peer has read from this one. Resolves with `undefined` if that
-   * peer does not have this connection.
-   */
+  /** Asks over another connection how many messages its peer has read from this one, as `Progress.ask`. */
   readonly askProgress: (over: Connection) => Promise<number | undefined>;
 }
 
@@ -85,11 +80,11 @@ export class SilenceWatch extends WheelTimer {
     if (this.#calledAfter === received) return;
     this.#calledAfter = received;
     this.#calledAt = clock.now();
-    const due = this.#calledAt + QUIET + this.#options.keepalive.fastest;
+    const due = this.#calledAt + QUIET + this.#session.fastest;
     if (!this.#isWatching || this.at > due) this.#checkAt(due);
   }
 
-  /** Called when a message arrives while new calls wait. */
+  /** Called when a message arrives. */
   heard(): void {
     if (this.#silence === undefined) return;
     this.#silence.abort();
@@ -111,7 +106,7 @@ export class SilenceWatch extends WheelTimer {
     // A call that has timed out still counts: otherwise calls with short timeouts would never find the silence.
     const isOwed = this.#calledAfter === received;
     const quiet = Math.max(QUIET, (heardAt - this.#calledAt) * SHARE_OF_WAIT);
-    const due = Math.max(heardAt, this.#calledAt) + quiet + this.#options.keepalive.fastest;
+    const due = Math.max(heardAt, this.#calledAt) + quiet + this.#session.fastest;
     const now = clock.now();
     if (now < due && (isOwed || outgoing.size > 0)) return this.#checkAt(due);
     if (!isOwed && !outgoing.awaitsResponse) {
@@ -124,7 +119,7 @@ export class SilenceWatch extends WheelTimer {
   }
 
   get #answerTime(): number {
-    return ANSWER + 2 * this.#options.keepalive.fastest;
+    return ANSWER + 2 * this.#session.fastest;
   }
 
   #checkAt(time: number): void {
@@ -136,11 +131,10 @@ export class SilenceWatch extends WheelTimer {
   #begin(): void {
     const session = this.#session;
     const { signal } = this.#silence = new AbortController();
-    session.doubted = true;
     this.#options.listener({
       ended: signal,
       answerTime: this.#answerTime,
-      isCutOff: (second) => this.#isCutOff(second, signal),
+      compareWith: (second) => this.#compareWith(second, signal),
       report: (finding: Finding) => session.outgoing.report(finding),
       moveUnsent: () => session.outgoing.moveUnsent(),
     });
@@ -150,21 +144,20 @@ export class SilenceWatch extends WheelTimer {
    * A large message on a slow link looks like silence, too. But then the node reads the PINGs that this side sends, or,
    * if the large message is this side's, it reads that message in the end.
    */
-  async #isCutOff(second: Connection, signal: AbortSignal): Promise<boolean> {
+  async #compareWith(second: Connection, signal: AbortSignal): Promise<Finding | undefined> {
     const { clock, sender } = this.#session;
-    const { keepalive, askProgress } = this.#options;
     const step = this.#answerTime;
-    // Two rounds, because a node that was blocked may read the second connection before the first.
-    const enough = 2 * step + keepalive.largestUnconfirmed / SLOWEST_LINK;
-    let read = await askProgress(second);
-    for (let stalled = 0; read !== undefined && !signal.aborted;) {
-      if (stalled >= enough) return true;
-      sender.ping(UNTIMED, false);
-      await sleep(clock, step, { background: true });
-      const before = read;
-      read = await askProgress(second);
+    let before: number | undefined;
+    for (let stalled = 0;;) {
+      const read = await untilAborted(this.#options.askProgress(second), signal);
+      if (read === undefined) return undefined;
+      if (read === 0) return "unknown";
       stalled = read === before ? stalled + step : 0;
+      // Two rounds, because a node that was blocked may read the second connection before the first.
+      if (stalled >= 2 * step + sender.largestAfter(read) / SLOWEST_LINK) return "cut_off";
+      before = read;
+      sender.ping(UNTIMED, false);
+      await sleep(clock, step, { signal, background: true });
     }
-    return false;
   }
 }

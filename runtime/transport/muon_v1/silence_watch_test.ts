@@ -37,8 +37,11 @@ async function watched() {
   };
   /** Begins the examination of the first silence. Returns what it has found so far. */
   const examine = () => {
-    const state = { isCutOff: undefined as boolean | undefined };
-    void silences[0].isCutOff({} as Connection).then((found) => state.isCutOff = found);
+    const state = { finding: "none" };
+    void silences[0].compareWith({} as Connection).then(
+      (found) => state.finding = found,
+      () => state.finding = "ended",
+    );
     return state;
   };
   return { pair, watch, silences, call, pass, both, examine };
@@ -48,7 +51,7 @@ function up(end: TestEnd, sent: Uint8Array[]): void {
   for (const message of sent) end.session.receive(message);
 }
 
-test("a call that waits costs about a PING a second, and a quiet stream or an idle connection none", async () => {
+test("a call that waits costs two PINGs a second, and a quiet stream or an idle connection none", async () => {
   const { pair, silences, call, pass, both } = await watched();
   call();
   await pair.settle();
@@ -72,15 +75,15 @@ test("the PINGs of a call that takes long become rare, until the next call is ma
   assert.equal(watch.isSilent, true);
 });
 
-test("a silence holds new calls back, and any message ends it", async () => {
+test("a silence holds no call back, and any message ends it", async () => {
   const { pair, watch, silences, call, pass } = await watched();
   const held: Uint8Array[] = [];
   call();
   await pass(QUIET + ANSWER - 50, (_, sent) => held.push(...sent));
   assert.equal(watch.isSilent, false);
-  await pass(50);
+  await pass(50, (_, sent) => held.push(...sent));
   call();
-  assert.deepEqual([watch.isSilent, await pass(500)], [true, 0]);
+  assert.deepEqual([watch.isSilent, await pass(500, (_, sent) => held.push(...sent))], [true, 1]);
   up(pair.listener, held);
   await pair.settle();
   assert.deepEqual([watch.isSilent, silences[0].ended.aborted, pair.listener.calls.length], [false, true, 2]);
@@ -94,9 +97,9 @@ test("a connection from which the node reads nothing is cut off", async () => {
   await pass(QUIET + ANSWER);
   const found = examine();
   await pass(2 * ANSWER - 50);
-  assert.equal(found.isCutOff, undefined);
+  assert.equal(found.finding, "none");
   await pass(ANSWER + 100);
-  assert.equal(found.isCutOff, true);
+  assert.equal(found.finding, "cut_off");
 });
 
 test("a connection is not cut off while a large response crosses a slow link", async () => {
@@ -105,25 +108,23 @@ test("a connection is not cut off while a large response crosses a slow link", a
   await pass(QUIET + ANSWER, up);
   const found = examine();
   await pass(10_000, up);
-  assert.equal(found.isCutOff, undefined);
+  assert.equal(found.finding, "none");
   await pair.settle();
   await pass(ANSWER);
-  assert.equal(found.isCutOff, false);
+  assert.equal(found.finding, "ended");
 });
 
-test("a large input gets the time that a slow link needs for it, until the peer has confirmed it", async () => {
-  for (const [isConfirmed, time] of [[false, 1_750], [true, 750]]) {
-    const { pair, call, pass, both, examine } = await watched();
+test("a large input gets the time that a slow link needs for it, until the peer has read it", async () => {
+  for (const [isRead, time] of [[false, 1_250], [true, 500]]) {
+    const { pair, call, pass, examine } = await watched();
     call(new Uint8Array(16_000));
-    await pair.settle();
-    if (isConfirmed) await pass(15_000, both);
-    call();
+    if (isRead) await pair.settle();
     await pass(QUIET + ANSWER);
     const found = examine();
     await pass(time - 50);
-    assert.equal(found.isCutOff, undefined);
+    assert.equal(found.finding, "none");
     await pass(100);
-    assert.equal(found.isCutOff, true);
+    assert.equal(found.finding, "cut_off");
   }
 });
 

@@ -95,6 +95,7 @@ export function createWsTransport(options: WsOptions): Transport {
       });
       return maker.dialled(socket, { peer: { address: node.address }, accept, extra });
     },
+    dialsFreely: true,
     knock: system.platform.dialSocket && (async (node, signal) => {
       const socket = await system.platform.dialSocket!(authorityOf(node), { tls: undefined, signal });
       socket.terminate();
