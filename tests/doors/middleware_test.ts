@@ -467,7 +467,7 @@ test("the start warns about settings that do not do what they seem to do", async
       warn: (_, fields) => warnings.push(Object.values(fields).join(" ")),
     };
     const web = defineWeb({ handlers: [browserCalls], ...options });
-    await using own = await publicDoor([Shop], { web, log });
+    await using own = await publicDoor([Shop], { web, log, stopTimeout: 10_000 });
     await using _ = await createGateway({ mesh: own.service, web, log });
     return warnings;
   };
