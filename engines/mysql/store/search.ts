@@ -86,11 +86,16 @@ export class MysqlSearch {
     search: Search,
     options?: KvOptions,
   ): Promise<Row[]> {
-    const run = () =>
+    const from = (source: string) =>
       this.#reader.run(
-        (query) => query<Row[]>(`SELECT ${columns} FROM ${this.#from(search)} WHERE ${this.#where(search)}`),
+        (query) => query<Row[]>(`SELECT ${columns} FROM ${source} WHERE ${this.#where(search)}`),
         options,
       );
+    const run = async () => {
+      const next = this.#nextInOrder(search);
+      const page = next === undefined ? undefined : await from(next);
+      return page !== undefined && page.length === search.limit ? page : await from(this.#from(search));
+    };
     try {
       return await run();
     } catch (error) {
@@ -126,6 +131,21 @@ export class MysqlSearch {
       ]);
     }
     this.#columns.set(id, name);
+  }
+
+  /**
+   * For a far page, MariaDB would sort all rows that meet a condition, even if nearly all do. So this returns the next rows in
+   * the order of the query: enough to fill the page if half of them match.
+   */
+  #nextInOrder({ table, where, order, after, offset, limit }: Search): string | undefined {
+    const index = order && this.#columns.get(`${table}/${order.field}`);
+    const own = where.filter(({ field }) => field === order?.field);
+    if (index === undefined || !offset || limit === undefined || own.length === where.length) {
+      return undefined;
+    }
+    const next = this.#where({ table, where: own, order, after, limit: 2 * (offset + limit), state: "TRUE" });
+    return `(SELECT ${KEY} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${next}) next_keys
+      STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY} = next_key`;
   }
 
   /** For one value of a field, MariaDB would read each page from the first row with that value. */

@@ -96,6 +96,36 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
       await until(() => values.has("w/early"));
     });
 
+    quick("a far page with a common value does not read the whole table", async () => {
+      await using database = await newDatabase();
+      await using store = await openStore(database.url);
+      const db = store.kv as Db;
+      for (let first = 0; first < 3_000; first += 500) {
+        await db.commit(
+          Array.from({ length: 500 }, (_, at) => first + at).flatMap((n) =>
+            put(`sales/${n}`, JSON.stringify({ paid: n % 50 !== 0, cents: n }))
+          ),
+        );
+      }
+      for (const field of ["paid", "cents"]) await db.index("sales", field);
+      const all = await Array.fromAsync(db.list("sales/"));
+      const readSoFar = async () =>
+        Number(
+          await database.sql(
+            `SELECT SUM(variable_value) FROM ${
+              engine === "mysql" ? "performance_schema" : "information_schema"
+            }.global_status WHERE variable_name IN ('Handler_read_next', 'Handler_read_prev')`,
+          ),
+        );
+      for (const [paid, offset] of [[true, 400], [false, 30], [false, 50]] as const) {
+        const query = compile("sales", { where: { paid }, order: "-cents", limit: 20, offset });
+        const before = await readSoFar();
+        assert.deepEqual(await db.find(query), search(all, query));
+        const read = await readSoFar() - before;
+        assert.ok(read < 1_500, `the page at ${offset} has read ${read} rows`);
+      }
+    });
+
     quick("commits that share keys in opposite orders succeed, and no revision comes twice", async () => {
       await using database = await newDatabase();
       await using one = await openStore(database.url);
