@@ -58,7 +58,8 @@ const SCHEMAS: Record<string, z.ZodType> = {
 
 for (const [name, schema] of Object.entries(SCHEMAS)) {
   test(`${name} lets no duplicate into a unique field, and no other write is refused`, async () => {
-    await using mesh = await connect(optionsOf());
+    const lines: string[] = [];
+    await using mesh = await connect(optionsOf(lines));
     const users = mesh.use(usersOf(schema));
     const other = "https://example.com/";
     await users.set("1", { email: "Ann@example.com", other });
@@ -74,6 +75,7 @@ for (const [name, schema] of Object.entries(SCHEMAS)) {
     assert.equal((await mesh.use(raw).get("1")).other, other);
     await users.delete("1");
     await users.set("3", { email: "ann@example.com", other });
+    assert.doesNotMatch(lines.join(), /compared as it was given/);
   });
 }
 
