@@ -117,7 +117,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     const isTransaction = hasTransaction(clientOf(given)) || layerOfTransaction(given) !== undefined;
     if (isTransaction && hasTransaction(this.#database)) return this;
     throw new TypeError(
-      'The database has no open transaction: write database.exec("BEGIN") before. ' +
+      'The database has no open transaction: write database.exec("BEGIN IMMEDIATE") before. ' +
         "A transaction of Drizzle on SQLite ends at its first await",
     );
   }
