@@ -60,7 +60,8 @@ export interface AddedMethod {
 }
 
 /** What a workflow adds to its service: a job that works on its runs, and the methods that reach them. */
-export interface WorkflowParts extends Required<Omit<JobDefinition, "member">> {
+export interface WorkflowParts
+  extends Required<Pick<JobDefinition, "scheduler" | "workflow">>, Pick<JobDefinition, "storedName"> {
   /** One method for each operation. */
   readonly methods: readonly AddedMethod[];
 }

@@ -6,7 +6,7 @@
  */
 
 import { type Edition, editionProblem } from "../runtime/model/edition.ts";
-import { messageOf } from "../runtime/model/errors.ts";
+import { messageOf, valueText } from "../runtime/model/errors.ts";
 import { RESERVED_MEMBERS } from "../runtime/model/call.ts";
 import {
   checkHandlerName,
@@ -190,7 +190,8 @@ function read(cls: Class, target: object): ServiceDefinition {
       if (note.as === "method") {
         endpoints.push(readMethod(note, { member, at, handler: head.handler, seen, problems }));
       } else if (note.as === "job") {
-        jobs.push({ member, scheduler: note.scheduler });
+        const { as: _, ...job } = note;
+        jobs.push({ member, ...job });
         uses.add(note.scheduler);
       } else if (note.as === "workflow") {
         const { methods, ...job } = note.partsOf(member, jobs);
@@ -207,6 +208,7 @@ function read(cls: Class, target: object): ServiceDefinition {
     }
   }
   checkNames(endpoints, problems);
+  checkStoredNames(jobs, problems);
   const { definition } = service;
   if (definition !== undefined) problems.list.push(...implementationProblems(definition, endpoints));
   problems.throwAny(cls, service.name);
@@ -452,6 +454,25 @@ function checkNames(endpoints: readonly EndpointDefinition[], problems: Problems
         `members "${other}" and "${member}" are both endpoint "${name}": give one another name with ` +
           `@Method({ name: "…" })`,
       );
+    }
+  }
+}
+
+/** Programs name a workflow by its method, and the store by its stored name, so neither may stand for another one. */
+function checkStoredNames(jobs: readonly JobDefinition[], problems: Problems): void {
+  const members = new Map(jobs.map(({ member }) => [member, member]));
+  for (const { member, storedName } of jobs) {
+    if (storedName === undefined) continue;
+    const other = members.get(storedName) ?? member;
+    members.set(storedName, other);
+    if (typeof storedName !== "string" || !/^[\p{ID_Continue}$.-]{1,128}$/u.test(storedName)) {
+      problems.add(
+        `member "${member}": name must be 1 to 128 letters, digits, "$", ".", "-" or "_": current value is ${
+          valueText(storedName)
+        }`,
+      );
+    } else if (other !== member) {
+      problems.add(`members "${other}" and "${member}" both have the name "${storedName}": rename one`);
     }
   }
 }

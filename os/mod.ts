@@ -152,5 +152,6 @@ export type {
   StepAttempt,
   StepOptions,
 } from "./workflow/flow.ts";
+export { race } from "./workflow/flow.ts";
 export type { WorkflowLimit, WorkflowOperation, WorkflowOptions } from "./workflow/options.ts";
 export { Workflow, type WorkflowDecorator } from "./workflow/workflow.ts";

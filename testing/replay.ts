@@ -5,6 +5,7 @@
  */
 
 import { scan } from "../decorators/scan.ts";
+import { storedNameOf } from "../runtime/model/job.ts";
 import type { ExportedJournal } from "../runtime/model/workflow.ts";
 import { memberOf } from "../runtime/server/table.ts";
 import { realTurn } from "./turns.ts";
@@ -26,10 +27,10 @@ export async function replay(service: object, journal: ExportedJournal): Promise
     throw new TypeError("replay needs the parsed JSON that muon workflows export has written");
   }
   const { definition, implementation } = scan(service);
-  const workflow = definition.jobs?.find(({ member }) => member === journal.workflow)?.workflow;
-  if (workflow === undefined) {
+  const job = definition.jobs?.find((one) => storedNameOf(one) === journal.workflow);
+  if (job?.workflow === undefined) {
     throw new TypeError(`The service "${definition.name}" has no workflow "${journal.workflow}"`);
   }
-  const method = memberOf(definition, implementation, journal.workflow);
-  return await workflow.replay(journal, { method, nextTurn: realTurn });
+  const method = memberOf(definition, implementation, job.member);
+  return await job.workflow.replay(journal, { method, nextTurn: realTurn });
 }

@@ -26,6 +26,7 @@ import { placeOf } from "../../runtime/edge/place.ts";
 import { EdgeSettings as Settings } from "../../runtime/edge/settings.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import type { EveryScheduler } from "../sync/every.ts";
+import { storedNameOf } from "../../runtime/model/job.ts";
 import { objectsOf } from "./bindings.ts";
 import { QueueConsumer } from "./consumer.ts";
 import { postponeBatch } from "./failed_start.ts";
@@ -79,7 +80,7 @@ export function cloudflare(
   );
   const schedulers = new Map<string, Pick<Partial<EveryScheduler>, "name" | "times">>(
     definitions.flatMap(({ name, jobs = [] }) =>
-      jobs.map(({ member, scheduler }) => [`${name}/${member}`, scheduler] as const)
+      jobs.map((job) => [`${name}/${storedNameOf(job)}`, job.scheduler] as const)
     ),
   );
   const jobs = [...schedulers.keys()];

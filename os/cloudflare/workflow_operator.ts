@@ -7,6 +7,7 @@
 import type { Visit } from "../../runtime/edge/visit.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { storedNameOf } from "../../runtime/model/job.ts";
 import { httpStatus } from "../../runtime/transport/http/errors.ts";
 import { toBase64 } from "../../runtime/util/bytes.ts";
 import { type Ask, countFailures } from "../workflow/inspect/failure_groups.ts";
@@ -65,7 +66,7 @@ async function resultOf(
   const workflows = services.flatMap(({ name, jobs = [] }) =>
     jobs.filter((job) => job.workflow !== undefined).map((job) => ({
       service: name,
-      workflow: job.member,
+      workflow: storedNameOf(job),
       ask: (async (asked) =>
         await joined((await job.workflow!.inspect(visit.mesh, name)).respond(asked))) as Ask,
     }))

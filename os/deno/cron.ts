@@ -5,7 +5,7 @@
  */
 
 import type { EdgeCore } from "../../runtime/edge/core.ts";
-import type { JobDefinition } from "../../runtime/model/job.ts";
+import { type JobDefinition, storedNameOf } from "../../runtime/model/job.ts";
 import { rankOf } from "../../runtime/selector/rendezvous.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import type { EveryScheduler } from "../sync/every.ts";
@@ -29,8 +29,9 @@ export class MinuteRunner {
   readonly #every: EveryScheduler | undefined;
   #running: Promise<void> | undefined;
 
-  constructor(service: string, { member, scheduler }: JobDefinition, now: number) {
-    this.#job = `${service}/${member}`;
+  constructor(service: string, job: JobDefinition, now: number) {
+    const { scheduler } = job;
+    this.#job = `${service}/${storedNameOf(job)}`;
     this.#every = "times" in scheduler ? scheduler as EveryScheduler : undefined;
     this.name = cronName(this.#job);
     this.times = new WakeTimes(this.#every?.times, now);

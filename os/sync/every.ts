@@ -68,8 +68,10 @@ export function Every(...said: unknown[]): unknown {
     ready: (schedule) => schedule.ready(),
     report: (schedule) => schedule.report(),
   };
-  return (...args: unknown[]) =>
-    noteMember(args, { decorator, note: problemOf(when, options) ?? { as: "job", scheduler } });
+  // Only own fields are checked, so an inherited `name` may be the program's own.
+  const { name: storedName } = { ...options };
+  const note = { as: "job", scheduler, ...storedName !== undefined && { storedName } } as const;
+  return (...args: unknown[]) => noteMember(args, { decorator, note: problemOf(when, options) ?? note });
 }
 
 function problemOf(when: string | number, options: EveryOptions): string | undefined {
@@ -78,7 +80,7 @@ function problemOf(when: string | number, options: EveryOptions): string | undef
       valueText(when)
     }`;
   }
-  const known = ["timeout", "catchUp", ...typeof when === "string" ? ["timezone"] : []];
+  const known = ["timeout", "catchUp", ...typeof when === "string" ? ["timezone"] : [], "name"];
   const unknown = Object.keys(options).find((name) => !known.includes(name));
   if (unknown !== undefined) {
     return `@Every(${valueText(when)}) has no option ${unknown}; there is ${known.join(", ")}`;

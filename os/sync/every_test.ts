@@ -9,6 +9,7 @@ import {
   jsonLogger,
   Method,
   Service,
+  SILENT,
 } from "../../mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { inMemory, VirtualClock } from "../../testing.ts";
@@ -41,6 +42,7 @@ function cluster(
   }
   return {
     clock,
+    system,
     runs,
     lines,
     jump: (ms: number) => offset += ms,
@@ -158,6 +160,24 @@ describe("@Every", () => {
     assert.deepEqual([await ask(), times], [4_000, [2_000]]);
     await clock.advance(9_000);
     assert.deepEqual([await ask(), await ask(), times], [12_000, 12_000, [2_000, 4_000]]);
+  });
+
+  test("shares its runs with a method of its stored name, and ignores an inherited name", async () => {
+    const { node, clock, runs, system } = cluster(10_000, Object.create({ name: "Daily report" }));
+    @Service("shop")
+    class Renamed {
+      @Every(10_000, { name: "report" })
+      summary({ time }: Tick) {
+        runs.push(time - START);
+      }
+    }
+    await using old = await node();
+    await using renamed = createService({ ...inMemory(), system, log: SILENT }).handle(Renamed);
+    await renamed.start();
+    await clock.advance(25_000);
+    await old.stop();
+    await clock.advance(10_000);
+    assert.deepEqual(runs, [10_000, 20_000, 30_000]);
   });
 
   test("fails the start if it is used wrongly", async () => {

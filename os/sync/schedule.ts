@@ -26,6 +26,8 @@ const running = lock("muon.jobs");
 
 /** Options of `@Every`. */
 export interface EveryOptions {
+  /** The name under which the job is stored. When you rename the method, set it to the old name. @default {that of the method} */
+  readonly name?: string;
   /** Time zone of a cron expression, such as `Europe/Berlin`. @default {"UTC"} */
   readonly timezone?: string;
   /** Time after which a run is aborted and loses its lease, in ms; `Infinity`: no limit. @default {3_600_000} */

@@ -16,7 +16,7 @@ import { RUN_ID, schemasOf } from "./schemas.ts";
 
 /** What a call wants to do with which run. */
 export interface WorkflowCall {
-  /** Name of the workflow's method. */
+  /** The option `name` of the workflow, or else the name of its method. */
   readonly workflow: string;
   /** What the caller wants to do. */
   readonly operation: WorkflowOperation;
@@ -116,7 +116,7 @@ export function methodsOf(
       http: routes[operation],
       body: bodyOf(operation, routes[operation]),
       metadata: {
-        [WORKFLOW]: workflow,
+        [WORKFLOW]: settings.name ?? workflow,
         [WORKFLOW_OPERATION]: operation,
         ...operation === "send" && { [IDEMPOTENCY_KEY]: "true" },
         ...!expose.includes(operation) && { [MESH_ONLY]: "true" },

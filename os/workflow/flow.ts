@@ -1,5 +1,5 @@
 /**
- * The types of what a workflow's method and its callers see.
+ * The types of what a workflow's method and its callers see, and `race`.
  *
  * @module
  */
@@ -157,6 +157,34 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
   restart<const I = void>(input?: I): Restart<Writable<I>>;
 }
 
+/** The key under which a flow has its {@link race}. A further member of {@link FullFlow} would break the fakes of users. */
+export const RACE: unique symbol = Symbol.for("muon.workflow.race");
+
+/** A flow that muon has created. */
+export interface RacingFlow {
+  /** As {@link race}. */
+  [RACE](tasks: readonly Promise<unknown>[]): Promise<unknown>;
+}
+
+/**
+ * Returns the result of the task that ends first, or throws its error. The other waits and sleeps are closed, so their signals
+ * stay unread. A step or a child that loses goes on, and can be in a further race. With a fake flow, it is `Promise.race`.
+ *
+ * @param tasks The very promises that `flow` has returned. Begin each wait and sleep in this list. Anything else blocks the run.
+ *
+ * @example
+ * ```ts
+ * const stop = await race(flow, [flow.wait("stop", "stop"), flow.sleep("month", 30 * DAY)]);
+ * if (stop) return;
+ * ```
+ */
+export function race<T extends readonly Promise<unknown>[]>(
+  flow: Pick<Flow, "step">,
+  tasks: T,
+): Promise<Awaited<T[number]>> {
+  return ((flow as Partial<RacingFlow>)[RACE]?.(tasks) ?? Promise.race(tasks)) as Promise<Awaited<T[number]>>;
+}
+
 /** The states of a run. */
 export const RUN_STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"] as const;
 
@@ -168,7 +196,7 @@ export type TaskType = "step" | "sleep" | "wait" | "call" | "undo";
 
 /** The run that {@link FullFlow.call} has started. */
 export interface ChildRun {
-  /** Name of its method. */
+  /** The stored name of its workflow. */
   readonly workflow: string;
   /** Its id. */
   readonly id: string;

@@ -41,6 +41,13 @@ export interface WorkflowOptions<
   S extends Signals = Signals,
   E extends ErrorDeclarations | undefined = ErrorDeclarations | undefined,
 > {
+  /**
+   * The name under which the runs are stored, and by which logs, metrics and tools know the workflow. When you rename the
+   * method, set it to the old name. The endpoints and the typed client follow the method.
+   *
+   * @default {the name of the method}
+   */
+  readonly name?: string;
   /** Schema of the input. What it returns at the start is stored. */
   readonly input?: I;
   /** Schema of the result. */
@@ -109,6 +116,7 @@ const OTHER_NAMES = [
   "limit",
   "onFault",
   "perAccount",
+  "name",
 ];
 
 /**

@@ -28,7 +28,7 @@ export interface EngineParts extends HasEdition {
   readonly system: System;
   /** Adds the service and the workflow to each line. */
   readonly log: Logger;
-  /** Returns a workflow of the same service, if this code has it. */
+  /** Returns a workflow of the same service by its stored name or its method, if this code has it. */
   readonly findSibling: (member: string) => Sibling | undefined;
   /** Resolves after all microtasks. Virtual time stands still until then. */
   readonly nextTurn: () => Promise<void>;

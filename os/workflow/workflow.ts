@@ -19,7 +19,7 @@ import type { Context, Resource, ResourceContext } from "../../runtime/model/con
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
 import type { LeavesRows } from "../../runtime/model/edition.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
-import type { JobDefinition, Scheduler } from "../../runtime/model/job.ts";
+import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/model/job.ts";
 import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
 import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { type Store, stores } from "../kv/stores.ts";
@@ -120,7 +120,8 @@ function noteOf(options: WorkflowOptions): WorkflowNote | string {
     let scheduler: Resource<WorkflowScheduler> | undefined;
     return {
       as: "workflow",
-      partsOf: (member, jobs) => partsOf(scheduler ??= schedulerOf({ member, settings }), jobs),
+      partsOf: (member, jobs) =>
+        partsOf(scheduler ??= schedulerOf({ member: settings.name ?? member, settings }), member, jobs),
     };
   } catch (error) {
     return messageOf(error);
@@ -137,11 +138,16 @@ function schedulerOf(declared: Declared): Resource<WorkflowScheduler> {
   return scheduler;
 }
 
-function partsOf(scheduler: Resource<WorkflowScheduler>, jobs: readonly JobDefinition[]): WorkflowParts {
-  const { member, settings } = declarations.get(scheduler)!;
-  const { version, input, signals, editionRows } = settings;
+function partsOf(
+  scheduler: Resource<WorkflowScheduler>,
+  member: string,
+  jobs: readonly JobDefinition[],
+): WorkflowParts {
+  const { settings } = declarations.get(scheduler)!;
+  const { name: storedName, version, input, signals, editionRows } = settings;
   return {
     scheduler,
+    ...storedName !== undefined && { storedName },
     methods: methodsOf(
       member,
       settings,
@@ -184,7 +190,7 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   async engineOf(service: string, jobs: readonly JobDefinition[] = []): Promise<Engine> {
     const { createEngine } = await this.#load();
     const findSibling = (name: string): Engine | undefined => {
-      const job = jobs.find(({ member, workflow }) => member === name && workflow !== undefined);
+      const job = findWorkflow(jobs, name);
       return job && engineFor(declarations.get(job.scheduler)!);
     };
     const engineFor = (declared: Declared): Engine => {

@@ -5,6 +5,7 @@
  */
 
 import { hostedJob } from "../mesh/jobs.ts";
+import { storedNameOf } from "../model/job.ts";
 import type { Handled } from "../server/served.ts";
 import type { EventParts } from "./events.ts";
 import { outgoingOf, type Visit } from "./visit.ts";
@@ -28,8 +29,8 @@ export async function runDueJobs(
   };
   const times = services.flatMap((one) =>
     (one.definition.jobs ?? []).map(async (definition) => {
-      const { member, scheduler } = definition;
-      const name = `${one.definition.name}/${member}`;
+      const { scheduler } = definition;
+      const name = `${one.definition.name}/${storedNameOf(definition)}`;
       if (only !== undefined && name !== only) return Infinity;
       try {
         const job = hostedJob(one, definition, options);

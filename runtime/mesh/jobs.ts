@@ -8,7 +8,7 @@ import { CallStats } from "../model/call_stats.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import type { Job, JobDefinition } from "../model/job.ts";
+import { type Job, type JobDefinition, storedNameOf } from "../model/job.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { SpanEnd } from "../model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
@@ -62,10 +62,9 @@ export async function runJobs(options: JobsOptions): Promise<void> {
   await Promise.all(
     handled.flatMap((one) =>
       (one.definition.jobs ?? []).map(async (job) => {
-        const { member, scheduler } = job;
-        const name = `${one.definition.name}/${member}`;
+        const name = `${one.definition.name}/${storedNameOf(job)}`;
         try {
-          await mesh.use(scheduler).schedule({
+          await mesh.use(job.scheduler).schedule({
             ...hostedJob(one, job, options),
             isLeftToOthers: () => options.isLeftToOthers(one.definition, job),
           });
@@ -108,10 +107,11 @@ export interface HostedJob extends Job {
 /** Returns a job of a running service. */
 export function hostedJob(
   { definition, implementation }: Handled,
-  { member, workflow }: JobDefinition,
+  job: JobDefinition,
   options: RunnerOptions,
 ): HostedJob {
   const { mesh, stopping, system: { clock, entropy }, components: { log, recorder, inScope } } = options;
+  const { member, workflow } = job;
   const method = memberOf(definition, implementation, member);
   const host = {
     service: definition,
@@ -125,7 +125,7 @@ export function hostedJob(
     options.stats.push({ labels: { service: definition.name, method: member }, runs });
   }
   return {
-    name: `${definition.name}/${member}`,
+    name: `${definition.name}/${storedNameOf(job)}`,
     stopping,
     host,
     run: scoped(inScope, runner(host, member, runs)),

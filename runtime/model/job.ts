@@ -11,10 +11,29 @@ import type { WorkflowDefinition } from "./workflow.ts";
 export interface JobDefinition {
   /** Name of the method. */
   readonly member: string;
+  /** The name under which its data is stored. @default {`member`} */
+  readonly storedName?: string | undefined;
   /** Decides when it runs. It must also be in `uses` of the service. */
   readonly scheduler: Resource<Scheduler>;
   /** Describes the method if it is a workflow. */
   readonly workflow?: WorkflowDefinition;
+}
+
+/** Returns the name by which stores, other nodes and operators know a job or a workflow. */
+export function storedNameOf(
+  { member, storedName = member }: Pick<JobDefinition, "member" | "storedName">,
+): string {
+  return storedName;
+}
+
+/** Returns the workflow with a stored name, or with a method of that name. No name of a service stands for two jobs. */
+export function findWorkflow(
+  jobs: readonly JobDefinition[] | undefined,
+  name: unknown,
+): JobDefinition | undefined {
+  return jobs?.find((job) =>
+    job.workflow !== undefined && (job.member === name || storedNameOf(job) === name)
+  );
 }
 
 /** Decides when a job runs. */
@@ -30,7 +49,7 @@ export interface Scheduler {
 
 /** A job of a running service. */
 export interface Job {
-  /** `service/member`, the same on all nodes. */
+  /** `service/stored name`, the same on all nodes. */
   readonly name: string;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;

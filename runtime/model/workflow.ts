@@ -7,7 +7,7 @@
 import type { Context } from "./context.ts";
 import type { AnySchema } from "./schema/schema.ts";
 
-/** In the metadata of an endpoint: the name of the workflow that it belongs to. */
+/** In the metadata of an endpoint: the stored name of the workflow that it belongs to. */
 export const WORKFLOW = "muon_workflow";
 /** In the metadata of such an endpoint: its operation, such as `start`. */
 export const WORKFLOW_OPERATION = "muon_operation";
@@ -23,7 +23,7 @@ export interface ExportedJournal {
   readonly format: number;
   /** Name of the service. */
   readonly service: string;
-  /** Name of the workflow's method. */
+  /** The stored name of the workflow. */
   readonly workflow: string;
   /** Id of the run. */
   readonly id: string;
@@ -41,7 +41,7 @@ export interface ExportedJournal {
 
 /** A workflow in the response of `Debug.Describe`. Its schemas describe what a journal keeps: the schemas' outputs. */
 export interface WorkflowDescription {
-  /** Name of its method. */
+  /** Its stored name. */
   readonly name: string;
   /** The version that new runs get. */
   readonly version: number;

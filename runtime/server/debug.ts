@@ -21,6 +21,7 @@ import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
 import { storedSchema } from "../model/schema/stored_schema.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
+import { findWorkflow, storedNameOf } from "../model/job.ts";
 import type { Share } from "../model/senders.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
@@ -307,7 +308,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       await recordsFor(context, { service, info });
       const { name, jobs } = service.definition;
       const { workflow: wanted, ...request } = Object(input);
-      const workflow = jobs?.find(({ member }) => member === wanted)?.workflow;
+      const workflow = findWorkflow(jobs, wanted)?.workflow;
       if (workflow === undefined) throw new MuonError("not_found", `${name} has no such workflow`);
       return (await workflow.inspect(context, name)).respond(request);
     },
@@ -453,9 +454,9 @@ export function describeService(
 }
 
 function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescription[] {
-  return jobs.flatMap(({ member, workflow }): WorkflowDescription | [] =>
+  return jobs.flatMap(({ workflow, ...job }): WorkflowDescription | [] =>
     workflow === undefined ? [] : {
-      name: member,
+      name: storedNameOf(job),
       version: workflow.version,
       input: workflow.input === undefined ? null : jsonSchema(workflow.input, "output").schema,
       signals: Object.fromEntries(

@@ -9,7 +9,7 @@ import type { MeshCore } from "../mesh/mesh_core.ts";
 import { deadlineIn } from "../mesh/phases.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import type { JobDefinition } from "../model/job.ts";
+import { type JobDefinition, storedNameOf } from "../model/job.ts";
 import type { Node } from "../model/record/record.ts";
 import type { Candidate } from "../model/selection.ts";
 import { NO_RESPONSE } from "../selector/readiness_probes.ts";
@@ -48,10 +48,11 @@ export function queueWork(
 }
 
 /** Describes a job. */
-export function jobWork(definition: ServiceDefinition, { member, scheduler }: JobDefinition): SharedWork {
+export function jobWork(definition: ServiceDefinition, own: JobDefinition): SharedWork {
+  const { scheduler } = own;
   return {
     service: definition.name,
-    key: `job ${member}`,
+    key: `job ${storedNameOf(own)}`,
     // A description names only the schedules of jobs. If a node has fewer of this schedule, it may lack this job.
     isIn: ({ uses = [] }) =>
       uses.filter((name) => name === scheduler.name).length >=

@@ -6,6 +6,7 @@
 
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
+import { storedNameOf } from "../model/job.ts";
 import type { WorkflowBacklog, WorkflowInspector } from "../model/workflow.ts";
 import type { Clock } from "../system/clock.ts";
 import { counter, gauge, type Labels } from "../util/metrics_text.ts";
@@ -26,9 +27,9 @@ export async function workflowMetrics(
 ): Promise<() => Promise<string>> {
   const workflows = await Promise.all(
     services.flatMap(({ name: service, jobs = [] }) =>
-      jobs.filter(({ workflow }) => workflow !== undefined).map(async ({ member, workflow }) => {
-        const { ended, backlog } = await workflow!.inspect(mesh, service);
-        return { labels: { service, workflow: member }, ended, count: new Count(clock, backlog) };
+      jobs.filter(({ workflow }) => workflow !== undefined).map(async (job) => {
+        const { ended, backlog } = await job.workflow!.inspect(mesh, service);
+        return { labels: { service, workflow: storedNameOf(job) }, ended, count: new Count(clock, backlog) };
       })
     ),
   );

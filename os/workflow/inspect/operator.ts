@@ -11,6 +11,7 @@ import { accountIn } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
 import { exportJournal } from "../replay/exported.ts";
 import { ERROR_ID, type Fact } from "../replay/facts.ts";
+import { MOST_LISTED } from "../run/heads.ts";
 import { statusOf } from "../store/head.ts";
 import { isOwned, publicId } from "../store/run_id.ts";
 import { accountOf, storedIdOf } from "./addressing.ts";
@@ -19,7 +20,7 @@ import { FailedIndex } from "./failed_index.ts";
 import { backlogOf, listRuns, summaryOf } from "./listing.ts";
 import { BULK_ACTIONS, type BulkAction, type RunDetails } from "./messages.ts";
 import { requestOf, wrongRequest } from "./request.ts";
-import { timeLineOf } from "./time_line.ts";
+import { timeLineOf, withClosedPauses } from "./time_line.ts";
 
 /** The most tasks of a time line, besides those that the head lists as open. */
 const MOST_TASKS = 200;
@@ -98,10 +99,13 @@ async function change(
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {
   const stored = await runs.existing(id);
   const { head } = stored;
-  const open = worker.slots?.executionOf(stored)?.openTasks() ?? head.open ?? [];
+  const live = worker.slots?.executionOf(stored)?.openTasks();
+  const open = live ?? head.open ?? [];
   const { facts, damage } = await runs.journal(id, head);
   const [start] = facts;
-  const all = timeLineOf(facts, open);
+  // In other states, the list of the head may be older than the journal.
+  const listsAll = (live !== undefined || head.state === "waiting") && open.length < MOST_LISTED;
+  const all = listsAll ? withClosedPauses(timeLineOf(facts, open), open) : timeLineOf(facts, open);
   const openNames = new Set(open.map(({ name }) => name));
   const tasks = all.filter(({ name }, index) => index >= all.length - MOST_TASKS || openNames.has(name));
   return {

@@ -39,6 +39,23 @@ export function timeLineOf(facts: readonly Fact[], open: readonly OpenTask[] = [
   return [...tasks.values()].sort((a, b) => a.began - b.began);
 }
 
+/**
+ * Marks the sleeps and waits that a race has closed. No fact says when, so they end with the first task that has ended since
+ * they began.
+ *
+ * @param open All tasks that are open.
+ */
+export function withClosedPauses(tasks: readonly TimedTask[], open: readonly OpenTask[]): TimedTask[] {
+  const openKeys = new Set(open.map(keyOf));
+  const ends = tasks.flatMap(({ ended }) => ended ?? []).sort((a, b) => a - b);
+  return tasks.map((task) => {
+    const isPause = task.type === "sleep" || task.type === "wait";
+    if (!isPause || task.outcome !== "open" || openKeys.has(keyOf(task))) return task;
+    const ended = ends.find((time) => time > task.began) ?? task.began;
+    return { ...task, outcome: "dropped", ended, until: undefined };
+  });
+}
+
 /** An undo has the name of its step. */
 function keyOf({ type, name }: Pick<OpenTask, "type" | "name">): string {
   return `${type} ${name}`;

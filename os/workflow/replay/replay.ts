@@ -12,7 +12,15 @@ import { declaredError } from "../../../runtime/server/declared_error.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isKey } from "../../store/names.ts";
-import type { FullFlow, Restart, Signals, StepOptions, TaskType } from "../flow.ts";
+import {
+  type FullFlow,
+  RACE,
+  type RacingFlow,
+  type Restart,
+  type Signals,
+  type StepOptions,
+  type TaskType,
+} from "../flow.ts";
 import type { WorkflowSettings } from "../options.ts";
 import {
   decode,
@@ -25,6 +33,7 @@ import {
   type TaskFact,
 } from "./facts.ts";
 import { logWhile } from "./first_time_log.ts";
+import { OpenWaits } from "./open_waits.ts";
 import {
   type Call,
   callOf,
@@ -32,6 +41,7 @@ import {
   isStep,
   labelOf,
   type Pause,
+  racersOf,
   sleepOf,
   type Step,
   stepOf,
@@ -44,7 +54,7 @@ import {
 export interface NamedWorkflow {
   /** Name of the service. */
   readonly service: string;
-  /** Name of its method. */
+  /** The name under which its runs are stored: the option `name`, or else the name of its method. */
   readonly member: string;
   /** The options of its decorator. */
   readonly settings: WorkflowSettings;
@@ -75,6 +85,13 @@ export type Outcome =
   | { readonly as: "failed"; readonly error: MuonError; readonly task: Task | undefined }
   | { readonly as: "bug"; readonly reason: string; readonly error?: unknown };
 
+/** A task that has not ended. */
+interface PendingTask extends PromiseWithResolvers<unknown> {
+  readonly task: Task;
+  /** The pauses of the races that it is in. Its end closes them. */
+  readonly rivals: Pause[];
+}
+
 const ONLY_FLOW =
   "A workflow may await only flow.step, flow.sleep, flow.wait and flow.call, and a step may not use flow";
 
@@ -92,15 +109,18 @@ export class Replay {
   onLateBug: ((reason: string) => void) | undefined;
   readonly #options: ReplayOptions;
   readonly #names = new Set<string>();
-  readonly #open = new Map<string, PromiseWithResolvers<unknown> & { readonly task: Task }>();
+  readonly #open = new Map<string, PendingTask>();
+  /** The task behind each promise that `flow` has returned. */
+  readonly #asked = new WeakMap<Promise<unknown>, Task>();
+  /** The sleeps and waits of this turn that are in no race. */
+  readonly #freshPauses = new Set<Pause>();
   /** The undos that have not succeeded, in the order in which the method reached their steps. */
   readonly #undos: Step[] = [];
   readonly #failedTasks = new WeakMap<MuonError, Task>();
   readonly #log: Logger;
   /** What `flow.restart` has returned, and the inputs that it got. */
   readonly #restarts = new Map<unknown, Uint8Array>();
-  /** The waits that have begun in earlier turns, and have not ended. */
-  readonly #earlierWaits = new Set<Pause>();
+  readonly #waits: OpenWaits;
   #now: number;
   #isMethodsTurn = false;
   #isNew = false;
@@ -109,6 +129,7 @@ export class Replay {
     this.#options = options;
     this.#now = options.begun ?? 0;
     this.#log = logWhile(() => this.#isNew && this.#isMethodsTurn, options.log ?? SILENT);
+    this.#waits = new OpenWaits(this.#log);
   }
 
   /** Returns the tasks that have not ended. While the run undoes, these are its children, and then its next undo. */
@@ -164,15 +185,15 @@ export class Replay {
     else {
       task.until = fact.until ?? Infinity;
       if (isStep(task)) task.failures++;
-      else if (task.type === "wait") this.#earlierWaits.add(task);
+      else if (task.type === "wait") this.#waits.noteBeginning(task);
     }
     return undefined;
   }
 
   #end(task: Task, fact: TaskFact): Promise<void> | undefined {
-    const { resolve, reject } = this.#open.get(task.name)!;
+    const { resolve, reject, rivals } = this.#open.get(task.name)!;
     this.#open.delete(task.name);
-    if (isPause(task)) this.#earlierWaits.delete(task);
+    if (isPause(task)) this.#waits.noteEnd(task, fact);
     else if (task.undo !== undefined && fact.kind === "ok") {
       this.#undos.findLast(({ name }) => name === task.name)!.output = fact.value;
     }
@@ -180,13 +201,16 @@ export class Replay {
     if (fact.kind === "error") {
       const error = decodeError(fact.value!);
       this.#failedTasks.set(error, task);
-      return this.#turn(fact, () => reject(error));
+      return this.#turn(fact, () => {
+        reject(error);
+        this.#close(rivals);
+      });
     }
     const value = decode(fact.value);
-    return this.#turn(
-      fact,
-      () => resolve(fact.signal === undefined ? value : { signal: fact.signal, data: value }),
-    );
+    return this.#turn(fact, () => {
+      resolve(fact.signal === undefined ? value : { signal: fact.signal, data: value });
+      this.#close(rivals);
+    });
   }
 
   /** Lets the method run until it waits again. */
@@ -199,6 +223,7 @@ export class Replay {
       this.#settle({ as: "bug", reason: `The method waits for something else. ${ONLY_FLOW}` });
     }
     this.#isMethodsTurn = false;
+    this.#freshPauses.clear();
   }
 
   async #callMethod(input: unknown): Promise<void> {
@@ -220,7 +245,10 @@ export class Replay {
 
   #outcomeOf(output: unknown): Outcome {
     const input = this.#restarts.get(output);
-    if (input !== undefined) return { as: "restarted", input };
+    if (input !== undefined) {
+      if (this.#isNew) this.#waits.warnOfRestart(this.#options.workflow);
+      return { as: "restarted", input };
+    }
     if (this.#restarts.size === 0) return { as: "returned", output };
     return {
       as: "bug",
@@ -239,7 +267,7 @@ export class Replay {
     this.onLateBug?.(reason);
   }
 
-  #flow(): FullFlow<Signals> & Throws<Record<string, never>> {
+  #flow(): FullFlow<Signals> & RacingFlow & Throws<Record<string, never>> {
     const { id, version, workflow: { service, member, settings: { signals: declared, errors } } } =
       this.#options;
     const endpoint = { name: member, member, idempotent: false, errors };
@@ -255,13 +283,14 @@ export class Replay {
         name: string,
         wanted: string | readonly string[],
         options?: { readonly timeout?: number | Date },
-      ) => this.#ask("wait", name, () => this.#warnIfShadowed(waitOf(name, { wanted, declared }, options))),
+      ) => this.#ask("wait", name, () => waitOf(name, { wanted, declared }, options)),
       call: (name: string, method: unknown, ...[input, options]: [input?: unknown, options?: object]) =>
         this.#ask("call", name, () => {
           const { seed, time, metadata } = this.start!;
           const tag = digest(service, member, id, seed ?? time, metadata, name).slice(0, 32);
           return callOf({ name, tag }, { method, input }, options);
         }),
+      [RACE]: (promises) => this.#race(promises),
       restart: (input) => this.#restart(input),
       error: (type: string, data?: unknown) => declaredError({ type, data }, { service, endpoint }),
     };
@@ -277,17 +306,35 @@ export class Replay {
     return restart;
   }
 
-  /** The earlier wait has probably lost a race. Ending it would change the replays of existing runs. */
-  #warnIfShadowed(wait: Pause): Pause {
-    for (const earlier of this.#earlierWaits) {
-      if (!earlier.signals.some((signal) => wait.signals.includes(signal))) continue;
-      this.#log.warn(
-        "an earlier wait is still open, and takes the next signal; if it has lost a race, await it again instead of a new wait",
-        { earlier: earlier.name, wait: wait.name },
-      );
-      break;
+  /** A race has no fact. Its winner is the task whose end is first in the journal, so each replay closes the same losers. */
+  #race(promises: readonly Promise<unknown>[]): Promise<unknown> {
+    let tasks: Task[];
+    try {
+      if (!this.#isMethodsTurn) throw new TypeError(`it is asked for after other work. ${ONLY_FLOW}`);
+      tasks = racersOf(promises, { asked: this.#asked, isFresh: (pause) => this.#freshPauses.has(pause) });
+    } catch (error) {
+      this.#refuse(`Cannot begin a race: ${messageOf(error)}`);
+      return new Promise(() => {});
     }
-    return wait;
+    const losers = tasks.filter(isPause);
+    // A pause is in one race only.
+    for (const pause of losers) this.#freshPauses.delete(pause);
+    const winner = Promise.race(promises);
+    winner.catch(() => {});
+    const open = tasks.map(({ name }) => this.#open.get(name));
+    if (open.includes(undefined)) this.#close(losers);
+    else for (const racer of open) racer!.rivals.push(...losers);
+    return winner;
+  }
+
+  #close(losers: readonly Pause[]): void {
+    for (const pause of losers) {
+      const open = this.#open.get(pause.name);
+      this.#open.delete(pause.name);
+      this.#waits.noteEnd(pause);
+      // If the promise stayed pending, a method that awaits it again might wait for ever without a word.
+      open?.reject(new TypeError(`A race has closed ${labelOf(pause)}, so it cannot be awaited any more`));
+    }
   }
 
   #ask(type: TaskType, name: string, create: () => Task): Promise<never> {
@@ -302,15 +349,22 @@ export class Replay {
       }
       const task = create();
       this.#names.add(name);
-      this.#open.set(name, { ...pending, task });
-      if (!isPause(task) && task.undo !== undefined) this.#undos.push(undoOf(task));
+      this.#open.set(name, { ...pending, task, rivals: [] });
+      this.#asked.set(pending.promise, task);
+      this.#waits.noteTask(task);
+      if (isPause(task)) this.#freshPauses.add(task);
+      else if (task.undo !== undefined) this.#undos.push(undoOf(task));
     } catch (error) {
-      // The promise stays pending: if the method could catch the mistake, it would go on along a wrong path.
-      const reason = reasonOf(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
-      if (this.undoing === undefined) this.#settle({ as: "bug", reason });
-      else this.onLateBug?.(reason);
+      this.#refuse(`Cannot begin ${labelOf({ type, name })}: ${messageOf(error)}`);
     }
     return pending.promise as Promise<never>;
+  }
+
+  /** The promise must stay pending: if the method could catch the mistake, it would go on along a wrong path. */
+  #refuse(mistake: string): void {
+    const reason = reasonOf(mistake);
+    if (this.undoing === undefined) this.#settle({ as: "bug", reason });
+    else this.onLateBug?.(reason);
   }
 
   /** Says where the code is, for the reason of a mismatch. */

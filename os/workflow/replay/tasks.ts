@@ -194,6 +194,38 @@ export function waitOf(
   };
 }
 
+/**
+ * Returns the tasks of a race.
+ *
+ * @throws {TypeError} If the race could not close a wait, or a wait could have taken its signal before the race.
+ */
+export function racersOf(
+  promises: readonly Promise<unknown>[],
+  { asked, isFresh }: {
+    readonly asked: WeakMap<Promise<unknown>, Task>;
+    readonly isFresh: (pause: Pause) => boolean;
+  },
+): Task[] {
+  if (!Array.isArray(promises) || promises.length === 0) {
+    throw new TypeError(`it needs a list with at least one task: current value is ${valueText(promises)}`);
+  }
+  return Array.from(promises, (promise, index) => {
+    const task = asked.get(promise);
+    if (task === undefined) {
+      throw new TypeError(
+        `entry ${index + 1} of its list is not a promise of flow.step, flow.sleep, flow.wait or flow.call. ` +
+          "Remove any .then, and turn an async function into a child workflow",
+      );
+    }
+    if (isPause(task) && !isFresh(task)) {
+      throw new TypeError(
+        `${labelOf(task)} has begun earlier, or is in another race. Begin a new one in the list of each race`,
+      );
+    }
+    return task;
+  });
+}
+
 function checkFunctions(options: Readonly<Record<string, unknown>>): void {
   for (const [name, value] of Object.entries(options)) {
     if (value === undefined || typeof value === "function") continue;

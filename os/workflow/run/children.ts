@@ -122,10 +122,10 @@ async function startOne(family: Family, call: Call): Promise<Report> {
   } catch (error) {
     return refused(call, reasonOf(error));
   }
-  const { runs, workflow: { settings } } = engine.parts;
+  const { runs, workflow: { member, settings } } = engine.parts;
   const starter = head.account ?? accountAt(family.start);
   const child: ChildRun = {
-    workflow,
+    workflow: member,
     id: call.id ?? defaultId(publicId(id), call),
     ...settings.perAccount && starter !== undefined && { account: starter },
   };

@@ -17,7 +17,8 @@ export interface Recording {
   readonly taken?: UnreadSignal | undefined;
 }
 
-const MOST_LISTED = 100;
+/** The most open tasks that a head lists. */
+export const MOST_LISTED = 100;
 /** The first and the longest time until a blocked run is tried again, in ms. */
 const BLOCKED = { first: 60_000, longest: 3_600_000 } as const;
 
