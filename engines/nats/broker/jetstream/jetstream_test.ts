@@ -158,6 +158,41 @@ describe("jetstream broker", () => {
     },
   );
 
+  for (
+    const { title, failures = 0, refusesNotes = false, expected } of [
+      { title: "one attempt", expected: [2] },
+      { title: "one attempt after a retry, too", failures: 2, expected: [1, 2, 4] },
+      { title: "an attempt each if the server refuses notes", refusesNotes: true, expected: [6] },
+    ]
+  ) {
+    run(`crashes before its handler begins cost an event ${title}`, async ({ broker, jetstream, nats }) => {
+      const { consumers, streams } = jetstream.manager;
+      if (refusesNotes) {
+        await streams.add({ name: "muon_notes", subjects: ["muon.notes.>"], max_msg_size: 1 });
+      }
+      const options = { queue: "q", retry: { attempts: 6 } };
+      const attempts: number[] = [];
+      const failing = await broker.subscribe("t", ({ attempt }) => {
+        if (attempts.push(attempt) === failures) void failing.drain();
+        return { retry: attempt === failures ? 200 : 0 };
+      }, options);
+      if (failures === 0) await failing.drain();
+      await broker.publish("t", messageOf("1"));
+      await failing.closed;
+
+      // Five processes get the event, and crash before they have noted that.
+      const inbox = nats.createInbox();
+      const deliveries = nats.connection.subscribe(inbox)[Symbol.asyncIterator]();
+      for (let crashes = 0; crashes < 5; crashes++) {
+        nats.connection.publish("$JS.API.CONSUMER.MSG.NEXT.t.q", "1", { reply: inbox });
+        (await deliveries.next()).value.respond("-NAK");
+      }
+      await broker.subscribe("t", ({ attempt }) => void attempts.push(attempt), options);
+      await until(async () => (await consumers.info("t", "q")).num_ack_pending === 0);
+      assert.deepEqual(attempts, expected);
+    });
+  }
+
   run("refuses names that are too long for the server, and says how long they may be", async ({ broker }) => {
     await assert.rejects(
       broker.publish("_".repeat(86), messageOf("1")),

@@ -102,9 +102,16 @@ export class Reservation implements Reserved {
     if (found === undefined) return;
     const last = found !== null && found.delivery < this.#delivery ? found : undefined;
     this.#note = last?.note;
-    if (last !== undefined) this.attempt = last.counted + (last.open ? 1 : this.#delivery - last.delivery);
-    if (last?.open === false && last.delivery === this.#delivery - 1) return;
-    if (!last?.open && !await this.#noteAttempts(this.attempt - 1, true)) return;
+    if (last?.open) this.attempt = last.counted + 1;
+    else {
+      const since = this.#delivery - (last?.delivery ?? 0);
+      const counted = last?.counted ?? this.attempt - since;
+      // If no note can be written, each delivery counts.
+      this.attempt = counted + since;
+      // Only the first of these deliveries can reach a handler without a note. The others were cut short by crashes.
+      if (since === 1 || !await this.#noteAttempts(counted + 1, true)) return;
+      this.attempt = counted + 2;
+    }
     this.#counted = false;
     this.begin = async () => {
       await this.#noteAttempts(this.attempt, true);
