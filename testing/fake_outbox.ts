@@ -36,7 +36,11 @@ export interface FakeOutbox<Sync extends boolean = false> {
   /** Returns `true` once for each key of a scope. All calls without a key count as deliveries of one event. */
   first(
     transaction: unknown,
-    id?: string | { readonly key: string; readonly scope?: string | undefined },
+    id?: string | {
+      readonly key: string;
+      readonly scope?: string | undefined;
+      readonly adopt?: boolean | undefined;
+    },
   ): Result<boolean, Sync>;
 }
 

@@ -112,7 +112,7 @@ function announce(
   const set = { state: STATE_AFTER[type], until };
   return flow.step(name, (ctx, { key }) =>
     ctx.use(db).transaction(async (tx) => {
-      if (!await ctx.use(events).first(tx, { key })) return;
+      if (!await ctx.use(events).first(tx, { key, scope: "announcements" })) return;
       await tx.insert(subscriptions).values({ account, ...set })
         .onConflictDoUpdate({ target: subscriptions.account, set });
       await ctx.use(events).publish(tx, changed, { account, type, at }, { key: account });

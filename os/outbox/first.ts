@@ -5,8 +5,9 @@
  */
 
 import { FURTHER_METHODS } from "../../runtime/events/queue_handlers.ts";
-import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import { partsOf, serviceIn } from "../../runtime/mesh/own_parts.ts";
 import { isPattern } from "../../runtime/model/definition.ts";
+import { applies } from "../../runtime/model/edition.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
@@ -20,11 +21,18 @@ export interface FirstOptions {
   /** The id, such as an order number. It must not be empty. */
   readonly key: string;
   /**
-   * All methods and services that name the same scope share their keys.
+   * All methods and services that name the same scope share their keys. A service with the edition must name one.
    *
    * @default {the queue and the method; without a context, the service}
    */
   readonly scope?: string | undefined;
+  /**
+   * Also reads and writes the keys that this method has without a scope. Set it when you add a scope, and rename nothing
+   * until the old records have expired, 30 days later.
+   *
+   * @default {false}
+   */
+  readonly adopt?: boolean | undefined;
 }
 
 /** Who calls `first`. */
@@ -45,6 +53,14 @@ const NOT_SHARED =
   "If that is right, write first(tx, { key }). If they share their ids, give them all one scope in the same deployment: " +
   "first(tx, { key, scope }). A scope does not see the ids that this release has recorded without it";
 
+const KEY_FORM =
+  'first(tx, { key, scope: "NAME" }). To keep the keys that are recorded without a scope, add adopt: true, and rename ' +
+  "nothing for 30 days";
+
+const EVENT_FORM =
+  'first(tx, { key: ctx.uniqueEventId!, scope: "NAME" }), with another scope in each method. It finds the existing ' +
+  "records if you neither rename nor reorder the methods for 30 days";
+
 /** Whether {@link warnNotShared} has logged its warning. */
 const sharingWarning: Resource<{ isLogged: boolean }> = {
   name: "warning of first",
@@ -63,9 +79,10 @@ const checkedQueues: Resource<Set<string>> = {
  * Returns the claim for a call of `first`.
  *
  * @param given The arguments after the transaction. An id that is `undefined` by mistake must not stand for the event.
- * @throws {TypeError} If they are invalid.
+ * @throws {TypeError} If they are invalid, or the edition refuses their form.
  */
 export function claimOf(given: readonly unknown[], asker: Asker): Claim {
+  checkForm(given, asker);
   if (given.length === 0) return claimOfEvent(asker, { mayBeKey: false });
   const [id] = given;
   if (typeof id === "object" && id !== null) return claimOfKey(id as FirstOptions, asker);
@@ -84,22 +101,61 @@ export function claimOf(given: readonly unknown[], asker: Asker): Claim {
   return claimOfEvent(asker, { mayBeKey: true });
 }
 
+/** With the edition, refuses the forms whose records depend on the name or the position of a method. */
+function checkForm(given: readonly unknown[], asker: Asker): void {
+  const problem = problemOf(given, asker);
+  if (problem !== undefined && hasEdition(asker)) throw new TypeError(`With an edition, ${problem}`);
+}
+
+function problemOf(given: readonly unknown[], { call, context }: Asker): string | undefined {
+  const [id] = given;
+  if (typeof id === "object" && id !== null) {
+    return (id as FirstOptions).scope === undefined
+      ? `a key of first needs a scope: write ${KEY_FORM}`
+      : undefined;
+  }
+  if (given.length > 0) {
+    return `first takes no text. For the current event, write first(tx). For an id of your own, write ${KEY_FORM}`;
+  }
+  if (call?.subscription === undefined) return undefined;
+  const { topic, queue } = call.subscription;
+  if (queue === undefined) return `first(tx) needs a queue: write ${EVENT_FORM}`;
+  const methods = (partsOf(context).services ?? []).filter(({ name }) => name === call.service)
+    .flatMap(({ subscriptions }) => subscriptions).filter((one) =>
+      one.topic === topic && one.queue === queue
+    );
+  return methods.length > 1
+    ? `first(tx) cannot tell apart the methods of the queue "${queue}" for "${topic}": write ${EVENT_FORM}`
+    : undefined;
+}
+
+/** Without a context, any service of the process may be the one that asks. */
+function hasEdition({ call, context }: Asker): boolean {
+  if (call !== undefined) return applies("scopedFirst", serviceIn(context, call.service));
+  const { services = [] } = partsOf(context);
+  return services.length > 0 && services.every((service) => applies("scopedFirst", service));
+}
+
 function claimOfEvent(asker: Asker, { mayBeKey }: { readonly mayBeKey: boolean }): Claim {
   const { eventId = "", uniqueEventId, eventNotBefore = 0 } = asker.call ?? {};
   if (uniqueEventId === undefined) {
     throw new TypeError(
-      "first(tx) needs an event with an id: get the outbox from ctx.use in a handler of events, or write first(tx, { key })",
+      "first(tx) needs an event with an id: get the outbox from ctx.use in a handler of events, or write first(tx, { key, scope })",
     );
   }
   return { ...baseOf(eventId, asker), uniqueId: uniqueEventId, notBefore: eventNotBefore * 1_000, mayBeKey };
 }
 
 function claimOfKey(options: FirstOptions, asker: Asker): KeyClaim {
-  checkNames(options, { names: ["key", "scope"], of: "first" });
-  const { key, scope } = options;
+  checkNames(options, { names: ["key", "scope", "adopt"], of: "first" });
+  const { key, scope, adopt = false } = options;
   checkText("key", key);
   if (scope !== undefined) checkText("scope", scope);
-  const owners = scope === undefined ? ownersOf(asker) : [`scope ${scope}`];
+  if (typeof adopt !== "boolean") {
+    throw new TypeError(`first: adopt must be true or false: current value is ${valueText(adopt)}`);
+  }
+  // The scope comes first, so that it also gets a key that the method has already.
+  const owners = scope === undefined ? ownersOf(asker) : [`scope ${scope}`, ...adopt ? ownersOf(asker) : []];
   return {
     ...baseOf(key, asker),
     isScope: scope !== undefined,

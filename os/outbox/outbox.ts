@@ -106,7 +106,8 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
    * of the transaction, so a rollback removes it. It is kept for 30 days.
    *
    * @param options A text has the meaning that it has in {@link Outbox.first}.
-   * @throws {TypeError} If the database has no open transaction, or there is neither a key nor an event.
+   * @throws {TypeError} If the database has no open transaction, or there is neither a key nor an event. With the edition,
+   * also for a form whose records depend on the name or the position of a method.
    *
    * @example
    * ```ts
@@ -182,7 +183,7 @@ export function outbox(
   const settings = settingsOf(options);
   const resource: Resource<Events> & LeavesRows = {
     name: "outbox",
-    editionRows: settings.lane === undefined ? ["ownLane"] : [],
+    editionRows: settings.lane === undefined ? ["ownLane", "scopedFirst"] : ["scopedFirst"],
     open: (context) => openEvents(database, settings, context),
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),

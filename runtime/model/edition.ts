@@ -22,8 +22,10 @@ export const EDITION = "muon_edition";
 export interface Row {
   /** The first edition that has it. */
   readonly since: Edition;
-  /** Whether the start fails until the program has answered. Otherwise the edition fills in a default. */
+  /** Whether the start fails until the program has answered. Otherwise the edition fills in a default, or refuses a call. */
   readonly asks: boolean;
+  /** Whether a call throws, because the start cannot see what the row is about. @default {false} */
+  readonly refusesCall?: boolean;
   /** What changes, or what is open. */
   readonly what: string;
   /** What to write: the answer, or what keeps the behaviour without the edition. */
@@ -100,6 +102,18 @@ export const ROWS = {
     what: "The subscription does not say whether one node or every node gets an event.",
     write:
       'Write either queue: "NAME" or everyNode: true. A new queue begins with the events after its start.',
+  },
+  scopedFirst: {
+    since: 2027,
+    asks: false,
+    refusesCall: true,
+    what:
+      "first throws for a text, for a key without a scope, and as first(tx) unless the method is the only one for its " +
+      "topic in a queue.",
+    write:
+      'For an id of your own, write first(tx, { key, scope: "NAME", adopt: true }). For the event, write first(tx), or ' +
+      'where that throws, first(tx, { key: ctx.uniqueEventId!, scope: "NAME" }) with another scope in each method. These ' +
+      "forms find the existing records. Neither rename nor reorder the methods for 30 days, and then remove adopt.",
   },
 } as const satisfies Record<string, Row>;
 

@@ -38,6 +38,10 @@ const EXPECTED = {
   repeatedBy: { without: "repeats its response", with: asks("repeatedBy", 'member "count"') },
   runsOfAccounts: { without: "shows bob the run of ada", with: asks("runsOfAccounts", 'member "order"') },
   receivers: { without: "handles events", with: asks("receivers", 'subscription to "receivers-with"') },
+  scopedFirst: {
+    without: "records the key",
+    with: /^TypeError: With an edition, a key of first needs a scope/,
+  },
 };
 
 async function observe(reach, row, column) {

@@ -192,11 +192,12 @@ describe("without the edition", () => {
       'durableQueue: subscription to "placed"',
       'blockOnFault: member "order"',
       "ownLane: outbox",
+      "scopedFirst: outbox",
     ]);
     await using written = process({ settings: { kv: "memory:", auth_expired_streams: "keep" } })
       .handle(shopWith({ lane: "common", onFault: "fail", durable: false }));
     await written.start();
-    assert.deepEqual(await rowsOf(written), []);
+    assert.deepEqual(await rowsOf(written), ["scopedFirst: outbox"]);
   });
 });
 

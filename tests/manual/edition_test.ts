@@ -18,7 +18,9 @@ test("the page on the edition has a line for each row", async () => {
   // A table has two lines before its rows.
   const linesIn = (heading: string) => sectionOf(page, heading)!.match(/^\|/gm)!.length - 2;
   const questions = Object.values(ROWS).filter(({ asks }) => asks).length;
-  assert.equal(linesIn("What it fills in"), Object.keys(ROWS).length - questions);
+  const refusals = Object.values(ROWS).filter((row) => "refusesCall" in row).length;
+  assert.equal(linesIn("What it fills in"), Object.keys(ROWS).length - questions - refusals);
+  assert.equal(linesIn("What it refuses at the call"), refusals);
   // `once` and `cached` share a line.
   assert.equal(linesIn("What it asks"), questions - 1);
 });

@@ -13,7 +13,7 @@ const METHODS: Readonly<Record<string, string>> = { paid: "credit", reconciled: 
  */
 export async function startAsker(
   { events, transact, clock }: Pick<SqlDatabase, "events" | "transact"> & { readonly clock?: VirtualClock },
-  { names = ["shop"], methods = METHODS, muon = { createService, inMemory } } = {},
+  { names = ["shop"], methods = METHODS, muon = { createService, inMemory }, definition = {} } = {},
 ) {
   const [name, ...others] = names as [string, ...string[]];
   const lines: string[] = [];
@@ -27,7 +27,7 @@ export async function startAsker(
     ...clock && { system: createVirtualSystem({ clock }) },
     log: jsonLogger((line) => lines.push(line)),
     uses: [events],
-  }).handle(shopWith({}, { name, members: ["pay", "refund"], subscriptions }), {
+  }).handle(shopWith({}, { name, members: ["pay", "refund"], subscriptions, ...definition }), {
     pay: first,
     refund: first,
     credit: handle,
