@@ -15,6 +15,8 @@ import { sleep } from "../../runtime/system/clock.ts";
 import { inMemory, VirtualClock } from "../../testing.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { Every, type EveryOptions, kv, type Tick } from "../mod.ts";
+import { Documents } from "../kv/documents.ts";
+import { lockStore } from "./lock_store.ts";
 
 const totals = kv("totals", z.number());
 const START = Date.parse("2026-10-24T00:00:00Z");
@@ -58,6 +60,125 @@ function cluster(
     },
   };
 }
+
+/** Versions of a job with `catchUp`. `runs` has the hours since the start at which it has run, each with its `time`. */
+function deployments() {
+  const clock = new VirtualClock({ start: START });
+  const system = createVirtualSystem({ clock });
+  const runs: number[][] = [];
+  const hourOf = (time: number) => (time - START) / HOUR;
+  const note = ({ time }: Tick) => void runs.push([hourOf(clock.wall()), hourOf(time)]);
+  const classOf = (when: string, timezone = "UTC") => {
+    @Service("shop")
+    class Shop {
+      @Every(when, { catchUp: true, timezone })
+      async report(tick: Tick) {
+        note(tick);
+        await sleep(clock, 1_000);
+      }
+    }
+    return Shop;
+  };
+  const lastRun = async <T>(use: (runs: Documents<object>) => Promise<T>) => {
+    await using mesh = await connect({ ...inMemory(), system });
+    return await use(new Documents(mesh.use(lockStore).store, "muon.jobs/"));
+  };
+  return {
+    runs,
+    until: (hour: number) => clock.advance(START + hour * HOUR - clock.wall()),
+    async node(when: string, timezone?: string) {
+      const service = createService({ ...inMemory(), log: SILENT, system }).handle(classOf(when, timezone));
+      await service.start();
+      await clock.advance(0);
+      return service;
+    },
+    /** Wakes the job as the edge does. `called` is the hour for which `Deno.cron` calls. */
+    async wake(when: string, called?: number) {
+      await using mesh = await connect({ ...inMemory(), system });
+      const schedule = mesh.use(definitionOf(classOf(when)).jobs![0]!.scheduler);
+      if (called !== undefined) await schedule.since("shop/report", START + called * HOUR - 1);
+      const run = (tick: Tick) => (note(tick), Promise.resolve("ok"));
+      return hourOf(
+        await schedule.runIfDue({ name: "shop/report", stopping: new AbortController().signal, run }),
+      );
+    },
+    stored: () => lastRun(async (all) => (await all.get("shop/report"))!.value),
+    /** Stores a run as preview 5 does. */
+    storeOldRun: (hour: number) =>
+      lastRun((all) => all.write("shop/report", { began: START + hour * HOUR, node: "old", status: "ok" })),
+  };
+}
+
+describe("a changed schedule", () => {
+  test("catches up on none of its own earlier times, and on no later time of the old schedule", async () => {
+    for (const changed of [["0 4 * * *"], ["0 3 * * *", "Etc/GMT+1"]]) {
+      const { node, until, runs } = deployments();
+      const old = await node("0 3 * * *");
+      await until(12);
+      const first = await node(...changed);
+      await Promise.all([old.stop(), first.stop()]);
+      await until(27.5);
+      await using _second = await node(...changed);
+      await until(36);
+      assert.deepEqual(runs, [[3, 3], [28, 28]]);
+    }
+  });
+
+  test("catches up on a time that was missed before the change, or after it", async () => {
+    const { node, until, runs } = deployments();
+    for (
+      const [from, when, to] of [[0, "0 3 * * *", 12], [36, "0 4 * * *", 37], [38, "0 20 * * *", 39], [
+        46,
+        "0 20 * * *",
+        47,
+      ]]
+    ) {
+      await until(from);
+      await using _ = await node(when);
+      await until(to);
+    }
+    assert.deepEqual(runs, [[3, 3], [36, 27], [46, 44]]);
+  });
+
+  test("keeps its next time and the status of a run during which it is deployed", async () => {
+    const { node, until, stored } = deployments();
+    await using _old = await node("0 3 * * *");
+    await until(3);
+    await using _new = await node("0 4 * * *");
+    await until(3.5);
+    const { status, next } = await stored();
+    assert.deepEqual([status, next], ["ok", START + 4 * HOUR]);
+  });
+
+  test("is told from an outage by the time of a run that preview 5 has stored", async () => {
+    const cases = [
+      { when: "0 4 * * *", start: 12, expected: [] },
+      { when: "0 3 * * *", start: 36, expected: [[36, 27]] },
+      { when: "0 2 * * *", start: 26.01, expected: [[26.01, 26]] },
+      { when: "0 2 * * *", start: 60, expected: [[60, 50]] },
+    ];
+    for (const { when, start, expected } of cases) {
+      const { node, until, runs, storeOldRun } = deployments();
+      await storeOldRun(3.001);
+      await until(start);
+      await using _ = await node(when);
+      await until(start + 1);
+      assert.deepEqual(runs, expected);
+    }
+  });
+
+  test("on the edge, begins when it is first seen, or with the time for which the platform calls", async () => {
+    const { wake, until, runs } = deployments();
+    await wake("0 3 * * *");
+    await until(3);
+    await wake("0 3 * * *");
+    await until(12);
+    assert.equal(await wake("0 4 * * *"), 28);
+    await until(26.5);
+    assert.equal(await wake("0 2 * * *", 26), 50);
+    assert.deepEqual(runs, [[3, 3], [26.5, 26]]);
+  });
+});
 
 describe("@Every", () => {
   test("runs once for each time on three nodes, goes on if one stops, and reports its runs", async () => {

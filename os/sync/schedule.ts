@@ -22,6 +22,8 @@ import type { Lease, Lock } from "./sync.ts";
 const RETRY = 1_000;
 /** Longest sleep before the wall clock is read again, in ms. It may have been set, or the machine suspended. */
 const RECHECK = 30_000;
+/** A run that begins within this many ms after its time is on time. */
+const ON_TIME = 60_000;
 const running = lock("muon.jobs");
 
 /** Options of `@Every`. */
@@ -49,6 +51,14 @@ interface Run {
   readonly began: number;
   readonly node: string;
   readonly status: string;
+  /** When the job is due next, by the schedule that was deployed last; `null`: never. Preview 5 does not note it. */
+  readonly next?: number | null;
+}
+
+/** A {@link Run} as it was read. */
+interface StoredRun {
+  readonly value: Run;
+  readonly revision: number;
 }
 
 /** Returns the first time after a given one, in ms since the epoch; `Infinity`: there is none. */
@@ -63,6 +73,8 @@ export class Schedule implements Scheduler {
   readonly #lock: Lock;
   /** The next time of each job. Several services may inherit the same method. */
   readonly #due = new Map<string, number>();
+  /** For each job on the edge, a time at which the platform already had this schedule. */
+  readonly #deployedBy = new Map<string, number>();
   #next: Promise<Next> | undefined;
 
   constructor(context: ResourceContext, options: ScheduleOptions) {
@@ -97,11 +109,16 @@ export class Schedule implements Scheduler {
     const { name, stopping: signal } = job;
     const started = clock.wall();
     const next = await this.#parse();
-    let covered = this.#options.catchUp ? undefined : started;
+    let due = this.#options.catchUp ? undefined : next(started);
     for (let failing = false; !signal.aborted;) {
       try {
-        covered ??= Math.min(started, (await this.#runs.get(name))?.value.began ?? started);
-        const due = next(covered);
+        if (due === undefined) {
+          const last = await this.#runs.get(name);
+          due = Math.min(
+            next(started),
+            last === undefined ? Infinity : await this.#dueAfter(name, last, started),
+          );
+        }
         this.#due.set(name, due);
         while (clock.wall() < due) {
           await sleepUntilPoll(clock, { poll: RECHECK, due: Math.ceil(due - clock.wall()) }, { signal });
@@ -109,7 +126,7 @@ export class Schedule implements Scheduler {
         const began = await this.#attempt(job, due);
         failing = false;
         if (began !== undefined) {
-          covered = Math.max(due, Math.min(began, clock.wall()));
+          due = next(Math.max(due, Math.min(began, clock.wall())));
           continue;
         }
       } catch (error) {
@@ -123,7 +140,10 @@ export class Schedule implements Scheduler {
   async runIfDue(job: Job): Promise<number> {
     const { clock } = this.#context.system;
     const next = await this.#parse();
-    const due = next((await this.#runs.get(job.name))?.value.began ?? await this.since(job.name));
+    const last = await this.#runs.get(job.name);
+    const due = last === undefined
+      ? next(await this.since(job.name))
+      : await this.#dueAfter(job.name, last, this.#deployedBy.get(job.name) ?? clock.wall());
     if (clock.wall() < due) return due;
     const began = await this.#attempt(job, due);
     return began === undefined ? clock.wall() + RETRY : next(began);
@@ -136,6 +156,7 @@ export class Schedule implements Scheduler {
    */
   async since(name: string, first?: number): Promise<number> {
     const { use, system: { clock } } = this.#context;
+    if (first !== undefined) this.#deployedBy.set(name, first);
     const seen = new Documents<{ readonly since: number }>(use(lockStore).store, "muon.jobs/!since/");
     for (;;) {
       const found = await seen.get(name);
@@ -148,6 +169,20 @@ export class Schedule implements Scheduler {
   #parse(): Promise<Next> {
     const { clock } = this.#context.system;
     return this.#next ??= parse(this.#options, clock);
+  }
+
+  /**
+   * Returns a time that the job has missed, or else its first time after `deployed`. A changed schedule notes that time, so that
+   * no later start catches up on a time of the old schedule.
+   */
+  async #dueAfter(name: string, { value: last, revision }: StoredRun, deployed: number): Promise<number> {
+    const now = this.#context.system.clock.wall();
+    const next = await this.#parse();
+    const noted = last.next === undefined ? presumedNext(last, next, now) : last.next ?? Infinity;
+    if (noted <= now) return noted;
+    const due = next(Math.max(last.began, deployed));
+    if (due !== noted) await this.#runs.write(name, { ...last, next: due }, { revision });
+    return due;
   }
 
   /** Runs the job unless another node did. Returns when that run began, or `undefined` if there is none yet. */
@@ -168,8 +203,11 @@ export class Schedule implements Scheduler {
     if (await job.isLeftToOthers?.()) return undefined;
     await using lease = await this.#lock.for(job.name).try();
     if (lease === undefined || job.stopping.aborted) return undefined;
+    const next = await this.#parse();
+    const began = Math.max(time, Math.floor(clock.wall()));
     const run = {
-      began: Math.max(time, Math.floor(clock.wall())),
+      began,
+      next: next(began),
       node: `${platform.hostname}:${platform.pid}`,
       status: "started",
     };
@@ -179,8 +217,13 @@ export class Schedule implements Scheduler {
     );
     if (revision === undefined) return undefined;
     const status = await this.#run(job, { time, lease });
-    await this.#runs.write(job.name, { ...run, status }, { revision });
-    return run.began;
+    let stored: StoredRun | undefined = { value: run, revision };
+    // A node with a changed schedule may have noted its next time meanwhile.
+    while (stored?.value.began === began) {
+      if (await this.#runs.write(job.name, { ...stored.value, status }, { revision: stored.revision })) break;
+      stored = await this.#runs.get(job.name);
+    }
+    return began;
   }
 
   async #run(job: Job, tick: Tick): Promise<string> {
@@ -196,6 +239,16 @@ export class Schedule implements Scheduler {
     clock.track?.(status);
     return await status.finally(() => timer?.cancel());
   }
+}
+
+/**
+ * Returns the time after a run of a release that has not noted it. If that run began at none of the present times, the schedule
+ * has probably changed. Then the first of these times is not caught up on, because the run may have stood for it.
+ */
+function presumedNext({ began }: Run, next: Next, now: number): number {
+  const first = next(began);
+  const hasSameTimes = next(began - ON_TIME) <= began;
+  return hasSameTimes || first > now - ON_TIME ? first : next(first);
 }
 
 async function parse({ when, timezone = "UTC" }: ScheduleOptions, clock: Clock): Promise<Next> {
