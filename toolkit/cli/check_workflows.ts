@@ -11,24 +11,28 @@ import { WorkflowNodes, type WorkflowOverview } from "../inspect/workflows.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Finding } from "./check_events.ts";
 import { ago } from "./view/duration.ts";
-import { countText, retryCommand } from "./view/workflows.ts";
+import { countText, orphanAdvice, retryCommand } from "./view/workflows.ts";
 
 /** For how long a run may be due before it is reported, in ms. A node with room takes it within a second. */
 const BEHIND = 60_000;
 /** From so many recent runs, a group of failures is reported if they are most of its runs. */
 const SURGE = 10;
 
-/** Returns the workflows whose runs are blocked, have failed, or wait for a node. */
+/** Returns the workflows whose runs are blocked, have failed, or wait for a node or for their code. */
 export async function checkWorkflows(
   line: CommandLine,
   { records, signal }: Asking,
 ): Promise<readonly Finding[]> {
   const ofProcesses = records.filter(({ nodes }) => !nodes.every(isOnEdge));
-  const workflows = await new WorkflowNodes(line, signal).overview(ofProcesses);
-  return workflows.flatMap((workflow) => [
-    ...Array.from(problemsOf(workflow), (problem): Finding => ({ ok: "warn", ...problem })),
-    ...failuresOf(workflow),
-  ]);
+  const nodes = new WorkflowNodes(line, signal);
+  const [workflows, orphans] = await Promise.all([nodes.overview(ofProcesses), nodes.orphans(ofProcesses)]);
+  return [
+    ...workflows.flatMap((workflow) => [
+      ...Array.from(problemsOf(workflow), (problem): Finding => ({ ok: "warn", ...problem })),
+      ...failuresOf(workflow),
+    ]),
+    ...orphans.map((orphan): Finding => ({ ok: orphan.haveEnded || "warn", ...orphanAdvice(orphan) })),
+  ];
 }
 
 /** A shop has declined cards every day, so only faults and surges are warnings. */

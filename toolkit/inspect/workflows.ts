@@ -12,6 +12,7 @@ import {
   type FailureCount,
   joined,
   type OperatorRequest,
+  type OrphanedWorkflow,
   PROTOCOL,
   type Responses,
   type WorkflowSummary,
@@ -128,9 +129,8 @@ export class WorkflowNodes {
       } catch (thrown) {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
-        if (request.protocol !== undefined && error.status === "invalid_argument" && error.id !== ERROR_ID) {
-          hasOldNode = true;
-        } else if (isUnreachable(error)) failures.push(error);
+        if (isTooNew(request, error)) hasOldNode = true;
+        else if (isUnreachable(error)) failures.push(error);
         else throw error;
         this.#ranks.set(place.node.id, ++this.#setbacks);
         if (failures.length === MOST_TRIED) break;
@@ -147,6 +147,32 @@ export class WorkflowNodes {
       const summary = await this.#summarize(known);
       return summary.error === undefined ? { ...summary, ...await this.#countFailures(known) } : summary;
     }));
+  }
+
+  /**
+   * Returns the workflows with due runs that none of these records has. One node of each service with a workflow searches its
+   * store. A node that cannot do so is passed over: the overview has its error.
+   */
+  async orphans(records: readonly ServiceRecord[]): Promise<OrphanedWorkflow[]> {
+    const known = await this.#find(records);
+    const nameOf = ({ service, workflow }: Omit<KnownWorkflow, "records">): string =>
+      `${service}/${workflow}`;
+    const served = known.map(nameOf);
+    const found = await Promise.all(
+      [...Map.groupBy(known, ({ service }) => service).values()].map(async (ofService) => {
+        for (const one of ofService) {
+          try {
+            return (await this.ask(one, { action: "orphans", served })).orphans;
+          } catch (error) {
+            this.#signal.throwIfAborted();
+            // Another workflow may be on newer nodes.
+            if (!(error instanceof TooOld)) break;
+          }
+        }
+        return [];
+      }),
+    );
+    return [...new Map(found.flat().map((orphan) => [nameOf(orphan), orphan])).values()];
   }
 
   async #countFailures(known: KnownWorkflow): Promise<FailureCount | Pick<WorkflowOverview, "uncounted">> {
@@ -187,12 +213,18 @@ export function isUnreachable({ status }: MuonError): boolean {
   return status === "unavailable" || status === "deadline_exceeded";
 }
 
+/** Whether a node has refused a request because its release does not know it. */
+function isTooNew({ action, protocol }: OperatorRequest, { status, id }: MuonError): boolean {
+  return status === "invalid_argument" &&
+    (action === "orphans" || (protocol !== undefined && id !== ERROR_ID));
+}
+
 function isForAllReleases({ action, ...fields }: OperatorRequest): boolean {
   return PREVIEW_4.actions.includes(action) &&
     Object.entries(fields).every(([name, value]) => value === undefined || PREVIEW_4.fields.includes(name));
 }
 
-/** All nodes that have responded are of preview 4. */
+/** All nodes that have responded are too old for a request. */
 class TooOld extends MuonError {
   /** The error of a further node, which may be newer. */
   readonly unreachable: MuonError | undefined;

@@ -40,6 +40,8 @@ export interface Responses extends Readonly<Record<BulkAction | "delete", { read
   readonly index: { readonly isComplete: boolean };
   /** The groups of the failed runs on one page of that index. */
   readonly failures: FailurePage;
+  /** The workflows of all services that have due runs in the node's store, and are not `served`. */
+  readonly orphans: { readonly orphans: readonly OrphanedWorkflow[] };
 }
 
 /** What an operator can do. */
@@ -68,8 +70,8 @@ export interface RunFilter extends RunCriteria {
 }
 
 /**
- * A request of an operator. `list` and `select` take a filter, `failures` takes `after` and `limit`, and `summary` and `index`
- * take nothing. All other actions take the id of a run.
+ * A request of an operator. `list` and `select` take a filter, `failures` takes `after` and `limit`, `orphans` takes `served`,
+ * and `summary` and `index` take nothing. All other actions take the id of a run.
  */
 export interface OperatorRequest<A extends Action = Action> extends RunFilter {
   /** What to do. */
@@ -82,6 +84,8 @@ export interface OperatorRequest<A extends Action = Action> extends RunFilter {
   readonly for?: BulkAction | undefined;
   /** In the place of `id`: runs that `select` has returned. Those that no longer fit the filter are skipped. */
   readonly runs?: readonly SelectedRun[] | undefined;
+  /** The workflows that some node has, as `service/name`. */
+  readonly served?: readonly string[] | undefined;
   /** Makes a node of preview 4 refuse the request. Such a node does not know who owns a run. */
   readonly protocol?: typeof PROTOCOL | undefined;
 }
@@ -170,6 +174,18 @@ export interface WorkflowSummary extends WorkflowBacklog {
   readonly version: number;
   /** How many of the {@link MOST_COUNTED} runs that are due first have a higher version. */
   readonly newer: number;
+}
+
+/** A workflow that has due runs, and that no node has. */
+export interface OrphanedWorkflow extends Pick<WorkflowBacklog, "overdue"> {
+  /** Name of its service. */
+  readonly service: string;
+  /** Its stored name. */
+  readonly workflow: string;
+  /** Number of its due runs, up to {@link MOST_COUNTED}. */
+  readonly due: number;
+  /** Whether all these runs have ended, and are only due for their deletion. */
+  readonly haveEnded: boolean;
 }
 
 /** A run in a list. `open` has only its first tasks. */

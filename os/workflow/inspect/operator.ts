@@ -19,6 +19,7 @@ import { changeRuns, selectRuns } from "./bulk.ts";
 import { FailedIndex } from "./failed_index.ts";
 import { backlogOf, listRuns, summaryOf } from "./listing.ts";
 import { BULK_ACTIONS, type BulkAction, type RunDetails } from "./messages.ts";
+import { orphansOf } from "./orphans.ts";
 import { requestOf, wrongRequest } from "./request.ts";
 import { timeLineOf, withClosedPauses } from "./time_line.ts";
 
@@ -48,7 +49,7 @@ export function inspectorOf(engine: Engine): WorkflowInspector {
  */
 async function* respond(engine: Engine, failed: FailedIndex, request: unknown): AsyncIterable<unknown> {
   const { parts } = engine;
-  const { action, id, exact, runs, for: purpose, protocol: _, ...filter } = requestOf(request);
+  const { action, id, exact, runs, for: purpose, served = [], protocol: _, ...filter } = requestOf(request);
   if (runs !== undefined) {
     const bulk = BULK_ACTIONS.find((name) => name === action);
     if (bulk === undefined || id !== undefined) {
@@ -59,6 +60,7 @@ async function* respond(engine: Engine, failed: FailedIndex, request: unknown): 
   else if (action === "list") yield await listRuns(parts, filter, failed);
   else if (action === "index") yield { isComplete: await failed.search() };
   else if (action === "failures") yield await failed.page(filter);
+  else if (action === "orphans") yield { orphans: await orphansOf(parts, served) };
   else if (action === "select") {
     if (purpose === undefined) throw wrongRequest(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
     yield await selectRuns(parts.runs, purpose, filter);

@@ -42,7 +42,7 @@ const SELECTED_RUN: Field = {
 };
 
 const REQUEST = fields<OperatorRequest>({
-  action: oneOf(["summary", "list", "show", "export", "select", "index", "failures", ...CHANGES]),
+  action: oneOf(["summary", "list", "show", "export", "select", "index", "failures", "orphans", ...CHANGES]),
   id: optional(STORED_ID),
   prefix: optional(RUN_ID),
   state: optional(oneOf(RUN_STATES)),
@@ -54,6 +54,7 @@ const REQUEST = fields<OperatorRequest>({
   exact: optional(BOOLEAN),
   for: optional(oneOf(BULK_ACTIONS)),
   runs: optional(listOf(SELECTED_RUN, MOST_CHANGED)),
+  served: optional(listOf(TEXT, 100_000)),
   protocol: optional(integer(PROTOCOL, PROTOCOL)),
 });
 

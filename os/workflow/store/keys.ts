@@ -7,6 +7,9 @@
 /** The kinds of entries. */
 export type Area = "run" | "log" | "in" | "due" | "blocked" | "failed" | "gate" | "queue";
 
+/** The prefix of the keys that wake the runs of all workflows. */
+export const DUE = "muon.flow/due/";
+
 /** Builds and reads the keys of one workflow. */
 export class Keys {
   readonly #service: string;

@@ -10,7 +10,7 @@ import { writeOutput } from "../output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean } from "../view/style.ts";
-import { overviewText, runsText, runText, valuesText } from "../view/workflows.ts";
+import { orphansText, overviewText, runsText, runText, valuesText } from "../view/workflows.ts";
 import {
   checkFlags,
   checkGuest,
@@ -66,7 +66,14 @@ export default defineCommand({
     const nodes = new WorkflowNodes(line, io.signal);
     if (workflow === undefined) {
       const overview = await nodes.overview(records);
-      io.out(io.json ? `${jsonLine(overview)}\n` : overviewText(overview, io));
+      const orphans = (await nodes.orphans(records)).filter((orphan) =>
+        service === undefined || orphan.service === records[0]!.name
+      );
+      io.out(
+        io.json
+          ? `${jsonLine([...overview, ...orphans.map((orphan) => ({ ...orphan, isOrphaned: true }))])}\n`
+          : overviewText(overview, io) + orphansText(orphans, io),
+      );
       return overview.some(({ error }) => error !== undefined) ? 1 : 0;
     }
     const known = await nodes.named(records, workflow);

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { definitionOf, Method, Service, SILENT } from "../../../mod.ts";
-import { workflows } from "../../../os/mod.ts";
+import { Workflow, workflows } from "../../../os/mod.ts";
 import { UNLISTED } from "../../../runtime/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
@@ -72,6 +72,44 @@ test("the steps of a run are spans of its trace, also on another node after a pa
   await startShop(cluster);
   await cluster.clock.advance(MINUTE);
   assert.match((await cluster.muon(`trace ${id}`)).out, /order\/ship/);
+});
+
+test("muon doctor and muon workflows name the due runs of a renamed workflow or service", async () => {
+  await using cluster = new VirtualCluster();
+  const old = await startShop(cluster);
+  for (const id of ["1", "2"]) await old.run(id).start();
+  await cluster.clock.advance(1);
+  await cluster.stop(old.service);
+  const start = (service, name) => {
+    @Service(service)
+    class Renamed {
+      @Workflow({ name })
+      fulfil(_, flow) {
+        return order(_, flow);
+      }
+    }
+    return cluster.start((one) => one.handle(Renamed), { log: SILENT });
+  };
+  const told = async () => [(await cluster.muon("doctor")).out, (await cluster.muon("workflows")).out];
+  const store = await start("store", "order");
+  for (const text of await told()) assert.doesNotMatch(text, /no node has/);
+  await cluster.clock.advance(2 * MINUTE);
+  const expected = /! no node has the code for 2 due runs of shop order; .*\n.*name: "order"/;
+  for (const text of await told()) assert.match(text, expected);
+  assert.equal((await json(cluster, "workflows store")).length, 1);
+  await start("shop");
+  for (const text of await told()) assert.equal(text.match(/no node has/g).length, 1);
+  const { overdue: _, ...orphan } = (await json(cluster, "workflows shop")).at(-1);
+  assert.deepEqual(orphan, {
+    service: "shop",
+    workflow: "order",
+    due: 2,
+    haveEnded: false,
+    isOrphaned: true,
+  });
+  await cluster.stop(store);
+  await start("shop", "order");
+  for (const text of await told()) assert.doesNotMatch(text, /no node has/);
 });
 
 test("muon doctor reports the runs of a higher version once no node has that version", async () => {

@@ -8,6 +8,7 @@ import type { ChildRun, OpenTask, RunState } from "../../../os/workflow/flow.ts"
 import {
   type FailureGroup,
   MOST_COUNTED,
+  type OrphanedWorkflow,
   type RunDetails,
   type RunPage,
   type TimedTask,
@@ -47,6 +48,27 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
   });
   return table([{ title: "SERVICE" }, { title: "WORKFLOW" }, ...numbers, { title: "" }], rows, { io }) +
     workflows.map((overview) => failuresText(overview, io)).join("");
+}
+
+/** Says what is wrong with a workflow that no node has, and what to do. */
+export function orphanAdvice(
+  { service, workflow, due, overdue, haveEnded }: OrphanedWorkflow,
+): Readonly<Record<"what" | "next", string>> {
+  const runs = `${countText(due)} ${haveEnded ? "ended" : "due"} ${due === 1 ? "run" : "runs"}`;
+  const wait = `${haveEnded ? "deletion has" : "oldest has"} waited for ${lengthText(overdue)}`;
+  return {
+    what: `no node has the code for ${runs} of ${service} ${workflow}; the ${wait}`,
+    next:
+      `start a node of ${service} with this workflow; if its method was renamed, write @Workflow({ name: "${workflow}" })`,
+  };
+}
+
+/** Returns the lines for the workflows that no node has. */
+export function orphansText(orphans: readonly OrphanedWorkflow[], io: Io): string {
+  const { dim, yellow } = styleOf(io);
+  return orphans.map(orphanAdvice).map(({ what, next }) =>
+    `\n${yellow("!")} ${clean(what)}\n    ${dim(`→ ${clean(next)}`)}\n`
+  ).join("");
 }
 
 function failuresText(overview: WorkflowOverview, io: Io): string {
