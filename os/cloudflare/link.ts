@@ -7,6 +7,7 @@
 import { cbor } from "../../runtime/codec/cbor/cbor.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
 import { messageOf, MuonError, type Status } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { sqlFailure } from "../../runtime/system/database.ts";
 import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
@@ -69,7 +70,7 @@ export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SIL
     });
     if (code === 200) return decode<never>(body);
     const { status, detail, id } = decode<{ status: Status; detail: string; id: string }>(body);
-    throw new MuonError(status, detail, { id });
+    throw ownError(status, detail, { id });
   };
 }
 

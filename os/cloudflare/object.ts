@@ -9,6 +9,7 @@ import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { KvStep } from "../store/kv.ts";
@@ -179,7 +180,7 @@ class MuonObject {
     if (Object.hasOwn(this.#operations, operation)) {
       return await this.#operations[operation](input as never) as never;
     }
-    throw new MuonError(
+    throw ownError(
       "unimplemented",
       `The Durable Object has no operation "${operation}": update its Worker`,
     );

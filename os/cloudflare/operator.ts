@@ -9,6 +9,7 @@ import type { EdgeCore } from "../../runtime/edge/core.ts";
 import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
 import { deliverNow, listLater, scheduledQueryOf } from "../../runtime/events/later_events.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { EdgeKey } from "../../runtime/system/edge_key.ts";
 import { httpStatusOf } from "../../runtime/transport/http/errors.ts";
 
@@ -45,7 +46,7 @@ export async function manageLater({ method, url }: Request, broker: Broker): Pro
       return Response.json(await listLater(keepers, scheduledQueryOf({ topic, id, limit: 100 })));
     }
     if (method === "POST") return Response.json({ delivered: await deliverNow(keepers, { topic, id }) });
-    throw new MuonError(
+    throw ownError(
       "invalid_argument",
       "GET lists events for later. POST delivers one now, with ?topic=TOPIC&id=EVENT",
     );

@@ -8,6 +8,7 @@ import type { Visit } from "../../runtime/edge/visit.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { storedNameOf } from "../../runtime/model/job.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { httpStatus } from "../../runtime/transport/http/errors.ts";
 import { toBase64 } from "../../runtime/util/bytes.ts";
 import { type Ask, countFailures } from "../workflow/inspect/failure_groups.ts";
@@ -62,7 +63,7 @@ async function resultOf(
   const { service, workflow, limit, ...query } = Object.fromEntries(searchParams);
   const { action = query.id === undefined ? "list" : "show" } = query;
   const expected = CHANGES.includes(action) ? "POST" : "GET";
-  if (method !== expected) throw new MuonError("invalid_argument", `The action ${action} needs ${expected}`);
+  if (method !== expected) throw ownError("invalid_argument", `The action ${action} needs ${expected}`);
   const workflows = services.flatMap(({ name, jobs = [] }) =>
     jobs.filter((job) => job.workflow !== undefined).map((job) => ({
       service: name,
@@ -82,7 +83,7 @@ async function resultOf(
   }
   const found = workflows.find((one) => one.service === service && one.workflow === workflow);
   if (found === undefined) {
-    throw new MuonError("not_found", "Name a workflow of this Worker: ?service=NAME&workflow=METHOD");
+    throw ownError("not_found", "Name a workflow of this Worker: ?service=NAME&workflow=METHOD");
   }
   // The inspector checks the fields.
   const asked = { ...query, action, limit: limit && Number(limit) } as OperatorRequest;
@@ -109,7 +110,7 @@ async function select(ask: Ask, filter: OperatorRequest): Promise<unknown> {
 async function changeSome(ask: Ask, asked: OperatorRequest, request: Request): Promise<unknown> {
   const { runs } = Object(await request.json().catch(() => undefined));
   if (!Array.isArray(runs)) {
-    throw new MuonError(
+    throw ownError(
       "invalid_argument",
       `The action ${asked.action} needs the id of a run, or as its body the response to action=select&for=${asked.action}`,
     );

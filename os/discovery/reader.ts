@@ -5,6 +5,7 @@
  */
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
 import { DISCOVERY } from "../../runtime/registry/muon/snapshot.ts";
@@ -54,7 +55,7 @@ export function serveDiscoveryReader(service: Service, source: Registry): Servic
   });
   const refuse = () =>
     Promise.reject(
-      new MuonError(
+      ownError(
         "unimplemented",
         `This ${DISCOVERY} is read-only: name the writer in --registry_address, and this one in --discovery_readers`,
       ),

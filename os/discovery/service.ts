@@ -7,7 +7,7 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { isObject, type ServiceRecord } from "../../runtime/model/record/record.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import {
@@ -154,7 +154,7 @@ export function readMethods(
 function checkSameNamespace({ namespace: own }: Registry, theirs: string | undefined): void {
   if (theirs === own) return;
   const [service, caller] = [own, theirs].map((name) => name ? `the namespace "${name}"` : "no namespace");
-  throw new MuonError(
+  throw ownError(
     "invalid_argument",
     `${DISCOVERY} has ${service}, and the caller ${caller}: start both with the same --namespace`,
   );
@@ -167,7 +167,7 @@ async function write(work: () => Promise<void>): Promise<object> {
     return {};
   } catch (cause) {
     throw cause instanceof TypeError || cause instanceof RangeError
-      ? new MuonError("invalid_argument", cause.message, { cause })
+      ? ownError("invalid_argument", cause.message, { cause })
       : cause;
   }
 }

@@ -9,7 +9,8 @@ import type { OsBroker } from "../../runtime/edge/os_link.ts";
 import type { Published } from "../../runtime/edge/system_broker.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { checkTopicName, isPattern } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
@@ -89,7 +90,7 @@ export async function publishRaw(
   } catch (cause) {
     if (cause instanceof RefusedMessage) return { refused: cause.detail };
     const isWrong = cause instanceof TypeError || cause instanceof RangeError;
-    throw isWrong ? new MuonError("invalid_argument", cause.message, { cause }) : cause;
+    throw isWrong ? ownError("invalid_argument", cause.message, { cause }) : cause;
   }
 }
 
@@ -101,5 +102,5 @@ export async function cancelRaw({ topic, id }: MessageName, ctx: Context): Promi
 }
 
 function noSchedule({ name }: Broker): MuonError {
-  return new MuonError("unimplemented", `The ${name} broker of muon.event keeps no events for later`);
+  return ownError("unimplemented", `The ${name} broker of muon.event keeps no events for later`);
 }

@@ -6,7 +6,7 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
@@ -56,7 +56,7 @@ export const kvService: KvMethods = {
 
 async function write(step: KvStep, ctx: Context): Promise<void> {
   if ((await kvService.commit({ steps: [step] }, ctx)).revision !== undefined) return;
-  throw new MuonError(
+  throw ownError(
     "aborted",
     `${step.key} was not written: its revision has changed, or a lock is no longer held`,
   );

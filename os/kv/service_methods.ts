@@ -7,6 +7,7 @@
 import type { Context, Resource } from "../../runtime/model/context.ts";
 import { type EndpointDefinition, pascalCase } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { fromBase64, isBytes } from "../../runtime/util/bytes.ts";
 import { checkAccess, checkedEvent, mayRead, readableChange } from "../auth/reserved_keys.ts";
 import { cannot } from "../store/abilities.ts";
@@ -178,5 +179,5 @@ export function textOf(name: string, value: unknown): string {
 
 /** Returns the error for an invalid input. */
 export function invalid(message: string): MuonError {
-  return new MuonError("invalid_argument", message);
+  return ownError("invalid_argument", message);
 }

@@ -7,6 +7,7 @@
 import type { Credentials } from "../../runtime/model/call.ts";
 import type { Caller } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { callTo, isOnEdge, type Place } from "./places.ts";
@@ -41,7 +42,7 @@ export async function* streamAsOwner<T>(
   { endpoint, input, signal }: OwnerCall,
 ): AsyncGenerator<T, void> {
   if (isOnEdge(node)) {
-    throw new MuonError("unimplemented", "A service on the edge keeps no records", { answered: true });
+    throw ownError("unimplemented", "A service on the edge keeps no records", { answered: true });
   }
   let keyError: unknown;
   const credentials: Credentials = async ({ address }) => {

@@ -6,7 +6,7 @@
  */
 
 import type { Context } from "../../runtime/model/context.ts";
-import { messageOf, MuonError, type Status } from "../../runtime/model/errors.ts";
+import { messageOf, MuonError, type Status, withReason } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
@@ -236,6 +236,7 @@ const NOT_KEPT = {
   code: 409,
   status: "already_exists",
   detail: "The first call with this Idempotency-Key has run, but its response could not be kept",
+  own: true,
 } as const;
 
 const BY_ADVICE = "The service can say whose call it is with the option by of once()";
@@ -257,18 +258,20 @@ function checkRepeat(entry: Entry, { request, input, caller, compared }: Wanted)
 
 /** It advises no new key, with which an honest retry would take effect twice. */
 function reused(difference: string): MuonError {
-  return new MuonError(
+  return refusedRepeat(
     "invalid_argument",
     `The first call with this Idempotency-Key may have taken effect, and this call differs from it in ${difference}`,
-    { id: ID },
   );
 }
 
 function interrupted({ failure }: Entry): MuonError {
   const how = failure === undefined ? "has not ended in its time" : `failed with ${failure}`;
-  return new MuonError(
+  return refusedRepeat(
     "aborted",
     `The first call with this Idempotency-Key ${how}, and may have taken effect. Find out whether it has`,
-    { id: ID },
   );
+}
+
+function refusedRepeat(status: Status, detail: string): MuonError {
+  return withReason(new MuonError(status, detail, { id: ID }), "outcome_unknown");
 }

@@ -7,6 +7,7 @@
 import type { Detachment } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { isOfCall, MuonError, valueText } from "../../runtime/model/errors.ts";
+import { isOwnError } from "../../runtime/model/own_errors.ts";
 import {
   IDEMPOTENCY_KEY,
   IDEMPOTENCY_KEY_RULE,
@@ -15,7 +16,9 @@ import {
 } from "../../runtime/model/idempotency.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { checkNames } from "../../runtime/model/policy.ts";
+import { asReply } from "../../runtime/server/reply_error.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
+import type { Site } from "../../runtime/server/shortcuts.ts";
 import { refusedValueOf } from "../../runtime/model/schema/schema.ts";
 import { unlistedMetadata } from "./changing_fields.ts";
 import { type Ending, ID, idempotencyKeys } from "./claims.ts";
@@ -131,7 +134,7 @@ export function once(options: OnceOptions = {}): Interceptor {
       try {
         output = await handler(withContext(call, detached));
       } catch (error) {
-        await keys.end(found, endingOf(error, name, metadata()));
+        await keys.end(found, endingOf(error, site, metadata()));
         throw error;
       } finally {
         ((detached as Context & Parent).calls as Detachment).finish();
@@ -176,15 +179,24 @@ function ownerOf(context: Context, chosen: string | undefined): { owner: unknown
   return { owner: [metadata.get("muon-account"), peer.identity], proof: unlistedMetadata(metadata) };
 }
 
-function endingOf(thrown: unknown, endpoint: string, metadata: object): Ending {
+function endingOf(thrown: unknown, { definition, endpoint }: Site, metadata: object): Ending {
   if (!(thrown instanceof MuonError)) return { failure: "internal" };
   const inner: boolean = isOfCall(thrown as unknown);
-  const isUnfit = refusedValueOf(thrown) === `input of ${endpoint}`;
+  const isUnfit = refusedValueOf(thrown) === `input of ${endpoint.name}`;
   // The errors of muon's parts, such as a store, speak only of their own operation.
   if (!inner && (isUnfit || (thrown.notProcessed && !thrown.id.startsWith("muon.")))) return "no effect";
   if (isFailure(thrown)) return { failure: thrown.status };
   const { status, answered, notProcessed } = thrown;
-  return { response: { error: { ...thrown.toJSON(), status, answered, notProcessed, inner }, ...metadata } };
+  const reply = asReply(thrown, { entry: { service: definition, definition: endpoint }, over: false });
+  const error = {
+    ...thrown.toJSON(),
+    status,
+    answered,
+    notProcessed,
+    inner,
+    ...isOwnError(reply) && { own: true },
+  };
+  return { response: { error, ...metadata } };
 }
 
 function withContext(call: Invocation, context: Context): Invocation {

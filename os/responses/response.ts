@@ -13,6 +13,7 @@ import {
   ofCall,
   type ResponseMetadata,
   type Status,
+  withReason,
 } from "../../runtime/model/errors.ts";
 import { type Metadata, NEXT_COOKIE, SET_COOKIE } from "../../runtime/model/metadata.ts";
 
@@ -32,6 +33,8 @@ export interface Response {
     readonly answered?: boolean;
     readonly notProcessed?: boolean;
     readonly inner?: boolean;
+    /** Whether the caller got an error of muon, which does not say how far the handler came. */
+    readonly own?: boolean;
   };
   /** The headers that the handler set. */
   readonly header?: Pairs;
@@ -83,5 +86,6 @@ export function replay({ output, error, header = [], trailer = [] }: Response, c
   if (trailer.length > 0) context.setTrailer(trailer);
   if (error === undefined) return output;
   const thrown = new MuonError(error.status, error.detail, error);
+  if (error.own) withReason(thrown, "outcome_unknown");
   throw error.inner ? ofCall(thrown) : thrown;
 }

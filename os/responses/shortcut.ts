@@ -6,7 +6,8 @@
 
 import type { Context } from "../../runtime/model/context.ts";
 import type { LeavesRows } from "../../runtime/model/edition.ts";
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import { valueText } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
 import { withMembers } from "../../runtime/server/served.ts";
@@ -56,7 +57,7 @@ export function shortcut(
     const single = (value: unknown): unknown => {
       if (!isStream(value)) return value;
       const detail = `${endpoint.name} has ${name}(), which does not work with streams`;
-      throw new MuonError("unimplemented", detail);
+      throw ownError("unimplemented", detail);
     };
     const working: Interceptor = (next) => {
       const handler: Handler = async (call) => single(await next(call));

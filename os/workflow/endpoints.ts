@@ -7,7 +7,7 @@
 import type { AddedMethod } from "../../decorators/bag.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { EndpointDefinition } from "../../runtime/model/definition.ts";
-import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
 import { MESH_ONLY, WORKFLOW, WORKFLOW_OPERATION } from "../../runtime/model/workflow.ts";
@@ -60,7 +60,7 @@ export function workflowCallOf({ definition, input }: Invocation): WorkflowCall 
   if (workflow === undefined) return undefined;
   const { id } = Object(input);
   if (!RUN_ID.accepts(id)) {
-    throw new MuonError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
+    throw ownError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
   }
   return { workflow, operation: operation as WorkflowOperation, id };
 }

@@ -7,6 +7,7 @@
 import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { ownError } from "../../runtime/model/own_errors.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
 import { validate } from "../../runtime/model/schema/schema.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
@@ -99,7 +100,7 @@ export class Operations {
     const sent: StoredSignal = { value, digest: digest(data).slice(0, 32) };
     const idempotencyKey = ctx.metadata.get(IDEMPOTENCY_KEY) ?? uuid(entropy);
     if (!isIdempotencyKey(idempotencyKey)) {
-      throw new MuonError("invalid_argument", `An idempotency key must have ${IDEMPOTENCY_KEY_RULE}`);
+      throw ownError("invalid_argument", `An idempotency key must have ${IDEMPOTENCY_KEY_RULE}`);
     }
     const name = digest(ctx.values.get(ACCOUNT)?.id, signal, idempotencyKey).slice(0, 32);
     const key = runs.keys.under("in", id) + name;
@@ -107,7 +108,7 @@ export class Operations {
       const earlier = await runs.get(key, ctx);
       if (earlier !== undefined) {
         if (decode<StoredSignal>(earlier.value).digest === sent.digest) return undefined;
-        throw new MuonError(
+        throw ownError(
           "invalid_argument",
           `The signal ${signal} was sent with this idempotency key and other data`,
         );
@@ -192,7 +193,7 @@ export class Operations {
     const { runs, gates } = this.#parts;
     const deleting = await this.#update(id, call, async (head, now) => {
       if (head.ended === undefined && (head.state !== "blocked" || head.owner !== undefined)) {
-        throw new MuonError(
+        throw ownError(
           "failed_precondition",
           `The run "${publicId(id)}" has not ended and is not blocked: cancel it first`,
         );
@@ -230,5 +231,5 @@ export class Operations {
 
 function tooLate(id: string, { canceled, state }: Head, consequence: string): MuonError {
   const why = canceled ? "is canceled" : state === "done" ? "is done" : "has failed";
-  return new MuonError("failed_precondition", `The run "${publicId(id)}" ${why}, so it ${consequence}`);
+  return ownError("failed_precondition", `The run "${publicId(id)}" ${why}, so it ${consequence}`);
 }

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../model/errors.ts";
+import type { MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import { notFoundLogger } from "../server/not_found.ts";
 import { EDGE_PROOF, type EdgeKey } from "../system/edge_key.ts";
 import type { Peer, Protocol, RequestHead } from "../system/host.ts";
@@ -130,7 +131,7 @@ export class Door {
 }
 
 function notPublic(problem: string): MuonError {
-  return new MuonError("permission_denied", `This path is not public: ${problem}`);
+  return ownError("permission_denied", `This path is not public: ${problem}`);
 }
 
 /** In the form of Connect's errors, which muon's clients read. */

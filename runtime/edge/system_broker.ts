@@ -16,6 +16,7 @@ import {
 import { HttpPublisher } from "../broker/http/publisher.ts";
 import type { Caller } from "../model/context.ts";
 import { errorReason, MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import { BROKER_SERVICE } from "../model/record/record.ts";
 import { definePlugin, type PluginContext } from "../plugin/plugin.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -80,7 +81,7 @@ class SystemBroker implements Broker {
   }
 
   subscribe(): Promise<never> {
-    return Promise.reject(new MuonError("unimplemented", "It only publishes"));
+    return Promise.reject(ownError("unimplemented", "It only publishes"));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -6,6 +6,7 @@
 
 import type { ScheduledMessages } from "../broker/scheduled.ts";
 import { MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import type { LaterList, ScheduledQuery } from "../model/event.ts";
 import { redact } from "../system/redact.ts";
 import { excerptOf } from "./dead_letters.ts";
@@ -29,7 +30,7 @@ export function scheduledQueryOf(input: unknown): ScheduledQuery {
   const { topic, id, limit = LISTED.usual } = Object(input);
   if (![topic, id].every((name) => name === undefined || isName(name))) throw wrongName();
   if (Number.isInteger(limit) && limit >= 1 && limit <= LISTED.most) return { topic, id, limit };
-  throw new MuonError("invalid_argument", `A list of events for later has from 1 to ${LISTED.most} events`);
+  throw ownError("invalid_argument", `A list of events for later has from 1 to ${LISTED.most} events`);
 }
 
 /** Lists the events of several keepers. One that fails does not hide the others. Secrets are redacted as in the log. */
@@ -94,7 +95,7 @@ function isName(value: unknown): value is string {
 }
 
 function wrongName(): MuonError {
-  return new MuonError(
+  return ownError(
     "invalid_argument",
     "The topic and the id of an event have 1 to 255 printable characters",
   );

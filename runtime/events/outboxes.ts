@@ -6,6 +6,7 @@
 
 import type { ScheduledMessages } from "../broker/scheduled.ts";
 import { MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import { ANY_BROKER, type OutboxState, stuckSince } from "../model/event.ts";
 import type { Resource, ResourceContext } from "../model/resource.ts";
 import type { Timer } from "../system/clock.ts";
@@ -72,7 +73,7 @@ export class Outboxes implements Disposable {
     if (
       ![from, to].every((name) => typeof name === "string" && /^[!#-[\]-~]{1,160}$/.test(name)) || from === to
     ) {
-      throw new MuonError("invalid_argument", "Name two different brokers, as muon events lists them");
+      throw ownError("invalid_argument", "Name two different brokers, as muon events lists them");
     }
     let moved = 0;
     for (const outbox of this.#open) moved += await outbox.reassign(from, to);

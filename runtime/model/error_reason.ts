@@ -30,6 +30,12 @@ export type ErrorReason =
   | "dependency_unavailable"
   /** A handler has failed because a call that it made has failed in another way. */
   | "inner_call_failed"
+  /** A call that a handler has made has failed with `outcome_unknown`. */
+  | "inner_outcome_unknown"
+  /** An earlier call with the same idempotency key may have taken effect, and its response is not known. */
+  | "outcome_unknown"
+  /** muon has raised the error, although its `id` does not say so, and no other reason applies. */
+  | "refused"
   /** The text of an internal error was replaced for a caller from outside. */
   | "hidden"
   /** Another program listens on the address. */

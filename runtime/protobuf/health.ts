@@ -5,7 +5,8 @@
  */
 
 import type { Context } from "../model/context.ts";
-import { MuonError, valueText } from "../model/errors.ts";
+import { valueText } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import { MessageType } from "./message_type.ts";
 import { enumType, SCALARS } from "./scalars.ts";
@@ -65,7 +66,7 @@ export function healthService({ clock, health, services }: HealthOptions): Stand
     Check(request: Request) {
       const status = statusOf(request);
       if (status !== "SERVICE_UNKNOWN") return { status };
-      throw new MuonError(
+      throw ownError(
         "not_found",
         `This node does not serve ${valueText(request?.service).slice(0, 200)}; it serves ${
           services.join(", ")

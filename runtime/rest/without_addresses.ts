@@ -5,7 +5,8 @@
  */
 
 import { declaredOf } from "../model/declared_detail.ts";
-import { errorReason, MuonError } from "../model/errors.ts";
+import { errorReason, type MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 
 /**
  * Replaces the error of one of muon's parts, such as a store or a broker, whose text may have an address. Without `web`,
@@ -16,7 +17,7 @@ export function withoutAddresses(error: MuonError, service: string): MuonError {
   const hasFailed = status === "unavailable" || status === "failed_precondition" ||
     errorReason(error) === "engine_full";
   if (!hasFailed || !/^muon\.(?!service$|server$)/.test(id) || declaredOf(error) !== undefined) return error;
-  return new MuonError(status, "Something that this service depends on has failed", {
+  return ownError(status, "Something that this service depends on has failed", {
     id: service,
     code,
     cause: error,

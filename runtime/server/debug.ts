@@ -15,7 +15,7 @@ import {
 import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/definition.ts";
 import { describeEndpoint, type EndpointDescription } from "../model/schema/description.ts";
 import type { Context } from "../model/context.ts";
-import { MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
@@ -309,7 +309,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       const { name, jobs } = service.definition;
       const { workflow: wanted, ...request } = Object(input);
       const workflow = findWorkflow(jobs, wanted)?.workflow;
-      if (workflow === undefined) throw new MuonError("not_found", `${name} has no such workflow`);
+      if (workflow === undefined) throw ownError("not_found", `${name} has no such workflow`);
       return (await workflow.inspect(context, name)).respond(request);
     },
   };
@@ -328,7 +328,7 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
 function idIn(input: unknown, { endpoint }: Context): string {
   const { id } = Object(input);
   if (typeof id === "string") return id;
-  throw new MuonError("invalid_argument", `${endpoint} takes { "id" }: the id of an event, or "all"`);
+  throw ownError("invalid_argument", `${endpoint} takes { "id" }: the id of an event, or "all"`);
 }
 
 function nodeId({ definition }: ServiceEntry, { node }: DebugInfo): string {
@@ -341,7 +341,7 @@ async function recordsFor(
   { service, info }: { readonly service: ServiceEntry; readonly info: DebugInfo },
 ): Promise<DebugRecords> {
   const { records } = info;
-  if (records === undefined) throw new MuonError("unimplemented", "This node records nothing");
+  if (records === undefined) throw ownError("unimplemented", "This node records nothing");
   await records.allow(context, nodeId(service, info));
   return records;
 }
@@ -350,7 +350,7 @@ async function recordsFor(
 function explainRequest(input: unknown): ExplainRequest {
   const { service, endpoint } = (input ?? {}) as ExplainRequest;
   if (typeof service === "string" && typeof endpoint === "string") return { service, endpoint };
-  throw new MuonError("invalid_argument", 'Debug.Explain takes { "service", "endpoint" }, both texts');
+  throw ownError("invalid_argument", 'Debug.Explain takes { "service", "endpoint" }, both texts');
 }
 
 /** @throws {MuonError} `invalid_argument`, if it is no {@link RecentRequest}. */
@@ -358,16 +358,16 @@ function recentRequest(input: unknown): RecentRequest {
   const { what, trace, latest, follow, interval, payloads } = (input ?? {}) as RecentRequest;
   const isKind = (kind: unknown) => kind === "calls" || kind === "spans" || kind === "lines";
   if (what !== undefined && !(Array.isArray(what) && what.every(isKind))) {
-    throw new MuonError("invalid_argument", 'what must be a list of "calls", "spans" and "lines"');
+    throw ownError("invalid_argument", 'what must be a list of "calls", "spans" and "lines"');
   }
   if (trace !== undefined && typeof trace !== "string") {
-    throw new MuonError("invalid_argument", "trace must be the id of a trace");
+    throw ownError("invalid_argument", "trace must be the id of a trace");
   }
   if (latest !== undefined && !(Number.isInteger(latest) && latest >= 0)) {
-    throw new MuonError("invalid_argument", "latest must be a whole number from 0");
+    throw ownError("invalid_argument", "latest must be a whole number from 0");
   }
   if (interval !== undefined && !(interval >= 10 && interval <= 60_000)) {
-    throw new MuonError("invalid_argument", "interval must be 10 to 60000 ms");
+    throw ownError("invalid_argument", "interval must be 10 to 60000 ms");
   }
   return { what, trace, latest, follow: follow === true, interval, payloads: payloads === true };
 }

@@ -7,6 +7,7 @@
 
 import { type Context, type ValueKey, valueKey } from "../model/context.ts";
 import { isOfCall, MuonError, valueText } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 
@@ -49,7 +50,7 @@ export function recheck({ values }: Pick<Context, "values">, check: () => unknow
     const result = await check();
     // Libraries say in these ways that a session is gone. To ignore that would leave the stream open.
     if (result === false || result === null) {
-      throw new MuonError("unauthenticated", "its guard refuses the caller");
+      throw ownError("unauthenticated", "its guard refuses the caller");
     }
   };
   values.set(RECHECKS, [...values.get(RECHECKS), orRefuse]);

@@ -8,6 +8,7 @@ import { RefusedMessage } from "../broker/broker.ts";
 import { DECLARED, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
 import { declaredWithoutData, shortDetails } from "../model/declared_without_data.ts";
 import { errorReason, givenReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
+import { hasUnknownOutcome, ownError, standingFor } from "../model/own_errors.ts";
 import { declaredError, WITHOUT_METHOD } from "./declared_error.ts";
 import type { TableEntry } from "./table.ts";
 
@@ -29,7 +30,8 @@ type Served = Pick<TableEntry, "service" | "definition">;
 /** Whether an error says only that a call that the handler made has failed. */
 export function isOfInnerCall(error: MuonError): boolean {
   const reason = errorReason(error);
-  return reason === "dependency_unavailable" || reason === "inner_call_failed";
+  return reason === "dependency_unavailable" || reason === "inner_call_failed" ||
+    reason === "inner_outcome_unknown";
 }
 
 /**
@@ -54,14 +56,18 @@ export function asReply(
     const passed = passedOn(thrown, entry);
     if (passed !== undefined) return passed;
     if (!(thrown instanceof MuonError) && givenReason(thrown) === "invalid_key") {
-      return new MuonError("invalid_argument", INVALID_KEY, { id: service, cause: thrown });
+      return ownError("invalid_argument", INVALID_KEY, { id: service, cause: thrown });
     }
     inner = declaredOf(thrown) === undefined ? innerStatus(thrown, over) : "internal";
   } catch {
     // The error throws when it is read. It is converted below, as far as possible.
   }
   if (inner !== undefined) {
-    const reason = inner === "unavailable" ? "dependency_unavailable" : "inner_call_failed";
+    const reason = inner === "unavailable"
+      ? "dependency_unavailable"
+      : hasUnknownOutcome(thrown)
+      ? "inner_outcome_unknown"
+      : "inner_call_failed";
     return withReason(new MuonError(inner, INNER[inner], { id: service, cause: thrown }), reason);
   }
   const error = MuonError.from(thrown);
@@ -108,7 +114,7 @@ function passedOn(
   if (!isReply || passOn?.includes(thrown.status) !== true) return undefined;
   const details = thrown.details?.filter(({ type }) => type !== DECLARED) ?? [];
   const options = { id: service, code: thrown.code, cause: thrown, ...details.length > 0 && { details } };
-  return withReason(new MuonError(thrown.status, thrown.detail, options), givenReason(thrown));
+  return standingFor(thrown, new MuonError(thrown.status, thrown.detail, options));
 }
 
 /**

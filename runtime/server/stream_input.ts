@@ -6,7 +6,8 @@
 
 import type { Marshal } from "../codec/codec.ts";
 import type { Kind } from "../model/endpoint.ts";
-import { MuonError } from "../model/errors.ts";
+import type { MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import { MappedStream } from "../util/map_stream.ts";
 
@@ -27,7 +28,7 @@ const METHODS: ReadonlySet<PropertyKey> = new Set(["next", "return", "throw", Sy
  */
 export function streamInput(items: Stream, endpoint: string): AsyncIterable<unknown> {
   const refuse = (): never => {
-    throw new MuonError(
+    throw ownError(
       "invalid_argument",
       `${endpoint} takes one input, and the caller sent a stream (to accept streams, set the option kind of @Method)`,
     );
@@ -67,7 +68,7 @@ export async function onlyItem(call: IncomingCall, endpoint: string): Promise<Ui
 
 /** gRPC and Connect specify `unimplemented` for the wrong number of inputs. */
 function notOne(endpoint: string, sent: string): MuonError {
-  return new MuonError("unimplemented", `${endpoint} takes one input, and the caller sent ${sent}`);
+  return ownError("unimplemented", `${endpoint} takes one input, and the caller sent ${sent}`);
 }
 
 /** Decodes the items of an input stream. */

@@ -7,6 +7,7 @@
  * - `muon/private`: `#name`, never TypeScript's `private`;
  * - `muon/realms`: no `instanceof` for promises and errors;
  * - `muon/texts`: no decision by the `detail` of a `MuonError`;
+ * - `muon/sources`: an error that could pass for a user's decision says that it is muon's;
  * - `muon/skips`: a test is skipped only under a condition;
  * - `muon/params`: exported functions take few positional parameters;
  * - `muon/documented`: exports have doc comments.
@@ -81,6 +82,7 @@ const plugin = {
     private: { create: privates },
     realms: { create: realms },
     texts: { create: texts },
+    sources: { create: sources },
     skips: { create: skips },
     params: { create: params },
     documented: { create: documented },
@@ -276,6 +278,28 @@ function texts(ctx: RuleContext): Visitor {
     },
     BinaryExpression(node) {
       if (/^[!=]==$/.test(node.operator as string) && isDetail(node.left) && isText(node.right)) report(node);
+    },
+  };
+}
+
+/** With one of these statuses, an error of users' code makes a workflow undo its steps. */
+const FINAL_STATUS =
+  /^(invalid_argument|not_found|already_exists|permission_denied|failed_precondition|aborted|out_of_range|unimplemented|unauthenticated)$/;
+
+function sources(ctx: RuleContext): Visitor {
+  if (!/^(runtime|os|engines)\/.*(?<!_test)\.ts$/.test(pathOf(ctx))) return {};
+  const mayHaveId = (options: Syntax): boolean =>
+    options.type !== "ObjectExpression" ||
+    (options.properties as Syntax[]).some(({ key }) => key === undefined || (key as Syntax).name === "id");
+  return {
+    NewExpression(node) {
+      const [status, , options] = node.arguments as (Syntax | undefined)[];
+      if ((node.callee as Syntax).name !== "MuonError" || !FINAL_STATUS.test(String(status?.value))) return;
+      if (options !== undefined && mayHaveId(options)) return;
+      ctx.report({
+        node,
+        message: 'Give the error an id such as "muon.kv", or use ownError (runtime/model/own_errors.ts)',
+      });
     },
   };
 }

@@ -263,6 +263,15 @@ detail.startsWith("the input"); //! texts
 console.log(globalThis.error.detail === "internal error"); //! texts
 console.log(detail === "", typeof detail === "string", detail.slice(0, 9), /ECONNRESET/.test(message));
 `,
+  "os/kv/sources.ts": `
+const { MuonError, options } = globalThis;
+new MuonError("not_found", "no key"); //! sources
+new MuonError("aborted", "changed", { cause: 1 }); //! sources
+new MuonError("aborted", "changed", { id: "muon.kv" });
+new MuonError("aborted", "changed", { ...options });
+new MuonError("aborted", "changed", options);
+new MuonError("unavailable", "away");
+`,
   "runtime/util/members.ts": `
 class Members {
   private constructor() {}

@@ -8,6 +8,7 @@
 import type { CallOptions } from "../../../runtime/model/call.ts";
 import type { Caller, Resource, ResourceContext } from "../../../runtime/model/context.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
+import { ownError } from "../../../runtime/model/own_errors.ts";
 import { callAsOwner } from "../../nodes/owner_call.ts";
 import { placesOf, recordsOf } from "../../nodes/places.ts";
 import { isUnavailable } from "../../store/kv.ts";
@@ -33,7 +34,7 @@ export async function retryAsOperator(
 ): Promise<void> {
   // Operators may give the stored id of a run of any account, but a program may have got its id from a user.
   if (!RUN_ID.accepts(run.id)) {
-    throw new MuonError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
+    throw ownError("invalid_argument", `The id of a run must be ${RUN_ID.expected}`);
   }
   const { caller, registry, system } = process.use(access);
   const call = {

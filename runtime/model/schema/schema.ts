@@ -5,6 +5,7 @@
  */
 
 import { messageOf, MuonError, textOf } from "../errors.ts";
+import { ownError } from "../own_errors.ts";
 import { isPromise } from "../../util/async.ts";
 import { MAX_ISSUES, runBounded } from "./large_values.ts";
 
@@ -163,7 +164,7 @@ function settle(
   const shown = issues.slice(0, 5).map(({ path, message }) => `${path === "" ? "(root)" : path}: ${message}`);
   const more = length > MAX_ISSUES ? "; and many more" : length > 5 ? `; and ${length - 5} more` : "";
   const hint = status === "invalid_argument" && result.issues.slice(0, 5).some(expectsDate) ? DATE_HINT : "";
-  const error = new MuonError(
+  const error = ownError(
     status,
     `The ${what} does not fit its schema: ${shown.join("; ")}${more}${hint}`,
     {

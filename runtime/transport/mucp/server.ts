@@ -9,6 +9,7 @@ import { readBody } from "../../util/body.ts";
 import { looseText } from "../../util/bytes.ts";
 import { type Clock, QuietPeriod } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
+import { ownError } from "../../model/own_errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { pathOfUrl } from "../../system/request_path.ts";
 import { Metadata } from "../../model/metadata.ts";
@@ -322,7 +323,7 @@ function explained(
 ): MuonError {
   const { id, code, detail, details } = error;
   if (contentType !== BYTES_TYPE || !details?.some((one) => one.type === "muon.Issues")) return error;
-  return new MuonError(
+  return ownError(
     error.status,
     `${detail}. Called with ${type}, ${endpoint} was given its input as bytes: if it takes none, call it ` +
       `with ${JSON_TYPE}, in Go client.NewClient(client.ContentType("${JSON_TYPE}"))`,

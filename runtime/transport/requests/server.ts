@@ -4,7 +4,7 @@
  * @module
  */
 
-import { MuonError, withReason } from "../../model/errors.ts";
+import { givenReason, MuonError, withReason } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { Clock } from "../../system/clock.ts";
@@ -70,7 +70,7 @@ export class RequestServer {
       }
       const { status, detail, id, code, details, notProcessed } = error;
       // The caller's error: this node has answered.
-      throw new MuonError(status, detail, {
+      const answer = new MuonError(status, detail, {
         id,
         code,
         notProcessed,
@@ -78,6 +78,7 @@ export class RequestServer {
         cause: error,
         ...(details === undefined ? {} : { details }),
       });
+      throw withReason(answer, givenReason(error));
     }
   }
 

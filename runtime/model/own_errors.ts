@@ -1,0 +1,45 @@
+/**
+ * Tells the errors that muon raises from those that users' code throws. A workflow undoes its steps only for the latter.
+ *
+ * An error of muon says so in one of two ways: its `id` names a part of muon, such as `muon.auth`, or it has a reason. Both
+ * reach the caller over every transport.
+ *
+ * @module
+ */
+
+import {
+  givenReason,
+  isOfCall,
+  MuonError,
+  type MuonErrorOptions,
+  type Status,
+  withReason,
+} from "./errors.ts";
+
+/** A client gives these ids to the error with which a server of another framework has responded. */
+const FOREIGN_IDS: readonly string[] = ["muon.grpc", "muon.http"];
+
+/** Creates an error of muon that has the `id` of the service, so that callers from outside see its text. */
+export function ownError(status: Status, detail: string, options?: MuonErrorOptions): MuonError {
+  return withReason(new MuonError(status, detail, options), "refused");
+}
+
+/** Whether muon or an engine has raised an error, in this process or in a called service. */
+export function isOwnError(error: MuonError): boolean {
+  const { id, answered, notProcessed } = error;
+  if (givenReason(error) !== undefined || (notProcessed && isOfCall(error))) return true;
+  return id.startsWith("muon.") && !(answered && FOREIGN_IDS.includes(id));
+}
+
+/** Lets a new error that stands for another error count as muon's own if the original does. */
+export function standingFor(original: MuonError, error: MuonError): MuonError {
+  return withReason(error, givenReason(original) ?? (isOwnError(original) ? "refused" : undefined));
+}
+
+/** Whether `once` has refused the repeat of a call that may have taken effect. After its `ttl`, the repeat would run. */
+export function hasUnknownOutcome(thrown: unknown): boolean {
+  const reason = givenReason(thrown);
+  if (reason !== undefined) return reason === "outcome_unknown" || reason === "inner_outcome_unknown";
+  // Earlier releases send no reason.
+  return thrown instanceof MuonError && thrown.id === "muon.once" && thrown.status === "aborted";
+}
