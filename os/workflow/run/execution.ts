@@ -67,6 +67,7 @@ export class Execution {
   #restart: Execution["restart"];
   #isHeadStale = false;
   #isAbandoned = false;
+  readonly #replayed = Promise.withResolvers<void>();
   /** Settles when {@link Execution.run} has ended. */
   readonly #left = Promise.withResolvers<void>();
 
@@ -93,6 +94,11 @@ export class Execution {
     });
     this.#replay.onLateBug = (reason) => void this.#blockLate(reason);
     this.#replay.mismatch = journal.damage;
+  }
+
+  /** Resolves when the method has got the journal, or this node has left the run. */
+  get replayed(): Promise<void> {
+    return Promise.race([this.#replayed.promise, this.#left.promise]);
   }
 
   /** The head as this node last saw it. */
@@ -232,6 +238,7 @@ export class Execution {
       await this.#replay.apply(fact, this.#areNew);
     }
     this.#unapplied = [];
+    this.#replayed.resolve();
   }
 
   #begin(step: Step): void {

@@ -175,11 +175,16 @@ export class Ownership {
     const { id } = this.#stored;
     const { facts, entries, bytes } = this.#size;
     const sentAt = this.#clock.now();
-    const renews = change.head?.owner !== undefined;
-    const head = renews
-      ? { ...change.head!, due: Math.ceil(this.#clock.wall() + leaseOf(change.head!, this.#usualLease)) }
-      : change.head;
     const entry = change.facts.length === 0 ? undefined : runs.appending(id, entries, change.facts);
+    const isRestart = change.facts[0]?.kind === "start";
+    const mebibytes = Math.floor(((isRestart ? 0 : bytes) + (entry?.value.length ?? 0)) / 2 ** 20) ||
+      undefined;
+    const sized = mebibytes === this.head.mebibytes
+      ? change.head
+      : { ...change.head ?? this.head, mebibytes };
+    const head = sized?.owner === undefined
+      ? sized
+      : { ...sized, due: Math.ceil(this.#clock.wall() + leaseOf(sized, this.#usualLease)) };
     const steps = [
       ...head === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, head),
       // A failover may lose the last entries and keep the head. The next entry must then not leave a gap.

@@ -23,7 +23,9 @@ import { tidyAfterRestart } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
 import type { DueRun } from "./due_runs.ts";
 import { type ClaimedRun, Execution, type ExecutionOptions } from "./execution.ts";
+import type { Claim } from "./ownership.ts";
 import { ParkedRuns } from "./parked_runs.ts";
+import { ReplayBudget } from "./replay_budget.ts";
 
 /** Options of {@link Slots}. */
 export interface SlotsOptions extends ExecutionOptions {
@@ -39,6 +41,8 @@ interface Slot {
   isTouched?: boolean;
   /** When to look again after the slot is free. */
   due?: number | undefined;
+  /** Frees the room that its journal has in the budget for replays. */
+  endReplay?: () => void;
   readonly freed: Promise<void>;
 }
 
@@ -62,6 +66,7 @@ export class Slots {
   /** The ids of further such runs, which wait for that slot. */
   readonly #otherSuspects = new Set<string>();
   readonly #parked = new ParkedRuns();
+  readonly #replays = new ReplayBudget();
   /** Until when this node takes over no run from another owner, on the steady clock. */
   #graceEnd = -Infinity;
   #isAbandoned = false;
@@ -178,7 +183,7 @@ export class Slots {
     this.#taken.set(id, slot);
     void this.#inOwnContext(async (): Promise<void> => {
       try {
-        await work(slot);
+        await work(slot).finally(() => slot.endReplay?.());
       } catch (error) {
         log.warn("cannot continue a run now; it is tried again", { run: publicId(id), error });
         slot.isTouched = true;
@@ -202,6 +207,9 @@ export class Slots {
     // A node of preview 4 does not know that a run which was retried can be in a queue, and has woken it.
     if (stored.head.queued !== undefined) {
       return void await runs.replace(stored, { ...stored.head, due: undefined });
+    }
+    if (stored.head.mebibytes !== undefined && slot.endReplay === undefined) {
+      return await this.#claimInTurn(slot, stored);
     }
     // If the owner renews its lease meanwhile, the store refuses the claim.
     const grace = stored.head.owner === undefined ? 0 : this.#graceEnd - clock.now();
@@ -230,7 +238,19 @@ export class Slots {
     const claim = await runs.replace(stored, head);
     // Another node has claimed the run, or a call has changed its head and left it due.
     if (claim === undefined) slot.isTouched = true;
-    else await this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#read(stored) });
+    // With `await`, this function would keep the journal in memory for as long as the steps run.
+    else return this.#execute(slot, { claim: { ...claim, sentAt }, ...await this.#read(stored) });
+  }
+
+  /** A large journal waits for its turn before the claim. So no lease runs out meanwhile, and another node may take the run. */
+  async #claimInTurn(slot: Slot, { id, head }: StoredHead): Promise<void> {
+    const { parts: { runs, workflow, system: { clock } }, isStopping } = this.#options;
+    slot.endReplay = await this.#replays.take(head.mebibytes!);
+    if (isStopping() || this.#isAbandoned) return;
+    const stored = await runs.head(id);
+    const { due = Infinity, version = Infinity } = stored?.head ?? {};
+    if (due <= clock.wall() && version <= workflow.settings.version) await this.#claim(slot, stored!);
+    else slot.isTouched = true;
   }
 
   async #expire(stored: StoredHead): Promise<void> {
@@ -249,21 +269,26 @@ export class Slots {
     return journal === undefined ? { journal: await runs.journal(id, head) } : { journal, parked };
   }
 
-  async #execute(slot: Slot, run: ClaimedRun): Promise<void> {
-    if (this.#isAbandoned) return;
-    const execution = new Execution(this.#options, run);
+  #execute(slot: Slot, run: ClaimedRun): Promise<void> {
+    return this.#isAbandoned
+      ? Promise.resolve()
+      : this.#run(slot, new Execution(this.#options, run), run.claim);
+  }
+
+  async #run(slot: Slot, execution: Execution, claim: Claim): Promise<void> {
     slot.execution = execution;
+    void execution.replayed.then(slot.endReplay);
     if (slot.isTouched) execution.refresh();
     await (this.#options.host.inScope?.(() => execution.run()) ?? execution.run());
     const { parked } = execution;
-    if (parked !== undefined) this.#parked.keep(run.claim.id, parked);
+    if (parked !== undefined) this.#parked.keep(claim.id, parked);
     // The end of a run with a place may have let another run in.
-    const hasFreedPlace = run.claim.head.gate !== undefined && execution.head.ended !== undefined;
+    const hasFreedPlace = claim.head.gate !== undefined && execution.head.ended !== undefined;
     slot.due = hasFreedPlace ? execution.head.ended : execution.head.due;
     if (execution.head.ended !== undefined) wakeParent(this.#options.parts, execution.head);
     const { restart } = execution;
     const { runs, workflow: { settings: { retention } } } = this.#options.parts;
-    if (restart !== undefined) await tidyAfterRestart(runs, run.claim.id, { ...restart, retention });
+    if (restart !== undefined) await tidyAfterRestart(runs, claim.id, { ...restart, retention });
   }
 
   /** A run is no longer suspected once it has recorded a fact. */

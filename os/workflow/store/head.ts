@@ -73,6 +73,8 @@ export interface Head extends Explanation {
   readonly firstVersion?: number;
   /** The index of the journal's entry with the last restart. @default {0} */
   readonly firstEntry?: number | undefined;
+  /** The size of the journal in whole MiB, so that a node knows it before the claim. Preview 5 does not update it. @default {0} */
+  readonly mebibytes?: number | undefined;
   /** The run that has started this run with `flow.call`. */
   readonly parent?: Parent | undefined;
   /** The children to look at, oldest first. */
