@@ -9,6 +9,9 @@ import { checkFormat } from "../model/stored_format.ts";
 /** A value of a row. */
 export type SqlValue = null | number | string | Uint8Array;
 
+/** The size to which a write-ahead log shrinks after a long reader has let it grow, in bytes. */
+const LOG_LIMIT = 33_554_432;
+
 const NO_BYTES = new Uint8Array(new ArrayBuffer(1), 0, 0);
 
 /** Returns what to bind for a value. Node 22.18 and 24.2 bind an empty array as NULL, unless the array has memory. */
@@ -79,6 +82,7 @@ export function createTables(
   const wasNew = isNew();
   // `sync` replaces synchronous=FULL: it does the same without blocking this thread.
   database.exec("PRAGMA journal_mode=WAL; PRAGMA synchronous=NORMAL");
+  database.exec(`PRAGMA journal_size_limit=${LOG_LIMIT}`);
   if (!wasNew) return;
   database.exec("BEGIN IMMEDIATE");
   try {
