@@ -209,6 +209,19 @@ function unseenTransactionTest(startWorld) {
   });
 }
 
+function conflictTest(startWorld) {
+  test("a statement of the relay is repeated after a serialization failure", async () => {
+    await using world = await startWorld();
+    await world.query(`DROP SEQUENCE IF EXISTS tries; CREATE SEQUENCE tries;
+      CREATE OR REPLACE FUNCTION conflict() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN IF nextval(''tries'') < 3 THEN RAISE serialization_failure; END IF; RETURN NEW; END';
+      CREATE TRIGGER conflict BEFORE INSERT ON muon_outbox FOR EACH ROW WHEN (NEW.position < 0) EXECUTE FUNCTION conflict()`);
+    await world.shop.write("a", "x");
+    await world.until(() => world.shop.heard.length === 1);
+    assert.deepEqual(world.lines.filter((line) => /events wait/.test(line)), []);
+  });
+}
+
 function drizzleSavepointTest(startWorld) {
   test("a nested transaction that was rolled back adds no event to the outer transaction", async () => {
     await using world = await startWorld();
@@ -321,6 +334,7 @@ for (
         if (/Kysely|Drizzle(?! on postgres)/.test(name)) {
           unseenTransactionTest(() => startShop(server, connect));
         }
+        if (engine === "postgres") conflictTest(() => startShop(server, connect));
         if (/Drizzle/.test(name)) drizzleSavepointTest(() => startShop(server, connect));
       });
     }

@@ -20,6 +20,7 @@ import { type Expressions, PAGE, pageUpdateOf, type Update } from "../sql/sql_ta
 import { POSTGRES_MARK as MARK } from "../sql/tables.ts";
 import { notWritable, WriteCheck } from "../sql/write_check.ts";
 import type { NewEvent, Writer } from "../sql/writer.ts";
+import { repeatConflicts } from "./conflicts.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { lenderOf, type RunSql } from "./loans.ts";
 import { isPostgres3, trackTransactions } from "./postgres_3.ts";
@@ -101,7 +102,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     this.#options = options;
     this.#borrowed = new BorrowedPool(clock, lenderOf(pool, layer));
     this.#pool = new PostgresConnection((sql, values) =>
-      this.#borrowed.use(sql.slice(0, KIND), async (run) => await run(sql, values))
+      this.#borrowed.use(sql.slice(0, KIND), (run) => repeatConflicts(() => run(sql, values)))
     );
     this.#polls = new CommitPolls(clock, () => this.changed());
     this.#check = new WriteCheck(this.#borrowed, { clock, write: () => this.#writeNothing() });

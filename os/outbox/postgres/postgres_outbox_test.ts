@@ -153,6 +153,24 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       await assert.rejects(moving, { code: "40001" });
     });
 
+    test("in a pool at repeatable read, a lease that changes meanwhile is no failure", async () => {
+      await using world = await start(() => storageIn(pool));
+      await world.leave("a", ["1"]);
+      const url = `${server.url}?default_transaction_isolation=repeatable%20read`;
+      const events = outbox({ name: "sql", open: () => postgres(url), close: (sql) => sql.end() });
+      const lease = { shared: "redis://a:6379", own: "redis://a:6379 another lane" };
+      const shop = await pool.begin(async (open) => {
+        const on = new PostgresConnection((text, values) => open.unsafe(text, values));
+        await takeLease(on, lease, { owner: "another process", ms: LONGEST_LEASE });
+        const shop = await world.process("a", undefined, { open: (mesh) => mesh.use(events) });
+        world.lines.length = 0;
+        await world.until(async () => (await pool`SELECT 1 FROM pg_locks WHERE NOT granted`).length > 0);
+        return shop;
+      });
+      await world.until(() => shop.heard.length === 1);
+      assert.equal(world.logged(/serialize/), 0);
+    });
+
     test("a burst of timers takes no lock in shared memory, and only one open transaction notifies", async () => {
       await using world = await start(() => storageIn(pool));
       const events = (await world.process("a")).mesh.use(world.events);
