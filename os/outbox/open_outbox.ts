@@ -117,8 +117,8 @@ class DeferredOutbox implements TransactionalOutbox {
     this.#changed = changed;
   }
 
-  async forget(before: number): Promise<void> {
-    await (await this.#outbox()).forget(before);
+  async forget(before: number, signal: AbortSignal): Promise<void> {
+    await (await this.#outbox()).forget(before, signal);
   }
 
   async backlog(): Promise<Backlog> {

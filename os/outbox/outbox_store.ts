@@ -109,8 +109,8 @@ export interface RelaySource {
   settle(relayed: Relayed): Promise<void>;
   /** Calls back when an event may have been committed. */
   watch(changed: () => void): void;
-  /** Deletes the ids of events that were handled before a time, in ms since the epoch. */
-  forget?(before: number): Promise<void>;
+  /** Deletes the ids of events that were handled before a time, in ms since the epoch. `signal` ends that early. */
+  forget?(before: number, signal: AbortSignal): Promise<void>;
 }
 
 /** The part of an outbox that keeps the events. */
@@ -136,17 +136,17 @@ export class Tally {
     return this.#of(broker).waiting > 0;
   }
 
-  /** Counts an event that is due since a time, if that is known. */
-  waiting(broker: string, since: number | undefined): void {
+  /** Counts events of which the oldest is due since a time, if that is known. */
+  waiting(broker: string, since: number | undefined, count: number = 1): void {
     const lane = this.#of(broker);
-    lane.waiting++;
+    lane.waiting += count;
     if (since !== undefined) lane.oldest = Math.min(since, lane.oldest ?? since);
   }
 
-  /** Counts an event for later. */
-  scheduled(broker: string, at: number): void {
+  /** Counts events for later, of which the next is due at a time. */
+  scheduled(broker: string, at: number, count: number = 1): void {
     const lane = this.#of(broker);
-    lane.scheduled++;
+    lane.scheduled += count;
     lane.next = Math.min(at, lane.next ?? at);
   }
 

@@ -76,7 +76,11 @@ const TAKE = `INSERT INTO muon_lease VALUES ($1, $2, $3 + ${LEASE})
 const FREE_SHARED = `DELETE FROM muon_lease WHERE lane = $1 AND owner = '${ALL_LANES}'
   AND NOT EXISTS (SELECT 1 FROM muon_lease WHERE lane > $1 || ' ' AND lane < $1 || '!' AND until >= $2)`;
 
-const INSERT_NOTHING = "INSERT INTO muon_outbox (id, topic, header, body) SELECT '', '', '', '' WHERE 0";
+/** Needs the space of a few events, and leaves no row. */
+const TRIAL_WRITE = [
+  "INSERT OR REPLACE INTO muon_lease VALUES ('', zeroblob(32768), 0)",
+  "DELETE FROM muon_lease WHERE lane = ''",
+];
 
 /** `muon_relay` has the lease of earlier releases. */
 const adoption = (where: string): string =>
@@ -103,6 +107,8 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   /** For each lane: up to which position it has only events of which skipped topics. */
   readonly #skipped = new Map<string, { readonly topics: string; position: number }>();
   #hasChecked = false;
+  /** Whether the outbox has written since the last readiness check that was committed. */
+  #hasWritten = false;
 
   constructor(database: Client, options: SqlOutboxOptions) {
     super(EXPRESSIONS, options);
@@ -156,12 +162,22 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     });
   }
 
-  /** A transaction of the program or of another process shows that the file can be written. */
+  /**
+   * A transaction of the program or of another process shows that the file can be written.
+   *
+   * With WAL, only a commit notices a full disk, and the outbox does not see the commits of the program. So the check
+   * commits, too, but not while the outbox is idle: an idle process must not change the file.
+   */
   async ready(): Promise<void> {
     await this.prepare();
     if (hasTransaction(this.#database)) return;
     try {
-      this.#run([INSERT_NOTHING]);
+      this.#database.exec("BEGIN");
+      this.#finish(
+        () => TRIAL_WRITE.map((sql) => this.#run([sql])),
+        this.#hasWritten ? "COMMIT" : "ROLLBACK",
+      );
+      this.#hasWritten = false;
     } catch (error) {
       if (sqlFailure(error) !== "locked") throw notWritable(error);
     }
@@ -223,8 +239,8 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
     return await super.page({ ...query, after: skipped.position });
   }
 
-  async forget(before: number): Promise<void> {
-    for (let after: unknown = "";; await this.pause()) {
+  async forget(before: number, signal: AbortSignal): Promise<void> {
+    for (let after: unknown = ""; !signal.aborted; await this.pause()) {
       const [{ last } = {}] = await this.read([
         `SELECT max(event) AS last FROM (SELECT event FROM muon_handled WHERE event > $1 ORDER BY event LIMIT ${PAGE})`,
         after,
@@ -277,6 +293,7 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
 
   /** Tables may be missing if the outbox was opened by this call, or if they were dropped. Then this transaction creates them. */
   #runInTransaction(statement: Statement): readonly Row[] {
+    this.#hasWritten = true;
     if (!this.#hasChecked) this.#createTables();
     try {
       return this.#run(statement);
@@ -326,15 +343,21 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
         await sleep(this.#clock, PAUSE);
         continue;
       }
-      try {
-        const result = work();
-        this.#database.exec("COMMIT");
-        return result;
-      } catch (error) {
-        // After some errors, such as a full disk, SQLite has rolled back already.
-        if (hasTransaction(this.#database)) this.#database.exec("ROLLBACK");
-        throw error;
-      }
+      this.#hasWritten = true;
+      return this.#finish(work, "COMMIT");
+    }
+  }
+
+  /** Runs the statements of a transaction that has begun, and ends it. */
+  #finish<T>(work: () => T, end: "COMMIT" | "ROLLBACK"): T {
+    try {
+      const result = work();
+      this.#database.exec(end);
+      return result;
+    } catch (error) {
+      // After some errors, such as a full disk, SQLite has rolled back already.
+      if (hasTransaction(this.#database)) this.#database.exec("ROLLBACK");
+      throw error;
     }
   }
 

@@ -252,3 +252,97 @@ test("other work gets a turn after a full batch or page, and only then", async (
   assert.equal((await shop.state()).refused, 1_090);
   assert.deepEqual(heardAtTurns, [100, 110]);
 });
+
+test("the outbox is not ready while its file cannot grow", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const ready = () => world.events.ready(shop.mesh.use(world.events));
+  await world.query("PRAGMA max_page_count = 1");
+  for (const _check of [1, 2]) await assert.rejects(ready(), /cannot be written.*disk is full/);
+  await world.query("PRAGMA max_page_count = 1000");
+  await ready();
+  assert.deepEqual(await world.column("SELECT lane FROM muon_lease"), []);
+});
+
+test("the outbox is not ready while commits fail, and commits no check while it is idle", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const ready = () => world.events.ready(shop.mesh.use(world.events));
+  await world.clock.advance(0);
+  await ready();
+  // With WAL, SQLite writes nothing before the commit.
+  const exec = world.sql.exec.bind(world.sql);
+  let isFull = true;
+  world.sql.exec = (statement) => {
+    if (statement !== "COMMIT" || !isFull) return exec(statement);
+    exec("ROLLBACK");
+    throw new Error("database or disk is full");
+  };
+  await ready();
+  await assert.rejects(shop.write("a", "1"), /disk is full/);
+  for (const _check of [1, 2]) await assert.rejects(ready(), /cannot be written.*disk is full/);
+  isFull = false;
+  await ready();
+  isFull = true;
+  await ready();
+});
+
+test("the database counts the events, and the process reads a few rows for that", async () => {
+  await using world = await start(inSqlite);
+  let read = 0;
+  transformRows(world, (row) => (read++, row));
+  const shop = await world.process("a");
+  await world.clock.advance(0);
+  const marks = [
+    "'waits for b until ' || strftime('%Y-%m-%dT%H:%M:%fZ', 4e9 + n, 'unixepoch')",
+    "'waits for b'",
+    "'damaged at ' || n",
+    "'wrong at ' || n",
+  ];
+  for (const mark of marks) {
+    world.sql.exec(`${series(500)} INSERT INTO muon_outbox (id, topic, header, body, refused)
+      SELECT n, 'a', '{}', CAST('1' AS BLOB), ${mark} FROM series`);
+  }
+  read = 0;
+  const { lanes, refused } = await shop.state();
+  assert.deepEqual([lanes, refused], [
+    [{ broker: "b", waiting: 500, scheduled: 500, next: 4e12 + 1_000 }],
+    1_000,
+  ]);
+  assert.ok(read < 20, `${read} rows`);
+});
+
+test("events are published while old ids are deleted, and a stop does not wait for the rest", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  const platform = shop.mesh.use({ name: "platform", open: ({ system }) => system.platform });
+  platform.endOfTurn = (next) => world.clock.after(1_000, next);
+  world.sql.exec(`${series(9_000)} INSERT INTO muon_handled SELECT n, 'x', 0 FROM series`);
+  const left = async () => (await world.column("SELECT 1 FROM muon_handled WHERE handler = 'x'")).length;
+  world.clock.block(HOUR + 1);
+  await world.until(async () => await left() < 9_000);
+  await shop.write("a", "1");
+  await world.until(() => shop.heard.length === 1);
+  let stopped = false;
+  void shop.stop().then(() => stopped = true);
+  await world.until(() => stopped);
+  const atStop = await left();
+  await world.clock.advance(10_000);
+  assert.ok(atStop > 0);
+  assert.equal(await left(), atStop);
+});
+
+test("a clean-up that fails is logged, and delays no event", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  world.sql.exec(`INSERT INTO muon_handled VALUES ('old', 'x', 0);
+    CREATE TRIGGER kept BEFORE DELETE ON muon_handled BEGIN SELECT RAISE(ABORT, 'kept'); END`);
+  world.clock.block(HOUR + 1);
+  await shop.write("a", "1");
+  await world.clock.advance(0);
+  assert.deepEqual([shop.heard, world.logged(/old records.*kept/), world.logged(/events wait/)], [
+    ["1"],
+    1,
+    0,
+  ]);
+});

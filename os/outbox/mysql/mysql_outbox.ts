@@ -156,7 +156,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
   }
 
   /** Waiting for a row that the program has locked, while other rows are held, could deadlock with the program. */
-  async forget(before: number): Promise<void> {
+  async forget(before: number, signal: AbortSignal): Promise<void> {
     for (const table of ["muon_handled", "muon_outbox_locks"]) {
       const deletePage = async (on: MysqlConnection): Promise<number> => {
         const old = await on.query([
@@ -176,7 +176,7 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
           Math.floor(before * 1_000),
         ]);
       };
-      while (await this.#transact("forget", deletePage) > 0);
+      while (!signal.aborted && await this.#transact("forget", deletePage) > 0);
     }
   }
 

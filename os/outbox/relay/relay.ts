@@ -7,6 +7,7 @@
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { sleepUntilPoll } from "../../../runtime/system/clock.ts";
 import { BATCH, type OutboxEntry, type Relayed, type RelaySource } from "../outbox_store.ts";
+import { CleanUp } from "./clean_up.ts";
 import { Leases } from "./leases.ts";
 import { PagePublisher, type RelayContext } from "./page_publisher.ts";
 import { Stall } from "./stall.ts";
@@ -30,10 +31,6 @@ const EVENT_TIME = 5;
 const PAGE_GROWTH = 4;
 /** How long a relay goes on to further events when the outbox closes, in ms. */
 const LAST_EVENTS = 2_000;
-/** How long ids of handled events are kept, in ms: 30 days, as long as the broker `sqlite` keeps dead letters. */
-const KEEP_HANDLED = 30 * 86_400_000;
-/** How often old ids are deleted, in ms. */
-const CLEAN_UP = 3_600_000;
 
 /** The result of reading the outbox once. */
 type Round =
@@ -49,11 +46,11 @@ export class Relay implements AsyncDisposable {
   readonly #leases: Leases;
   readonly #stall: Stall;
   readonly #publisher: PagePublisher;
+  readonly #cleanUp: CleanUp;
   readonly #ending = new AbortController();
   readonly #running: Promise<void>;
   #wake: (() => void) | undefined;
   #woken = false;
-  #cleaned: number;
   /** When a relay that closes must stop, on the steady clock. */
   #end = Infinity;
   /** How many events the last page has published, and how long each took in ms. */
@@ -70,7 +67,7 @@ export class Relay implements AsyncDisposable {
     this.#leases = new Leases(store, clock);
     this.#stall = new Stall(clock);
     this.#publisher = new PagePublisher({ codecs, context, stall: this.#stall });
-    this.#cleaned = clock.now();
+    this.#cleanUp = new CleanUp(store, { clock, log: context.log, signal: this.#ending.signal });
     store.watch(() => this.wake());
     this.#running = this.#run().finally(() => this.#leases.hold([])).then(() => {});
   }
@@ -92,6 +89,7 @@ export class Relay implements AsyncDisposable {
     this.#ending.abort();
     this.wake();
     await this.#running;
+    await this.#cleanUp.finished;
   }
 
   async #run(): Promise<void> {
@@ -161,15 +159,12 @@ export class Relay implements AsyncDisposable {
 
   async #round(): Promise<Round> {
     const store = this.#store;
-    const { system: { clock }, brokerName } = this.#context;
+    const { brokerName } = this.#context;
     const { failing } = this.#publisher;
     const ahead = this.#ahead;
     this.#ahead = undefined;
     await store.prepare();
-    if (clock.now() - this.#cleaned > CLEAN_UP) {
-      this.#cleaned = clock.now();
-      await store.forget?.(clock.wall() - KEEP_HANDLED);
-    }
+    this.#cleanUp.startIfDue();
     const settles = this.#unsettled !== undefined;
     const looking = store.look(brokerName());
     // In a busy pool, statements that are sent together wait only once.

@@ -9,29 +9,72 @@ import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { type Backlog, Tally } from "../outbox_store.ts";
 import { readEvents } from "./pages.ts";
-import { dueOf, eventOf, isTimerOf, MARK, MARK_HEADER, markOf, type Row, TIME_HEADER } from "./rows.ts";
+import {
+  dueOf,
+  eventOf,
+  IS_UNMARKED,
+  isTimerOf,
+  MARK,
+  MARK_HEADER,
+  markOf,
+  oddRows,
+  type Row,
+  type Statement,
+  TIME_HEADER,
+} from "./rows.ts";
 import { PAGE, type SqlTable, updateAll } from "./sql_table.ts";
 
 /** The time at the end of the mark of an event for later, as text. */
 const DUE_TEXT = "substr(refused, length(refused) - 23)";
 
-/** Counts the events of all lanes. */
+/** The marks of all lanes sort between these texts. */
+const LANES = { from: "waits for ", to: "waits for!" };
+
+/** Some rows: their number, and the position of the oldest. */
+interface Counted {
+  readonly count: number;
+  readonly first: number;
+}
+
+/** Counts the events of all lanes. The database does that in the index of marks, with a few statements for each broker. */
 export async function countEvents(table: SqlTable): Promise<Backlog> {
-  const tally = new Tally();
-  for (let after = "0";; await table.pause()) {
-    const rows = await table.read([
-      `SELECT position, refused FROM muon_outbox WHERE position > CAST($1 AS bigint) ORDER BY position LIMIT ${PAGE}`,
-      after,
+  const { mark } = table.sql;
+  const between = (from: string, to: string): Statement => [`${mark} >= $1 AND ${mark} <= $2`, from, to];
+  const groups = [{ lowest: markOf(ANY_BROKER), ...await countRows(table, [IS_UNMARKED]) }];
+  for (let after = LANES.from;;) {
+    const [next] = await table.read([
+      `SELECT refused FROM muon_outbox WHERE ${mark} > $1 AND ${mark} < $2 ORDER BY ${mark} LIMIT 1`,
+      ...[after, LANES.to],
     ]);
-    for (const { position, refused } of rows) {
-      const [, broker, until] = MARK.exec(String(refused ?? markOf(ANY_BROKER))) ?? [];
-      if (broker === undefined) tally.refused++;
-      else if (until !== undefined) tally.scheduled(broker, new Date(until).getTime());
-      else tally.waiting(broker, tally.hasWaiting(broker) ? undefined : await timeOf(table, position));
-    }
-    if (rows.length < PAGE) return tally.backlog;
-    after = String(rows.at(-1)!.position);
+    if (next === undefined) break;
+    const lowest = next.refused;
+    if (typeof lowest !== "string" || lowest <= after) throw oddRows();
+    const [, broker, until] = MARK.exec(lowest) ?? [];
+    after = until !== undefined && until < "~" ? `${markOf(broker!)} until ~` : lowest;
+    groups.push({ lowest, ...await countRows(table, between(lowest, after)) });
   }
+  const tally = new Tally();
+  tally.refused = (await countRows(table, [`${mark} <= $1`, LANES.from])).count +
+    (await countRows(table, [`${mark} >= $1`, LANES.to])).count;
+  const found = groups.filter(({ count }) => count > 0).sort((a, b) => a.first - b.first);
+  for (const { lowest, count, first } of found) {
+    const [, broker, until] = MARK.exec(lowest) ?? [];
+    if (broker === undefined) tally.refused += count;
+    else if (until !== undefined) tally.scheduled(broker, dueOf(lowest), count);
+    else tally.waiting(broker, tally.hasWaiting(broker) ? undefined : await timeOf(table, first), count);
+  }
+  return tally.backlog;
+}
+
+async function countRows(table: SqlTable, [where, ...values]: Statement): Promise<Counted> {
+  // Leases have negative positions. With a bare `position`, a database might read the table instead of the index.
+  const [row] = await table.read([
+    `SELECT count(*) AS events, min(position) AS oldest FROM muon_outbox WHERE ${where} AND position + 0 > 0`,
+    ...values,
+  ]);
+  const count = Number(row!.events);
+  if (count >= PAGE) await table.pause();
+  return { count, first: Number(row!.oldest) };
 }
 
 /** Returns the events for later that match, in the order of their times. */

@@ -125,7 +125,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
   abstract writerIn(transaction: unknown): Writer;
   /** Resolves if the tables exist, and a transaction could add an event. */
   abstract ready(): Promise<void>;
-  abstract forget(before: number): Promise<void>;
+  abstract forget(before: number, signal: AbortSignal): Promise<void>;
   abstract read(statement: Statement): Promise<readonly Row[]>;
   abstract updatePage(update: Update): Promise<number>;
   abstract pause(): Promise<void> | void;

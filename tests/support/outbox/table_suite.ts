@@ -83,6 +83,9 @@ export function tableTests(create: CreateStorage<SqlStorage>): void {
         await shop.write("a", word);
         await world.until(() => shop.heard.includes(word));
       }
+      // The clean-up runs beside the relay.
+      const records = () => world.column("SELECT 1 FROM muon_handled");
+      if (days === 2) await world.until(async () => (await records()).length === 0);
       results.push(await world.first(shop.mesh, "paid"));
     }
     assert.deepEqual(results, [true, false, true]);
