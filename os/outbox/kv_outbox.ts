@@ -47,10 +47,17 @@ const SCHEDULED = 5_000;
 /** While a topic is skipped, its events are listed again and again. That takes at most this share of the time. */
 const LISTING = 0.1;
 
-/** An entry of a lane, without its value. Its topic is known once it was read. */
+/** An entry of a lane, without its value. Its event's topic and key are known once it was read. */
 interface Listed extends Pick<KvEntry, "key" | "revision"> {
   readonly bytes: number;
   topic?: string | undefined;
+  eventKey?: string | undefined;
+}
+
+/** The events that a read leaves out. */
+interface Unwanted {
+  readonly topics: ReadonlySet<string>;
+  readonly keys: ReadonlySet<string | undefined>;
 }
 
 /** An entry as `oldest` returns it. */
@@ -72,6 +79,11 @@ export class KvOutbox implements OutboxStore {
   /** Revisions of the leases that this process holds. */
   readonly #leases = new Map<string, number>();
   readonly #lanes = new Map<string, Lane>();
+  /**
+   * The entries with a key that this process leaves to their services, by position. They stay in their lanes, because an
+   * entry that came back would follow the later events of its key.
+   */
+  readonly #left = new Map<string, Pick<Listed, "revision" | "eventKey">>();
   /** When the next event is due, and when to read the index in any case. */
   #due = { next: Infinity, stale: -Infinity };
   /** Whether another process may have read events of this process since the last {@link KvOutbox.takeBack}. */
@@ -161,15 +173,24 @@ export class KvOutbox implements OutboxStore {
   async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
     const kv = await this.#open();
     const known = this.#lanes.get(lane);
-    const left = known === undefined ? [] : await read(kv, known, skip);
+    const left = known === undefined ? [] : await read(kv, known, this.#unwanted(skip));
     if (left.length > 0 || (known?.entries.size && this.#clock.now() < known.stale)) return left;
-    return await read(kv, await this.#list(kv, lane, known), skip);
+    return await read(kv, await this.#list(kv, lane, known), this.#unwanted(skip));
+  }
+
+  #unwanted(topics: ReadonlySet<string>): Unwanted {
+    return { topics, keys: new Set(Array.from(this.#left.values(), ({ eventKey }) => eventKey)) };
   }
 
   async settle({ published, refused, postponed }: Relayed): Promise<void> {
     const kv = await this.#open();
     await commit(kv, published.map(({ position: key }) => ({ key, value: null })));
-    for (const [entry, why] of refused) await commit(kv, refusal(entry as Read, { ...why, kv }));
+    for (const [entry, why] of refused) {
+      const { position, order: revision, event } = entry;
+      if (why.leftTo !== undefined && event?.key !== undefined) {
+        this.#left.set(position, { revision, eventKey: event.key });
+      } else await commit(kv, refusal(entry as Read, { ...why, kv }));
+    }
     for (const { position: key, order: revision, event } of postponed) {
       const keys = keysOf(brokerIn(key), event!);
       await commit(kv, [
@@ -180,7 +201,7 @@ export class KvOutbox implements OutboxStore {
       this.#due.next = Math.min(this.#due.next, event!.at!);
     }
     for (const { position } of [...published, ...refused.keys(), ...postponed]) {
-      this.#lanes.get(brokerIn(position))?.entries.delete(position);
+      if (!this.#left.has(position)) this.#lanes.get(brokerIn(position))?.entries.delete(position);
     }
   }
 
@@ -315,6 +336,11 @@ export class KvOutbox implements OutboxStore {
       if (entries.size === all.length) break;
       complete = all.at(-1)!.revision;
     }
+    for (const [position, { revision }] of this.#left) {
+      if (brokerIn(position) === name && entries.get(position)?.revision !== revision) {
+        this.#left.delete(position);
+      }
+    }
     const lane = { entries, stale: began + (this.#clock.now() - began) / LISTING };
     this.#lanes.set(name, lane);
     return lane;
@@ -343,15 +369,16 @@ export class KvOutbox implements OutboxStore {
   }
 }
 
-/** Reads the oldest entries of a lane, without those of some topics. Forgets those that are gone. */
-async function read(kv: Kv, { entries }: Lane, skip: ReadonlySet<string>): Promise<readonly Read[]> {
-  const isWanted = (topic: string | undefined) => topic === undefined || !skip.has(topic);
+/** Reads the oldest entries of a lane, without those of some topics and keys. Forgets those that are gone. */
+async function read(kv: Kv, { entries }: Lane, { topics, keys }: Unwanted): Promise<readonly Read[]> {
+  const isWanted = ({ topic, eventKey }: Listed) =>
+    topic === undefined || !(topics.has(topic) || keys.has(eventKey));
   const result: Read[] = [];
   for (const rest = entries.values(); result.length === 0;) {
     const batch: Listed[] = [];
     let bytes = 0;
     for (let next; batch.length < BATCH && bytes < PAGE_BYTES && !(next = rest.next()).done;) {
-      if (!isWanted(next.value.topic)) continue;
+      if (!isWanted(next.value)) continue;
       batch.push(next.value);
       bytes += next.value.bytes;
     }
@@ -365,7 +392,8 @@ async function read(kv: Kv, { entries }: Lane, skip: ReadonlySet<string>): Promi
       }
       const event = eventOf(entry.value);
       listed.topic = event?.topic;
-      if (isWanted(listed.topic)) {
+      listed.eventKey = event?.key;
+      if (isWanted(listed)) {
         result.push({ position: entry.key, order: entry.revision, event, value: entry.value });
       }
     }

@@ -52,7 +52,11 @@ export interface Relayed {
 export interface Refusal {
   /** The reason, for people. */
   readonly reason: string;
-  /** The service that takes the entry back, as its own limits may allow the event. @default {no process can publish it} */
+  /**
+   * The service whose own limits may allow the event. The later events of its key wait until that service has published it.
+   *
+   * @default {no process can publish it}
+   */
   readonly leftTo?: Heir | undefined;
 }
 

@@ -25,6 +25,7 @@ import {
 import type { PageQuery } from "./sql/pages.ts";
 import {
   columnsOf,
+  isLeft,
   isTimerOf,
   MARK_HEADER,
   markOf,
@@ -224,6 +225,9 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   /** Passes the events of skipped topics only once, and a page at a time. */
   protected override async page(query: PageQuery): Promise<readonly OutboxEntry[]> {
     const { broker, lane, skip } = query;
+    // An event that is left to its service comes back at its old position, which must not have been passed.
+    const anyLeft = `SELECT 1 FROM muon_outbox WHERE ${isLeft("refused")} LIMIT 1`;
+    if (skip.size > 0 && (await this.read([anyLeft])).length > 0) return await super.page(query);
     const topics = [...skip].join(" ");
     if (this.#skipped.get(lane)?.topics !== topics) this.#skipped.set(lane, { topics, position: 0 });
     const skipped = this.#skipped.get(lane)!;

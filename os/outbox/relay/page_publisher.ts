@@ -62,13 +62,17 @@ export class PagePublisher {
   /** Publishes entries in their order. `mayGoOn` is asked before each entry but the first. */
   async publish(entries: readonly OutboxEntry[], mayGoOn: () => boolean): Promise<PageResult> {
     const relayed: Relayed = { published: [], refused: new Map(), postponed: [] };
+    /** The keys of the events that are left to their services. */
+    const held = new Set<string | undefined>();
     let next = 0;
     do {
-      const begun = await this.#begin(entries, { from: next, mayGoOn });
+      const begun = await this.#begin(entries, { from: next, mayGoOn, held });
       for (const { entry, publication } of begun) {
         next++;
         const failure = await publication?.failure;
         if (publication === undefined) this.#passOver(entry, relayed);
+        // Even if the broker has this event already, it must be published again after the event that is left.
+        else if (held.has(entry.event!.key)) continue;
         else if (failure === undefined) this.#published(entry, relayed);
         else if (failure.kind === "passing" || !this.#setAside(entry, failure, relayed)) {
           // The later events are published again, even if the broker has them, so that they follow this event.
@@ -76,6 +80,8 @@ export class PagePublisher {
           if (!this.#skips(entry.event!, failure)) return { relayed, mustWait: true };
           break;
         }
+        const key = entry.event?.key;
+        if (key !== undefined && relayed.refused.get(entry)?.leftTo !== undefined) held.add(key);
       }
     } while (next < entries.length && mayGoOn());
     return { relayed, mustWait: false };
@@ -84,14 +90,21 @@ export class PagePublisher {
   /** Begins as many entries as the broker queues. */
   async #begin(
     entries: readonly OutboxEntry[],
-    { from, mayGoOn }: { readonly from: number; readonly mayGoOn: () => boolean },
+    { from, mayGoOn, held }: {
+      readonly from: number;
+      readonly mayGoOn: () => boolean;
+      readonly held: ReadonlySet<string | undefined>;
+    },
   ): Promise<readonly Begun[]> {
     const publications = new Publications(this.#codecs, this.#context);
     const begun: Begun[] = [];
     do {
       const entry = entries[from + begun.length]!;
       const { event } = entry;
-      if (event === undefined || event.at !== undefined || this.failing.skip.has(event.topic)) {
+      if (
+        event === undefined || event.at !== undefined || this.failing.skip.has(event.topic) ||
+        held.has(event.key)
+      ) {
         begun.push({ entry });
         continue;
       }

@@ -12,7 +12,9 @@ import {
   eventOf,
   hasOwnLane,
   isInLane,
+  isLeft,
   LANE_OF_ROW,
+  leftMarkOf,
   markOf,
   oddRows,
   type Row,
@@ -38,7 +40,10 @@ export interface PageQuery extends PageOptions {
   readonly after?: number | undefined;
 }
 
-/** Returns the oldest events of a lane. Those whose key has an earlier event in another lane are left out, or marked. */
+/**
+ * Returns the oldest events of a lane. Those whose key has an earlier event in another lane are left out, or marked. Those
+ * whose key has an event that is left to its service are left out.
+ */
 export async function oldestIn(table: SqlTable, query: PageQuery): Promise<readonly OutboxEntry[]> {
   const { lane, limit } = query;
   // Unless services have lanes, the broker's oldest events are those of the common lane, and no key has an earlier event.
@@ -92,12 +97,18 @@ export async function readEvents(
 
 async function readPage(
   table: SqlTable,
-  { broker, lane, skip, limit, after, except }: PageQuery,
+  query: PageQuery,
   { ofAllLanes }: { readonly ofAllLanes: boolean },
 ): Promise<readonly OutboxEntry[]> {
+  const { broker, lane, skip, limit, after, except } = query;
   const { mark } = table.sql;
   const values: unknown[] = [markOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
   const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
+  // In the same statement, because a service may take its event back into this lane at any time.
+  conditions.push(
+    `(muon_outbox.key IS NULL OR muon_outbox.key NOT IN (SELECT aside.key FROM muon_outbox AS aside
+    WHERE ${isLeftFor(table, query, values)} AND aside.key IS NOT NULL))`,
+  );
   if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
   if (except !== undefined) conditions.push(`position NOT IN (${except.map(({ order }) => order).join()})`);
   if (after === undefined) { for (const topic of skip) conditions.push(`topic <> $${values.push(topic)}`); }
@@ -115,25 +126,31 @@ async function readPage(
   }));
 }
 
+/** Returns the condition that a row for the query's broker is left to its service, and adds its parameters to `values`. */
+function isLeftFor({ sql: { mark } }: SqlTable, { broker }: PageQuery, values: unknown[]): string {
+  return `${isLeft(mark)} AND refused LIKE $${values.push(`${leftMarkOf({ service: "%", broker })} %`)}`;
+}
+
 function unskipped(entries: readonly OutboxEntry[], { skip }: PageQuery): readonly OutboxEntry[] {
   return entries.filter(({ event }) => event === undefined || !skip.has(event.topic));
 }
 
 /**
- * Returns the position of the first event that each key of some entries has in another lane. An earlier event of a key was
+ * Returns the position of the first event that each key of some entries has in another lane, or aside. An earlier event of a key was
  * committed before the entry was written, so this later query cannot miss it.
  */
 async function firstInOtherLanes(
   table: SqlTable,
-  { broker, lane, skip, after = 0, entries }: PageQuery & { readonly entries: readonly OutboxEntry[] },
+  query: PageQuery & { readonly entries: readonly OutboxEntry[] },
 ): Promise<ReadonlyMap<unknown, number>> {
+  const { broker, lane, skip, after = 0, entries } = query;
   const keyed = entries.filter(({ event }) => event?.key !== undefined);
   if (keyed.length === 0) return new Map();
   const { mark, isOneOf } = table.sql;
   // The relay merges the common lane and that of any broker by their positions.
   const sharesWith = lane === ANY_BROKER ? COMMON_LANE : lane;
   const values: unknown[] = [markOf(broker), sharesWith, String(after), keyed.at(-1)!.position];
-  const others = [`${mark} = $1 AND ${LANE_OF_ROW} <> $2`];
+  const others = [`${mark} = $1 AND ${LANE_OF_ROW} <> $2`, isLeftFor(table, query, values)];
   if (sharesWith !== COMMON_LANE && table.namespace === undefined) {
     others.push(`${mark} = $${values.push(markOf(ANY_BROKER))}`);
   }

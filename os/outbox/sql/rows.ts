@@ -77,6 +77,15 @@ export function leftMarkOf({ service, broker }: Heir): string {
   return `left to ${service} for ${broker}:`;
 }
 
+/**
+ * Returns the condition that a row is left to its service.
+ *
+ * @param mark The column `refused`, compared byte by byte.
+ */
+export function isLeft(mark: string): string {
+  return `${mark} > 'left to ' AND ${mark} < 'left to!'`;
+}
+
 /** Returns the id of a service's lane: 16 hexadecimal digits. */
 export function laneOf(service: string): string {
   return fnv1a64(utf8(service));

@@ -197,6 +197,21 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual(await world.column("SELECT id FROM muon_outbox"), []);
   });
 
+  test("an event that is left to its service holds back its key in all lanes", async () => {
+    await using world = await startWorld(create);
+    await world.leave("media", ["a:large", "a:1"]);
+    const fails: Fails = (_, word) => word === "a:large" ? new RefusedMessage("too large") : undefined;
+    const billing = await world.service("billing", { fails });
+    const legacy = await world.service("legacy", { fails, lane: "common" });
+    await billing.write(["a:2", "b:1"]);
+    await legacy.write(["a:3", "c:1"]);
+    await world.until(() => world.heard.length >= 2);
+    assert.deepEqual(world.heard.splice(0), ["b:1", "c:1"]);
+    await world.service("media");
+    await world.until(() => world.heard.length === 4);
+    assert.deepEqual(world.heard, ["a:large", "a:1", "a:2", "a:3"]);
+  });
+
   sharedLimitTests(create);
 }
 
@@ -211,7 +226,7 @@ export function sharedLimitTests(create: CreateStorage): void {
     words: readonly string[],
   ) {
     const writer = await world.process("a", down, { service });
-    for (const word of words) await writer.write("a", word);
+    for (const word of words) await writer.write("a", word, { key: /key (\w+)/.exec(word)?.[1] });
     await writer.stop();
   }
 
@@ -246,6 +261,39 @@ export function sharedLimitTests(create: CreateStorage): void {
     assert.deepEqual(media.heard, ["large 1", "large 2"]);
   });
 
+  test("an event that is left to its service holds back the later events of its key, and no others", async () => {
+    await using world = await start(create);
+    await leaveAs(world, "media", ["large, key a", "1, key a", "2, key b", "large", "3"]);
+    const heard: string[] = [];
+    const record: Fails = (_, word) => void heard.push(word);
+    const fails: Fails = (topic, word) => refusesLarge(topic, word) ?? record(topic, word);
+    const strict = await world.process("a", fails, { service: "strict" });
+    await world.until(() => heard.length >= 2);
+    await strict.write("b", "4, key a", { key: "a" });
+    await strict.write("b", "5");
+    await world.until(() => heard.length >= 3);
+    await strict.stop();
+    const next = await world.process("a", fails, { service: "strict" });
+    await next.write("b", "6");
+    await world.until(() => heard.length >= 4);
+    assert.deepEqual(heard.splice(0), ["2, key b", "3", "5", "6"]);
+
+    const other = await world.process("b", undefined, { service: "strict" });
+    await other.write("b", "for another broker", { key: "a" });
+    await world.until(() => other.heard.length === 1);
+
+    const media = await world.process("a", record, { service: "media" });
+    await media.write("a", "7, key a", { key: "a" });
+    await world.until(() => heard.length === 5);
+    await media.stop();
+    await next.write("b", "8, key a", { key: "a" });
+    await world.until(() => heard.length === 6);
+    assert.deepEqual(heard.filter((word) => word !== "large"), [
+      "large, key a",
+      ...["1", "4", "7", "8"].map((word) => `${word}, key a`),
+    ]);
+  });
+
   test("a running service takes back an event that was left to it", async () => {
     await using world = await start(create);
     let away = true;
@@ -262,7 +310,7 @@ export function sharedLimitTests(create: CreateStorage): void {
   test("a service sets aside for good what its own limits refuse", async () => {
     await using world = await start(create);
     const media = await world.process("a", refusesLarge, { service: "media" });
-    for (const word of ["large", "next"]) await media.write("a", word);
+    for (const word of ["large", "next"]) await media.write("a", word, { key: "a" });
     await world.until(async () => (await media.state()).refused === 1);
     await media.stop();
     const next = await world.process("a", undefined, { service: "media" });
