@@ -3,6 +3,7 @@
 // test: slow, on node
 // test: very heavy
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
@@ -78,6 +79,13 @@ function layerTests(startWorld) {
     await world.until(async () => (await world.column("SELECT id FROM muon_outbox")).length === 0);
     assert.deepEqual([shop.heard, shop.messages[0].key], [[word, "timer"], "$2?"]);
     assert.equal(world.logged(/events wait|"level":"error"/), 0);
+  });
+
+  test("a key of first that is too long for PostgreSQL fails with muon's own error", async () => {
+    await using world = await startWorld();
+    const key = randomBytes(3_000).toString("hex");
+    const outcome = await world.client.transact((open) => world.outbox.first(open, key)).catch(String);
+    assert.match(String(outcome), /^true$|^TypeError: The key of first is too long/);
   });
 
   test("neither the database nor a transaction that has ended takes an event", async () => {

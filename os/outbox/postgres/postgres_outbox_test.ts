@@ -1,8 +1,10 @@
 // test: slow, on deno
 import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
 import { after, before, describe, test } from "node:test";
 import postgres from "postgres";
 import { connect, SILENT } from "../../../mod.ts";
+import { givenReason } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { inMemory } from "../../../testing.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
@@ -96,6 +98,21 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
   }
 
   outboxTests({ transact: inPostgres, settings: () => ({ sql: server.url }), resource: postgresEvents });
+
+  test("refuses a key that PostgreSQL cannot store as an invalid key, and takes a long one that it can", async () => {
+    await using mesh = await connect({ ...inMemory(), log: SILENT, settings: { sql: server.url } });
+    const events = mesh.use(postgresEvents);
+    const first = (key) => mesh.use(sql).begin((open) => events.first(open, { key, scope: "a" }));
+    const publish = (key) => mesh.use(sql).begin((open) => events.publish(open, "a", 1, { key }));
+    const isInvalidKey = (error) => error instanceof TypeError && givenReason(error) === "invalid_key";
+    const random = (bytes) => randomBytes(bytes / 2).toString("hex");
+    for (const key of ["a\0", random(3_000), random(20_000)]) await assert.rejects(first(key), isInvalidKey);
+    await assert.rejects(publish("a\0"), isInvalidKey);
+    for (const key of ["a".repeat(20_000), random(2_000), "a\n"]) {
+      assert.deepEqual([await first(key), await first(key)], [true, false]);
+    }
+    await publish(random(20_000));
+  });
 
   test("refuses a pool instead of a transaction", async () => {
     await using mesh = await connect({ ...inMemory(), log: SILENT, settings: { sql: server.url } });

@@ -7,7 +7,7 @@
  * @module
  */
 
-import { MuonError } from "../../../runtime/model/errors.ts";
+import { MuonError, withReason } from "../../../runtime/model/errors.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { type Claim, record, timersOf } from "../sql/handled.ts";
@@ -18,6 +18,9 @@ import { sequenceIsBehind, type Tables } from "./tables.ts";
 
 /** The channel on which a commit wakes the relays. */
 export const CHANNEL = "muon_outbox";
+
+/** The SQLSTATE for an entry that does not fit into an index. */
+const LIMIT_EXCEEDED = "54000";
 
 /** What a writer needs of its outbox. */
 export interface PostgresWriterHost {
@@ -94,6 +97,7 @@ export class PostgresWriter implements Writer {
   }
 
   async add(events: readonly NewEvent[]): Promise<void> {
+    for (const { key } of events) checkKey(key);
     const transaction = await this.#open(keysToLock(events));
     const timers = events.filter((event) => event.isNamedTimer);
     const rows = events.map((event) => ({ ...columnsOf(event), body: toBase64(event.body) }));
@@ -114,13 +118,14 @@ export class PostgresWriter implements Writer {
   }
 
   async first(claim: Claim): Promise<boolean> {
+    checkKey(claim.common.id);
     // These records need no relay. So a tenant's schema or another database may have tables of its own for them.
     const byPath = await this.#enter([]);
     const isKnown = byPath.hasTables && this.#host.tables !== undefined;
     const transaction = isKnown ? byPath : await this.#open([], byPath.id);
     return await record(claim, {
       insert: async ({ id, handler }, time) =>
-        await this.#change([INSERT_HANDLED, transaction.id, id, handler, time]) > 0,
+        await this.#change([INSERT_HANDLED, transaction.id, id, handler, time]).catch(explainLongKey) > 0,
       timeOf: async ({ id, handler }) => {
         const [found] = await this.#on.query([HANDLED_TIME, id, handler]);
         return found && Number(found.time);
@@ -187,6 +192,27 @@ export class PostgresWriter implements Writer {
     if (row?.open !== true) throw noOpenTransaction('await client.query("BEGIN")');
     return Number(row.count);
   }
+}
+
+function checkKey(key: unknown): void {
+  if (typeof key !== "string" || !key.includes("\0")) return;
+  throw withReason(new TypeError("In PostgreSQL, a key must not have the character U+0000"), "invalid_key");
+}
+
+/** The server compresses an entry of an index, so only the server knows whether a key is too long. */
+function explainLongKey(error: unknown): never {
+  if (!hasState(error, LIMIT_EXCEEDED)) throw error;
+  const message =
+    "The key of first is too long for an index of PostgreSQL: pass a hash of it, or at most 2,000 bytes";
+  throw withReason(new TypeError(message, { cause: error }), "invalid_key");
+}
+
+/** Whether an error has an SQLSTATE, at the place where one of the layers keeps it. */
+function hasState(error: unknown, state: string): boolean {
+  const { code, sqlState, meta, cause } = Object(error);
+  return [code, sqlState, meta?.code, meta?.driverAdapterError?.cause?.originalCode, cause?.code].includes(
+    state,
+  );
 }
 
 function namesOf(timers: readonly EventName[]): string {
