@@ -9,14 +9,14 @@
 import { counted } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
-import { serviceIn } from "../../runtime/mesh/own_parts.ts";
+import { partsOf, serviceIn } from "../../runtime/mesh/own_parts.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import { applies, type LeavesRows } from "../../runtime/model/edition.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import type { AnyResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
@@ -32,7 +32,9 @@ import type {
   ServerTransaction,
 } from "./orm/layer_types.ts";
 import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
+import { clientOf } from "./orm/layers.ts";
 import { Relays } from "./relay/relays.ts";
+import { SetUpWarnings } from "./set_up_warnings.ts";
 import { laneOf } from "./sql/rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
@@ -44,7 +46,7 @@ import {
   withWriter,
   WRITER_HEADER,
 } from "./waiting_event.ts";
-import { type NewEvent, withoutReplaced } from "./sql/writer.ts";
+import { type NewEvent, withoutReplaced, type Writer } from "./sql/writer.ts";
 
 export type { OutboxPublishOptions } from "./waiting_event.ts";
 
@@ -133,6 +135,13 @@ export interface OutboxOptions {
    * @default {"service" for a service with the edition, else "common"}
    */
   readonly lane?: "common" | "service" | undefined;
+  /**
+   * The resource of your Kysely instance, if the outbox gets its client, as it must on MySQL and SQLite. The outbox then
+   * knows from the first transaction on when one has ended.
+   *
+   * @default {the outbox learns that with the first transaction that it gets}
+   */
+  readonly orm?: Resource<unknown> | undefined;
 }
 
 /**
@@ -179,12 +188,13 @@ export function outbox(
   database: Resource<unknown>,
   options?: Partial<PostgresLayer<never>> & OutboxOptions,
 ): Resource<unknown> {
-  warnOfNames(options, { names: ["lane", "run"], of: "outbox" });
+  warnOfNames(options, { names: ["lane", "run", "orm"], of: "outbox" });
   const settings = settingsOf(options);
   const resource: Resource<Events> & LeavesRows = {
     name: "outbox",
     editionRows: settings.lane === undefined ? ["ownLane", "scopedFirst"] : ["scopedFirst"],
-    open: (context) => openEvents(database, settings, context),
+    open: (context) =>
+      openEvents(database, { ...settings, isOpenedLate: isOpenedLate(resource, context) }, context),
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
     bind: (events, context) => counted(events.within(context as ServerCall), context),
@@ -196,28 +206,39 @@ export function outbox(
 interface Settings {
   readonly layer: PostgresLayer<never> | undefined;
   readonly lane: OutboxOptions["lane"];
+  readonly orm: OutboxOptions["orm"];
+}
+
+/** Whether a service opens a resource only at its first use. Each request on the edge opens its own. */
+function isOpenedLate(resource: AnyResource, context: ResourceContext): boolean {
+  const { isStarting, isListed } = partsOf(context);
+  return servicesOf(context).length > 0 && context.isolate === undefined && !isStarting?.() &&
+    !isListed?.(resource);
 }
 
 function settingsOf(options: (Partial<PostgresLayer<never>> & OutboxOptions) | undefined): Settings {
-  if (options === undefined) return { layer: undefined, lane: undefined };
+  if (options === undefined) return { layer: undefined, lane: undefined, orm: undefined };
   const isLayer = typeof options?.run === "function";
-  if (!isLayer && (options?.run !== undefined || !("lane" in Object(options)))) {
+  if (!isLayer && (options?.run !== undefined || !["lane", "orm"].some((name) => name in Object(options)))) {
     throw new TypeError(
-      'The second argument of outbox must be { run(on, sql, values) }, { lane: "service" }, or have both',
+      'The second argument of outbox must be { run(on, sql, values) }, { lane: "service" } or { orm }, or combine them',
     );
   }
-  const { lane } = options;
+  const { lane, orm } = options;
   if (lane !== undefined && lane !== "common" && lane !== "service") {
     throw new TypeError(
       `Option "lane" of outbox must be "common" or "service": current value is ${valueText(lane)}`,
     );
   }
-  return { layer: isLayer ? options as PostgresLayer<never> : undefined, lane };
+  // A layer may have a member `orm` of its own.
+  return isLayer
+    ? { layer: options as PostgresLayer<never>, lane, orm: undefined }
+    : { layer: undefined, lane, orm };
 }
 
 function openEvents(
   resource: Resource<unknown>,
-  { layer, lane }: Settings,
+  { layer, lane, orm, isOpenedLate }: Settings & { readonly isOpenedLate: boolean },
   context: ResourceContext,
 ): Events {
   const { system: { clock, entropy, platform }, log, namespace, brokerName } = context;
@@ -226,6 +247,7 @@ function openEvents(
   const withLanes = servicesOf(context).filter((name) =>
     lane === undefined ? applies("ownLane", serviceIn(context, name)) : lane === "service"
   );
+  if (orm !== undefined) trackOrm(context.use(orm));
   const store = openOutbox(() => context.use(resource), {
     clock,
     log,
@@ -247,7 +269,14 @@ function openEvents(
     deliverNow: (topic, id) => store.deliverNow(topic, id).finally(() => relays.wake()),
     reassign: (from, to) => store.reassign(from, to).finally(() => relays.wake()),
   });
-  return new Events({ store, relays, withLanes, listed, codecs, context });
+  const setUp = new SetUpWarnings({ log, isOpenedLate, hasOwnLayer: layer !== undefined });
+  return new Events({ store, relays, withLanes, listed, codecs, context, setUp });
+}
+
+function trackOrm(orm: unknown): void {
+  // If it cannot be opened, the program gets that error where it uses it.
+  if (isPromise(orm)) orm.then(clientOf).catch(() => {});
+  else clientOf(orm);
 }
 
 interface Parts {
@@ -257,6 +286,7 @@ interface Parts {
   readonly withLanes: readonly string[];
   readonly codecs: Codecs;
   readonly listed: Disposable;
+  readonly setUp: SetUpWarnings;
   readonly context: ResourceContext;
 }
 
@@ -289,7 +319,8 @@ class Events {
 
   publishAll(transaction: unknown, events: readonly EventToPublish[]): string[] | Promise<string[]> {
     // This checks the transaction. It is checked again below, as it may end while a schema is awaited.
-    this.store.writerIn(transaction);
+    this.#writerIn(transaction);
+    this.#parts.setUp.publishes();
     if (!Array.isArray(events) || events.some((given) => !("options" in Object(given)))) {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
@@ -319,7 +350,7 @@ class Events {
     given: Pick<Topic, "name"> | string,
     id: string,
   ): boolean | Promise<boolean> {
-    const writer = this.store.writerIn(transaction);
+    const writer = this.#writerIn(transaction);
     const topic = topicOf(given);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
@@ -327,7 +358,7 @@ class Events {
   }
 
   first(transaction: unknown, ...given: readonly unknown[]): boolean | Promise<boolean> {
-    const writer = this.store.writerIn(transaction);
+    const writer = this.#writerIn(transaction);
     return writer.first(claimOf(given, { call: this.#call, context: this.#parts.context }));
   }
 
@@ -335,6 +366,11 @@ class Events {
     this.#parts.listed[Symbol.dispose]();
     await this.#parts.relays[Symbol.asyncDispose]();
     await this.store[Symbol.asyncDispose]();
+  }
+
+  #writerIn(transaction: unknown): Writer {
+    this.#parts.setUp.gets(transaction);
+    return this.store.writerIn(transaction);
   }
 
   #encode(event: EventToPublish): NewEvent {

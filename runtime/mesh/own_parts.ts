@@ -5,7 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import type { ResourceContext } from "../model/resource.ts";
+import type { AnyResource, ResourceContext } from "../model/resource.ts";
 import type { DialTlsOptions } from "../system/platform.ts";
 import type { Components } from "./components.ts";
 
@@ -21,6 +21,8 @@ export type OwnParts = Pick<Components, "broker" | "recorder" | "os"> & {
   readonly countWritten: (topic: string, writer: string | undefined) => void;
   /** Whether the resources are checked for the start of a service, and not for `/readyz`. */
   readonly isStarting?: () => boolean;
+  /** Whether a service or the process lists a resource in `uses`. */
+  readonly isListed?: (resource: AnyResource) => boolean;
 };
 
 /** Returns the parts of the mesh that opens a resource. */

@@ -94,7 +94,13 @@ export class Resources implements AsyncDisposable {
       address: () => options.address?.(),
       isolate: options.isolate,
       plugin: (kind, choice) => this.#plugin(kind, choice),
-      ...{ [OWN_PARTS]: { ...options.parts, isStarting: (): boolean => this.#isStarting } },
+      ...{
+        [OWN_PARTS]: {
+          ...options.parts,
+          isStarting: (): boolean => this.#isStarting,
+          isListed: (resource: AnyResource): boolean => options.uses?.includes(resource) === true,
+        },
+      },
     };
   }
 

@@ -69,6 +69,11 @@ export function checkDrizzle(given: object, { isSynchronous }: { readonly isSync
   };
 }
 
+/** Whether the transactions of the driver of a database or a transaction are tracked. */
+export function isDrizzleTracked(given: object): boolean {
+  return trackedClasses.has(Object.getPrototypeOf((given as Drizzle).session));
+}
+
 /** Notes the nested transactions that are rolled back. Their events would be committed with the outer transaction. */
 function trackSavepoints(open: Drizzle, isSynchronous: boolean): void {
   const prototype: Session = Object.getPrototypeOf(open);

@@ -68,10 +68,20 @@ function checkHolder(transaction: Transaction): void {
   }
 }
 
-function trackClassOf(given: object): void {
-  // A transaction overrides `transaction` to refuse nesting, so the method comes from the first class that has it.
+/** Whether the transactions of the copy of Kysely to which a database or a transaction belongs are tracked. */
+export function isKyselyTracked(given: object): boolean {
+  return trackedClasses.has(baseOf((given as Transaction).withoutPlugins?.() ?? {}));
+}
+
+/** A transaction overrides `transaction` to refuse nesting, so the method comes from the first class that has it. */
+function baseOf(given: object): object {
   let base = given;
   while ("transaction" in Object(Object.getPrototypeOf(base))) base = Object.getPrototypeOf(base);
+  return base;
+}
+
+function trackClassOf(given: object): void {
+  const base = baseOf(given);
   if (trackedClasses.has(base)) return;
   const builder = (base as { transaction?(): Builder }).transaction?.call(given);
   const prototype: Partial<Builder> = Object.getPrototypeOf(builder ?? {});

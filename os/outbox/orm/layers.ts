@@ -5,8 +5,8 @@
  */
 
 import { checkConnected } from "../postgres/postgres_3.ts";
-import { checkDrizzle } from "./drizzle_sessions.ts";
-import { checkKysely } from "./kysely_transactions.ts";
+import { checkDrizzle, isDrizzleTracked } from "./drizzle_sessions.ts";
+import { checkKysely, isKyselyTracked } from "./kysely_transactions.ts";
 import type { PostgresLayer, PostgresQueries } from "./layer_types.ts";
 
 /** An object that may belong to any layer. */
@@ -128,14 +128,26 @@ export function clientOf(given: unknown): unknown {
   if (hasMethods(given, "executeQuery", "selectFrom")) checkKysely(given as object);
   if (hasMethods(given, "selectDistinct")) {
     const client = member(given, "session", "client");
-    const isSqlite = hasMethods(client, "prepare", "exec");
-    // The package `postgres` has an object for each transaction. The other clients are only connections.
-    if (isSqlite || hasMethods(client, "query")) checkDrizzle(given as object, { isSynchronous: isSqlite });
+    const isSynchronous = hasMethods(client, "prepare", "exec");
+    if (isDrizzleOnConnections(given)) checkDrizzle(given as object, { isSynchronous });
     return client ?? given;
   }
   if (!hasMethods(given, "createQueryRunner")) return given;
   return member(given, "driver", "pool") ??
     member(given, "driver", "poolCluster", "_nodes", "MASTER", "pool") ?? given;
+}
+
+/** Returns the name of an object's ORM if {@link clientOf} has yet to see it, and so to track its transactions. */
+export function untrackedOrmOf(given: unknown): string | undefined {
+  if (hasMethods(given, "executeQuery", "selectFrom") && !isKyselyTracked(given as object)) return "Kysely";
+  return isDrizzleOnConnections(given) && !isDrizzleTracked(given as object) ? "Drizzle" : undefined;
+}
+
+/** The package `postgres` has an object for each transaction. The other clients are only connections. */
+function isDrizzleOnConnections(given: unknown): boolean {
+  if (!hasMethods(given, "selectDistinct")) return false;
+  const client = member(given, "session", "client");
+  return hasMethods(client, "prepare", "exec") || hasMethods(client, "query");
 }
 
 /** Whether a value has methods of these names. */

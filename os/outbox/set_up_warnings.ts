@@ -1,0 +1,52 @@
+/**
+ * Warns of the ways to set up an outbox that work in every test, and fail only after a restart.
+ *
+ * @module
+ */
+
+import type { Logger } from "../../runtime/system/log.ts";
+import { untrackedOrmOf } from "./orm/layers.ts";
+
+const NOT_LISTED =
+  "the outbox is not in uses, so after a restart its timers and waiting events are not published until it is used " +
+  "again. List it in the uses of the service";
+
+const UNTRACKED =
+  "the outbox has not seen this ORM before its first transaction, so it may publish an event of an early transaction " +
+  "that was rolled back. Pass the resource of the ORM, as outbox(db) or as outbox(client, { orm: db }), and list the " +
+  "outbox in uses";
+
+/** How an outbox is set up. */
+export interface SetUp {
+  /** Gets the warnings. */
+  readonly log: Logger;
+  /** Whether a service has opened the outbox at its first use, and not at the start. */
+  readonly isOpenedLate: boolean;
+  /** Whether the program runs the statements. The outbox then tracks no transactions. */
+  readonly hasOwnLayer: boolean;
+}
+
+/** Logs each warning once, when it begins to matter. */
+export class SetUpWarnings {
+  readonly #setUp: SetUp;
+  #hasPublished = false;
+  #hasWarnedOfOrm = false;
+
+  constructor(setUp: SetUp) {
+    this.#setUp = setUp;
+  }
+
+  /** Call it before the outbox looks at a transaction. */
+  gets(transaction: unknown): void {
+    const orm = this.#hasWarnedOfOrm || this.#setUp.hasOwnLayer ? undefined : untrackedOrmOf(transaction);
+    if (orm === undefined) return;
+    this.#hasWarnedOfOrm = true;
+    this.#setUp.log.warn(UNTRACKED, { orm });
+  }
+
+  /** Call it when an event is written. An outbox that serves only `first` has nothing to publish. */
+  publishes(): void {
+    if (this.#setUp.isOpenedLate && !this.#hasPublished) this.#setUp.log.warn(NOT_LISTED);
+    this.#hasPublished = true;
+  }
+}
