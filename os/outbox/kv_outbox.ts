@@ -13,8 +13,10 @@ import {
 } from "../../runtime/broker/scheduled.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { EMPTY, text, utf8 } from "../../runtime/util/bytes.ts";
 import { Closing } from "../../runtime/util/closing.ts";
+import { BrokerAliases, type BrokerNotes, OVERDUE, type OwnBroker } from "./broker_aliases.ts";
 import {
   type Backlog,
   BATCH,
@@ -70,11 +72,22 @@ interface Lane {
   readonly stale: number;
 }
 
+/** What an outbox knows of its process. */
+export interface KvOutboxOptions {
+  /** The names of its services. @default {none} */
+  readonly services?: readonly string[];
+  /** Its broker, if that can have an id. @default {only its name identifies it} */
+  readonly broker?: OwnBroker | undefined;
+  /** Gets the other addresses of that broker. @default {SILENT} */
+  readonly log?: Logger;
+}
+
 /** Keeps the events of an outbox in a store. */
-export class KvOutbox implements OutboxStore {
+export class KvOutbox implements OutboxStore, BrokerNotes {
   readonly #open: () => Promise<Kv>;
   readonly #clock: Clock;
   readonly #services: readonly string[];
+  readonly #aliases: BrokerAliases;
   readonly #ending = new Closing();
   /** Revisions of the leases that this process holds. */
   readonly #leases = new Map<string, number>();
@@ -86,14 +99,41 @@ export class KvOutbox implements OutboxStore {
   readonly #left = new Map<string, Pick<Listed, "revision" | "eventKey">>();
   /** When the next event is due, and when to read the index in any case. */
   #due = { next: Infinity, stale: -Infinity };
+  /** The broker of the last look. */
+  #ownLane = ANY_BROKER;
   /** Whether another process may have read events of this process since the last {@link KvOutbox.takeBack}. */
   #mayHaveLeft = false;
 
-  /** @param services The names of the process's services. */
-  constructor(open: () => Promise<Kv>, clock: Clock, services: readonly string[] = []) {
+  constructor(
+    open: () => Promise<Kv>,
+    clock: Clock,
+    { services = [], broker, log = SILENT }: KvOutboxOptions = {},
+  ) {
     this.#open = open;
     this.#clock = clock;
     this.#services = services;
+    this.#aliases = new BrokerAliases(this, { broker, clock, log });
+  }
+
+  async notedIds(own: string): Promise<ReadonlyMap<string, string>> {
+    const kv = await this.#open();
+    const options = { signal: this.#ending.signal, routine: true, poll: true };
+    const ids = new Map<string, string>();
+    for await (const { key, value } of kv.list(OUTBOX.brokers, options)) ids.set(brokerIn(key), text(value));
+    for (const broker of [...ids.keys()].filter((name) => name !== own)) {
+      const left = this.#services.map((service) => leftPrefixOf({ service, broker }));
+      const prefixes = [prefixOf("lanes", broker), prefixOf("due", broker), ...left];
+      const found = await Promise.all(prefixes.map((prefix) => hasEntries(kv, prefix, options)));
+      if (!found.includes(true)) ids.delete(broker);
+    }
+    return ids;
+  }
+
+  async noteId(broker: string, id: string): Promise<void> {
+    await (await this.#open()).commit([{
+      key: OUTBOX.brokers + encodeURIComponent(broker),
+      value: utf8(id),
+    }]);
   }
 
   /** Notes that this process has committed an event. */
@@ -127,7 +167,9 @@ export class KvOutbox implements OutboxStore {
       isOrphaned(broker),
       poll(prefixOf("due", broker)),
     ]);
-    return found.includes(true);
+    if (found.includes(true)) return true;
+    await this.#aliases.update({ publishes: false });
+    return this.#aliases.names.length > 0;
   }
 
   prepare(): Promise<void> {
@@ -136,8 +178,15 @@ export class KvOutbox implements OutboxStore {
 
   async look(broker: string): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
     const kv = await this.#open();
+    await this.#aliases.update({ publishes: true });
+    const aliases = this.#aliases.names;
     if (this.#due.next <= this.#clock.wall() || this.#due.stale <= this.#clock.now()) {
-      this.#due = { next: await this.#admit(kv, broker), stale: this.#clock.now() + SCHEDULED };
+      let next = await this.#admit(kv, broker);
+      for (const alias of aliases) {
+        next = Math.min(next, await this.#admit(kv, alias));
+        await this.takeBack(alias);
+      }
+      this.#due = { next, stale: this.#clock.now() + SCHEDULED };
       if (this.#mayHaveLeft) await this.takeBack(broker);
       this.#mayHaveLeft = false;
     }
@@ -148,10 +197,27 @@ export class KvOutbox implements OutboxStore {
       ),
     );
     this.#mayHaveLeft ||= has.some(Boolean);
-    return { lanes: lanes.filter((_, at) => has[at]), next: this.#due.next };
+    for (const position of this.#left.keys()) {
+      if (![...lanes, ...aliases].includes(brokerIn(position))) this.#left.delete(position);
+    }
+    const overdue: string[] = [];
+    for (const alias of aliases) if (await this.#isOverdue(kv, alias)) overdue.push(alias);
+    // The lanes of a broker keep one order, so the process that has the broker's own lane publishes them all.
+    this.#ownLane = broker;
+    has[1] ||= overdue.length > 0;
+    return { lanes: [...lanes.filter((_, at) => has[at]), ...overdue], next: this.#due.next };
+  }
+
+  /** Whether a lane has an event that the processes with its address have not published in time. */
+  async #isOverdue(kv: Kv, lane: string): Promise<boolean> {
+    for await (const { value } of kv.list(prefixOf("lanes", lane), { routine: true })) {
+      if ((eventOf(value)?.time ?? -Infinity) <= this.#clock.wall() - OVERDUE) return true;
+    }
+    return false;
   }
 
   async lease(lane: string): Promise<boolean> {
+    if (this.#aliases.names.includes(lane) && !this.#leases.has(this.#ownLane)) return false;
     const kv = await this.#open();
     const step = { key: leaseKey(lane), value: EMPTY, ttl: Math.max(LEASE, kv.can.minTtl) };
     const held = this.#leases.get(lane);
@@ -192,6 +258,8 @@ export class KvOutbox implements OutboxStore {
       } else await commit(kv, refusal(entry as Read, { ...why, kv }));
     }
     for (const { position: key, order: revision, event } of postponed) {
+      // The timer may have been set before the broker got its present address.
+      if (brokerIn(key) === this.#ownLane) await this.#cancelInAliases(event!);
       const keys = keysOf(brokerIn(key), event!);
       await commit(kv, [
         { key, value: null, revision },
@@ -222,8 +290,15 @@ export class KvOutbox implements OutboxStore {
   }
 
   /** Deletes an event for a broker that is not due yet. Returns whether there was one. */
-  cancel(broker: string, name: EventName): Promise<boolean> {
-    return this.#endTimer(broker, name, { publishes: false });
+  async cancel(broker: string, name: EventName): Promise<boolean> {
+    await this.#aliases.update({ publishes: false });
+    const wasElsewhere = await this.#cancelInAliases(name);
+    return await this.#endTimer(broker, name, { publishes: false }) || wasElsewhere;
+  }
+
+  async #cancelInAliases(name: EventName): Promise<boolean> {
+    const ended = this.#aliases.names.map((alias) => this.#endTimer(alias, name, { publishes: false }));
+    return (await Promise.all(ended)).includes(true);
   }
 
   findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {

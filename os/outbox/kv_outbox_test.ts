@@ -291,7 +291,7 @@ test("an event that two processes take back for their service at once is publish
     other = await world.process("a", undefined, { service: "shop" });
     await world.until(() => other.heard.length === 1);
   });
-  await new KvOutbox(world.connect, world.clock, ["shop"]).takeBack(A);
+  await new KvOutbox(world.connect, world.clock, { services: ["shop"] }).takeBack(A);
   await world.clock.advance(6_000);
   assert.deepEqual([other.heard, world.keys("muon.outbox")], [["1"], []]);
 });

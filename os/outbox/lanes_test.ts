@@ -5,10 +5,12 @@ import * as z from "zod";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { laneTests, sharedLimitTests } from "../../tests/support/outbox/lane_suite.ts";
+import { moveTests } from "../../tests/support/outbox/move_suite.ts";
 import { inKv, inSqlite } from "../../tests/support/outbox/storages.ts";
 import { outbox } from "../mod.ts";
 
 describe("the outbox of a store", () => sharedLimitTests(inKv));
+describe("the outbox of a store, whose broker moves", () => moveTests(inKv));
 describe("an outbox in SQLite", () => laneTests(inSqlite));
 
 test("each service of one process has its own lane, and no header of the outbox reaches a subscriber", async () => {

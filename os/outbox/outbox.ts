@@ -23,6 +23,7 @@ import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { ownBrokerOf } from "./broker_aliases.ts";
 import { claimOf, type FirstOptions } from "./first.ts";
 import type {
   EmbeddedDatabase,
@@ -256,6 +257,7 @@ function openEvents(
     layer,
     owner: uuid(entropy),
     brokerName,
+    broker: ownBrokerOf(context),
     services: servicesOf(context),
     withLanes,
     startRelay: (lane) => relays.start(lane),

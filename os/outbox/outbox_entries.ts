@@ -10,6 +10,7 @@
  * | `muon.outbox.due/BROKER/TIME/TOPIC/ID`    | nothing: the index of those events by time             |
  * | `muon.outbox.refused/…`                   | what cannot be published                               |
  * | `muon.outbox.refused/left/SERVICE/…`      | what another service could not publish                 |
+ * | `muon.outbox.brokers/BROKER`              | the id of the broker that was last seen at this address |
  * | `muon.outbox.relay`, `….relays/BROKER`    | the leases                                             |
  *
  * Earlier releases publish only the first kind, so they send no event to the wrong broker, and none early.
@@ -31,6 +32,7 @@ export const OUTBOX = {
   later: "muon.outbox.later/",
   due: "muon.outbox.due/",
   refused: "muon.outbox.refused/",
+  brokers: "muon.outbox.brokers/",
 } as const;
 
 /** Digits of a time in the index. */

@@ -22,6 +22,7 @@ import {
   SqlOutbox,
   type SqlOutboxOptions,
 } from "./sql/sql_outbox.ts";
+import { NOTE_TIME, notesInHandled } from "./sql/broker_notes.ts";
 import type { PageQuery } from "./sql/pages.ts";
 import {
   columnsOf,
@@ -61,6 +62,7 @@ const EXPRESSIONS: Expressions = {
   inserted: "NULL",
   handledKey: "event",
   handledTime: "$1",
+  notes: notesInHandled(String(NOTE_TIME)),
   limit: String,
   isOneOf: (column, texts, parameter) =>
     `${column} IN (SELECT value FROM json_each(${parameter(JSON.stringify(texts))}))`,
@@ -196,6 +198,10 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
   async lastChangeOf({ topic, id }: EventName): Promise<string | undefined> {
     const [row] = await this.read([HANDLED_TIME, id, timersOf(topic, this.namespace)]);
     return row && String(row.time);
+  }
+
+  async noteId(broker: string, id: string): Promise<void> {
+    await this.write(...EXPRESSIONS.notes.replace(broker, id));
   }
 
   async noteChangeOf(timer: EventName): Promise<void> {

@@ -20,6 +20,7 @@ import { Relay } from "./relay/relay.ts";
 import { encodeWaiting, type EventToPublish, servicesOf, withWriter } from "./waiting_event.ts";
 import { weaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
+import { ownBrokerOf } from "./broker_aliases.ts";
 import { KvOutbox } from "./kv_outbox.ts";
 import { type EventName, stepOf } from "./outbox_entries.ts";
 import { WrittenEvent } from "./written_event.ts";
@@ -53,7 +54,11 @@ export class StoreOutbox implements AsyncDisposable {
   constructor(context: ResourceContext, store: { readonly url: string; open(): Promise<Kv> }) {
     this.#context = context;
     this.#url = store.url;
-    this.#events = new KvOutbox(() => store.open(), context.system.clock, servicesOf(context));
+    this.#events = new KvOutbox(() => store.open(), context.system.clock, {
+      services: servicesOf(context),
+      broker: ownBrokerOf(context),
+      log: context.log,
+    });
     this.#outboxes = context.use(outboxes);
     this.#run = captureContext(context.system.platform);
   }

@@ -350,6 +350,13 @@ export interface Broker extends AsyncDisposable, Partial<ScheduledMessages> {
   publish(topic: string, message: Message, options?: PublishMessageOptions): Promise<Receipt>;
   /** Deletes a message that was published with `at`. Returns `false` if it is due already, or unknown. */
   cancel?(topic: string, id: string): Promise<boolean>;
+  /**
+   * Returns an id that is stored with the broker's events, so that it stays the same at a new address. An outbox finds its
+   * events by that id after the broker has moved. `undefined`: there is none yet, or this account cannot get one.
+   *
+   * @default {only the address identifies the broker}
+   */
+  storedId?(): Promise<string | undefined>;
   /** Returns the topics that have messages for later. */
   scheduled?(): Promise<readonly ScheduledState[]>;
   /** Returns the queues of all topics, also those without members. */

@@ -98,6 +98,7 @@ class DriverBroker implements Broker {
   declare readonly deliverNow?: NonNullable<Broker["deliverNow"]>;
   declare readonly queues?: () => Promise<readonly QueueState[]>;
   declare readonly deleteQueue?: NonNullable<Broker["deleteQueue"]>;
+  declare readonly storedId?: NonNullable<Broker["storedId"]>;
   readonly #driver: BrokerDriver;
   readonly #context: BrokerContext;
   readonly #log: Logger;
@@ -128,6 +129,7 @@ class DriverBroker implements Broker {
     if (driver.deleteQueue !== undefined) {
       this.deleteQueue = (topic, queue) => this.#deleteQueue(topic, queue);
     }
+    if (driver.storedId !== undefined) this.storedId = () => this.#use("storedId", () => driver.storedId!());
     if (schedule === undefined) return;
     this.#scheduler = new Scheduler(schedule, { clock, log, signal: this.#closed.signal });
     this.scheduled = () => this.#use("scheduled", () => schedule.list());

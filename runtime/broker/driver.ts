@@ -75,6 +75,8 @@ export interface DriverBase extends AsyncDisposable {
   read?(topic: string, options: ReadOptions & { readonly signal: AbortSignal }): AsyncIterable<StoredMessage>;
   /** Keeps messages for later. */
   readonly schedule?: ScheduleStore;
+  /** As `storedId` of a broker. @default {only the address identifies the broker} */
+  storedId?(): Promise<string | undefined>;
   /** Returns the queues of all topics. */
   queues?(): Promise<readonly QueueState[]>;
   /** Deletes a queue that `queues` has just listed without members. */

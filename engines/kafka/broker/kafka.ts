@@ -248,6 +248,12 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     }),
     read: (topic, { from = "first", follow = false, signal }) =>
       readTopic(cluster, names.topic(topic), { topic, from, follow, signal }),
+    // Not the id of the cluster, which is the same in all clusters that were started from one container image.
+    async storedId() {
+      const id = (await cluster.find(names.queues, { fresh: true }))?.id;
+      // A server without ids of topics returns zeros.
+      return id !== undefined && /[^0-]/.test(id) ? id : undefined;
+    },
     queues: () => listQueues(cluster, names, births),
     deleteQueue: (topic, queue) => queues.delete({ topic, queue }),
     [Symbol.asyncDispose]() {

@@ -163,6 +163,8 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
       return await joinQueue(server, { ...join, topic, lease, system, log, buried });
     },
 
+    storedId: async () =>
+      (await server.query<{ origin: string }>("SELECT origin FROM muon_broker"))[0]?.origin,
     read: (topic, read) => readTopic(server, topic, read),
     queues: async () =>
       (await server.query<QueueState>(QUEUES)).map((row) => ({ ...row, oldest: row.oldest ?? undefined })),

@@ -22,13 +22,13 @@ import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { RedisAddress } from "../client/address.ts";
 import { RedisLink } from "../client/redis.ts";
 import { queuesOf } from "./backlog.ts";
-import { Keyspace } from "./keys.ts";
+import { BRIEF, Keyspace } from "./keys.ts";
 import { redisSchedule } from "./later.ts";
 import { joinRedis, LOOK } from "./member.ts";
 import { Notifications } from "./notifications.ts";
 import { outgoing } from "./outgoing.ts";
 import { SCRIPTS } from "./scripts.ts";
-import { checkServer, EvictionPolicy } from "./server.ts";
+import { checkServer, EvictionPolicy, storedIdOf } from "./server.ts";
 import { RedisStore } from "./store.ts";
 import { Sweeper } from "./sweeper.ts";
 
@@ -253,6 +253,11 @@ function redisDriver(
       }
     },
 
+    storedId: () =>
+      space.link.run(
+        (client) => storedIdOf(client, { key: space.key("id"), fresh: uuid(system.entropy) }),
+        BRIEF,
+      ),
     queues: () => queuesOf(space),
     deleteQueue: (topic, queue) => sweeper.drop(topic, queue),
 

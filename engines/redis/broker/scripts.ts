@@ -19,6 +19,7 @@
  * | `muon:later` | sorted set | topics with events for later, by the time when the first is due |
  * | `muon:later-times:TOPIC` | sorted set | a number and the id of each of these events, by the time when it is due |
  * | `muon:later-events:TOPIC` | hash | `=ID` → the event; `count` → the last number |
+ * | `muon:id` | string | a random id of the broker, once an outbox has asked for it |
  * | `muon:retention` | hash | topic → how long its events are kept, 0 for the default; others are not deleted |
  * | `muon:dead` | stream | dead letters, with a copy of the event |
  * | `muon:topics` | set | all topics |

@@ -73,6 +73,15 @@ export async function checkServer(
   }
 }
 
+/** Returns the id under a key, which gets `fresh` if it is missing; `undefined` if this user may not read or add it. */
+export async function storedIdOf(
+  client: Redis,
+  { key, fresh }: { readonly key: string; readonly fresh: string },
+): Promise<string | undefined> {
+  if (await ifAllowed(client.get(key)) === null) await ifAllowed(client.set(key, fresh, "NX"));
+  return await ifAllowed(client.get(key)) ?? undefined;
+}
+
 /** Returns `undefined` if this user may not ask. */
 function ifAllowed<T>(reply: Promise<T>): Promise<T | undefined> {
   return reply.catch((error) => /^NOPERM /.test(messageOf(error)) ? undefined : Promise.reject(error));

@@ -16,6 +16,7 @@ import { clientOf } from "../orm/layers.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { BATCH, type Relayed } from "../outbox_store.ts";
 import { BorrowedPool } from "../sql/borrowed_pool.ts";
+import { NOTE_TIME } from "../sql/broker_notes.ts";
 import { CommitPolls } from "../sql/commit_polls.ts";
 import { dueOf, MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../sql/rows.ts";
 import { type AdmittedMarks, type LaneLease, SqlOutbox, type SqlOutboxOptions } from "../sql/sql_outbox.ts";
@@ -44,6 +45,19 @@ const EXPRESSIONS: Expressions = {
   inserted: "NULL",
   handledKey: "name",
   handledTime: "$1 * 1000",
+  // `muon_handled` has no column for a text.
+  notes: {
+    isNoNote: "TRUE",
+    select: (
+      broker,
+    ) => ["SELECT owner AS id FROM muon_outbox_locks WHERE name = SHA2($1, 256)", noteNameOf(broker)],
+    replace: (broker, id) => [[
+      `INSERT INTO muon_outbox_locks VALUES (SHA2($1, 256), ${
+        NOTE_TIME * 1_000
+      }, $2) ON DUPLICATE KEY UPDATE owner = $2`,
+      ...[noteNameOf(broker), id],
+    ]],
+  },
   limit: String,
   isOneOf: (column, texts, parameter) => `${column} IN (${texts.map(parameter).join()})`,
 };
@@ -127,6 +141,10 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
       lockNameOf(timer),
     ]);
     return lock && String(lock.time);
+  }
+
+  noteId(broker: string, id: string): Promise<void> {
+    return this.#write(...EXPRESSIONS.notes.replace(broker, id));
   }
 
   async noteChangeOf(timer: EventName): Promise<void> {
@@ -309,6 +327,10 @@ async function restoreTimerLocks(
     }
     before = Number(page.at(-1)!.position);
   }
+}
+
+function noteNameOf(broker: string): string {
+  return JSON.stringify(["broker", broker]);
 }
 
 function positionsOf(rows: readonly { readonly position?: unknown }[]): string {

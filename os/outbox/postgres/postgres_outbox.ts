@@ -12,6 +12,7 @@ import { clientOf, hasMethods, layerOfTransaction } from "../orm/layers.ts";
 import type { EventName } from "../outbox_entries.ts";
 import { type Backlog, BATCH, type Found, type Relayed } from "../outbox_store.ts";
 import { BorrowedPool } from "../sql/borrowed_pool.ts";
+import { NOTE_TIME, notesInHandled } from "../sql/broker_notes.ts";
 import { CommitPolls } from "../sql/commit_polls.ts";
 import { timersOf } from "../sql/handled.ts";
 import { MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../sql/rows.ts";
@@ -42,6 +43,7 @@ const EXPRESSIONS: Expressions = {
   inserted: "floor(extract(epoch FROM time) * 1000)",
   handledKey: "event",
   handledTime: "to_timestamp($1::float8 / 1000)",
+  notes: notesInHandled(`to_timestamp(${NOTE_TIME / 1_000})`),
   // The statistics of a queue are always outdated. If a known limit exceeded them, the plan would sort the whole backlog.
   limit: (count) => `(SELECT ${count})`,
   isOneOf(column, texts, parameter) {
@@ -178,6 +180,10 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
         : ["SELECT now() AS time"],
     );
     return row && String(row.time);
+  }
+
+  async noteId(broker: string, id: string): Promise<void> {
+    for (const statement of EXPRESSIONS.notes.replace(broker, id)) await this.#pool.change(statement);
   }
 
   async noteChangeOf({ topic, id }: EventName): Promise<void> {

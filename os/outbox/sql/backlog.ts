@@ -146,7 +146,8 @@ async function timerRows(
   return rows;
 }
 
-async function timeOf(table: SqlTable, position: unknown): Promise<number | undefined> {
+/** Returns since when the row at a position is due, in ms since the epoch, if that is known. */
+export async function timeOf(table: SqlTable, position: unknown): Promise<number | undefined> {
   const [row] = await table.read([
     `SELECT id, topic, header, ${table.sql.body} AS body, ${table.sql.inserted} AS time FROM muon_outbox
       WHERE position = CAST($1 AS bigint)`,

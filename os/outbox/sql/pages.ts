@@ -27,9 +27,11 @@ export const LARGEST_PAGE = 6_400;
 
 /** Chooses the oldest events of a lane. */
 export interface PageQuery extends PageOptions {
-  /** The broker of the process. */
+  /** The name of the broker in the lane's events. */
   readonly broker: string;
-  /** The id of a service's lane, {@link COMMON_LANE}, or {@link ANY_BROKER}. */
+  /** The other names of that broker. */
+  readonly aliases: readonly string[];
+  /** The id of a service's lane, {@link COMMON_LANE}, {@link ANY_BROKER}, or `broker` for all its lanes as one. */
   readonly lane: string;
   /** The topics to leave out. */
   readonly skip: ReadonlySet<string>;
@@ -45,20 +47,21 @@ export interface PageQuery extends PageOptions {
  * whose key has an event that is left to its service are left out.
  */
 export async function oldestIn(table: SqlTable, query: PageQuery): Promise<readonly OutboxEntry[]> {
-  const { lane, limit } = query;
+  const { broker, aliases, lane, limit } = query;
+  const isWhole = lane === ANY_BROKER || lane === broker;
   // Unless services have lanes, the broker's oldest events are those of the common lane, and no key has an earlier event.
-  if (lane === COMMON_LANE) {
+  if (lane === COMMON_LANE && aliases.length === 0) {
     const entries = await readPage(table, query, { ofAllLanes: true });
     if (!entries.some(({ event }) => event !== undefined && hasOwnLane(event))) {
       return unskipped(entries, query);
     }
   }
-  const page = await readPage(table, query, { ofAllLanes: lane === ANY_BROKER });
+  const page = await readPage(table, query, { ofAllLanes: isWhole });
   const entries = unskipped(page, query);
   const firstOfKey = await firstInOtherLanes(table, { ...query, entries });
   const waits = ({ event, order }: OutboxEntry): boolean => (firstOfKey.get(event?.key) ?? Infinity) < order;
   if (!entries.some(waits)) return entries;
-  if (lane === COMMON_LANE || lane === ANY_BROKER) {
+  if (lane === COMMON_LANE || isWhole) {
     // These lanes keep the order of all their events, also between each other.
     return entries.map((entry) => ({ ...entry, waits: waits(entry) }));
   }
@@ -127,8 +130,11 @@ async function readPage(
 }
 
 /** Returns the condition that a row for the query's broker is left to its service, and adds its parameters to `values`. */
-function isLeftFor({ sql: { mark } }: SqlTable, { broker }: PageQuery, values: unknown[]): string {
-  return `${isLeft(mark)} AND refused LIKE $${values.push(`${leftMarkOf({ service: "%", broker })} %`)}`;
+function isLeftFor({ sql: { mark } }: SqlTable, { broker, aliases }: PageQuery, values: unknown[]): string {
+  const patterns = [broker, ...aliases].map((name) => `${leftMarkOf({ service: "%", broker: name })} %`);
+  return `${isLeft(mark)} AND (${
+    patterns.map((pattern) => `refused LIKE $${values.push(pattern)}`).join(" OR ")
+  })`;
 }
 
 function unskipped(entries: readonly OutboxEntry[], { skip }: PageQuery): readonly OutboxEntry[] {
@@ -143,20 +149,20 @@ async function firstInOtherLanes(
   table: SqlTable,
   query: PageQuery & { readonly entries: readonly OutboxEntry[] },
 ): Promise<ReadonlyMap<unknown, number>> {
-  const { broker, lane, skip, after = 0, entries } = query;
+  const { broker, aliases, lane, skip, after = 0, entries } = query;
   const keyed = entries.filter(({ event }) => event?.key !== undefined);
   if (keyed.length === 0) return new Map();
   const { mark, isOneOf } = table.sql;
   // The relay merges the common lane and that of any broker by their positions.
   const sharesWith = lane === ANY_BROKER ? COMMON_LANE : lane;
-  const values: unknown[] = [markOf(broker), sharesWith, String(after), keyed.at(-1)!.position];
-  const others = [`${mark} = $1 AND ${LANE_OF_ROW} <> $2`, isLeftFor(table, query, values)];
-  if (sharesWith !== COMMON_LANE && table.namespace === undefined) {
-    others.push(`${mark} = $${values.push(markOf(ANY_BROKER))}`);
-  }
+  const values: unknown[] = [String(after), keyed.at(-1)!.position];
+  const isFor = (name: string): string => `${mark} = $${values.push(markOf(name))}`;
+  const others = [isLeftFor(table, query, values), ...aliases.map(isFor)];
+  if (lane !== broker) others.push(`${isFor(broker)} AND ${LANE_OF_ROW} <> $${values.push(sharesWith)}`);
+  if (sharesWith !== COMMON_LANE && table.namespace === undefined) others.push(isFor(ANY_BROKER));
   const keys = [...new Set(keyed.map(({ event }) => event!.key!))];
   const conditions = [
-    "position > CAST($3 AS bigint) AND position < CAST($4 AS bigint)",
+    "position > CAST($1 AS bigint) AND position < CAST($2 AS bigint)",
     isOneOf("muon_outbox.key", keys, (value) => `$${values.push(value)}`),
     ...Array.from(skip, (topic) => `topic <> $${values.push(topic)}`),
     `(${others.join(" OR ")})`,

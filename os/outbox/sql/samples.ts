@@ -18,8 +18,8 @@ export class SqlSamples implements Samples {
   }
 
   async summary(broker: string, expected: Expected): Promise<Summary> {
-    const { handledKey, handledTime } = this.#table.sql;
-    const handled = "key" in expected ? `${handledKey} = $1` : `time > ${handledTime}`;
+    const { handledKey, handledTime, notes } = this.#table.sql;
+    const handled = "key" in expected ? `${handledKey} = $1` : `time > ${handledTime} AND ${notes.isNoNote}`;
     const rows = await this.#table.read([
       `SELECT refused FROM (SELECT refused ${this.#lastTimers("$2", "$3")}) AS timers
         UNION ALL SELECT 'handled' FROM (SELECT 1 FROM muon_handled WHERE ${handled} LIMIT 1) AS handled`,
@@ -53,9 +53,9 @@ export class SqlSamples implements Samples {
   }
 
   async handledAfter(time: number): Promise<string | undefined> {
-    const { handledKey, handledTime } = this.#table.sql;
+    const { handledKey, handledTime, notes } = this.#table.sql;
     const [row] = await this.#table.read([
-      `SELECT ${handledKey} AS sample FROM muon_handled WHERE time > ${handledTime} LIMIT 1`,
+      `SELECT ${handledKey} AS sample FROM muon_handled WHERE time > ${handledTime} AND ${notes.isNoNote} LIMIT 1`,
       time,
     ]);
     return row && String(row.sample);

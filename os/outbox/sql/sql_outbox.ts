@@ -9,6 +9,7 @@ import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
+import { BrokerAliases, type BrokerNotes, OVERDUE, type OwnBroker } from "../broker_aliases.ts";
 import type { EventName } from "../outbox_entries.ts";
 import {
   type Backlog,
@@ -21,8 +22,9 @@ import {
   type RelaySource,
 } from "../outbox_store.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
-import { advanceTimer, countEvents, findTimers, moveEvents } from "./backlog.ts";
+import { advanceTimer, countEvents, findTimers, moveEvents, timeOf } from "./backlog.ts";
 import { isLate } from "./borrowed_pool.ts";
+import { notedIdsIn } from "./broker_notes.ts";
 import { LaneFinder } from "./lane_finder.ts";
 import { LossDetector } from "./loss_detector.ts";
 import { readOverview } from "./overview.ts";
@@ -61,6 +63,8 @@ export interface SqlOutboxOptions {
   readonly owner: string;
   /** Returns the name of the process's broker. */
   readonly brokerName: () => string;
+  /** That broker, if it can have an id. @default {only its name identifies it} */
+  readonly broker?: OwnBroker | undefined;
   /** The names of the process's services. */
   readonly services: readonly string[];
   /** Those of these services that write to a lane of their own. @default {none} */
@@ -84,7 +88,7 @@ export interface LaneLease {
 export type AdmittedMarks = Readonly<Record<"lane" | "after" | "due", string>>;
 
 /** The common lane of an outbox in SQL. It starts further relays for the lanes of services. */
-export abstract class SqlOutbox implements OutboxStore, SqlTable {
+export abstract class SqlOutbox implements OutboxStore, SqlTable, BrokerNotes {
   readonly namespace: string | undefined;
   readonly sql: Expressions;
   readonly largestPage: number = LARGEST_PAGE;
@@ -93,6 +97,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
   readonly #options: SqlOutboxOptions;
   readonly #ownLanes: readonly string[];
   readonly #finder: LaneFinder;
+  readonly #aliases: BrokerAliases;
   /** What wakes each relay, by the id of its lane. */
   readonly #watchers = new Map<string, () => void>();
   #adopted = false;
@@ -113,6 +118,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
       own: this.#ownLanes,
       onInterest: (lane) => this.#startRelayOf(lane),
     });
+    this.#aliases = new BrokerAliases(this, options);
     this.#inspected = clock.now();
   }
 
@@ -131,6 +137,7 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
   abstract pause(): Promise<void> | void;
   abstract lastChangeOf(timer: EventName): Promise<string | undefined>;
   abstract noteChangeOf(timer: EventName): Promise<void>;
+  abstract noteId(broker: string, id: string): Promise<void>;
   /**
    * Deletes the published rows, and marks the refused rows. Must find a row by its position and its id. After the table was
    * emptied or restored, a new event may have the same position.
@@ -170,23 +177,31 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
         this.#prepared = undefined;
         await this.prepare();
       }
-      const found = await this.#findLanes(broker);
+      await this.#aliases.update({ publishes: true });
+      let found = await this.#findLanes(broker);
       if (inspects || this.losses.isOutdated(found.next)) await this.losses.check(broker);
+      for (const alias of this.#aliases.names) found = await this.#withAlias(found, alias);
       return found;
     });
   }
 
   lease(lane: string, ms: number): Promise<boolean> {
-    return this.take(this.#leaseOf(lane === ANY_BROKER ? lane : COMMON_LANE), ms);
+    return this.take(this.#leaseOfFound(lane), ms);
   }
 
   release(lane: string): Promise<void> {
-    return this.free(this.#leaseOf(lane === ANY_BROKER ? lane : COMMON_LANE));
+    return this.free(this.#leaseOfFound(lane));
   }
 
   oldest(lane: string, skip: ReadonlySet<string>, page: PageOptions): Promise<readonly OutboxEntry[]> {
-    const broker = this.#options.brokerName();
-    return this.page({ broker, lane: lane === ANY_BROKER ? lane : COMMON_LANE, skip, ...page });
+    const own = this.#options.brokerName();
+    const broker = lane === ANY_BROKER ? own : lane;
+    const aliases = [own, ...this.#aliases.names].filter((name) => name !== broker);
+    return this.page({ broker, aliases, lane: lane === own ? COMMON_LANE : lane, skip, ...page });
+  }
+
+  notedIds(own: string): Promise<ReadonlyMap<string, string>> {
+    return notedIdsIn(this, own);
   }
 
   settle(relayed: Relayed): Promise<void> {
@@ -284,6 +299,24 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
     };
   }
 
+  /** Adds the events under another name of the broker, as one lane. They keep that name, which other processes may use. */
+  async #withAlias(found: Found, broker: string): Promise<Found> {
+    const { clock, services } = this.#options;
+    const { head, next, heirs } = await readOverview(this, { broker, adoptable: "1 = 0", services });
+    const [lane, now] = [markOf(broker), Math.floor(clock.wall())];
+    const admitted = next <= now - OVERDUE
+      ? await this.admit({ lane, after: `${lane} until `, due: markOf(broker, now - OVERDUE) })
+      : 0;
+    for (const service of heirs) await this.#takeBack(leftMarkOf({ service, broker }), lane);
+    const since = head === undefined ? Infinity : await timeOf(this, head.position) ?? -Infinity;
+    const isOverdue = admitted > 0 || since <= now - OVERDUE;
+    return {
+      ...found,
+      lanes: isOverdue ? [...found.lanes, broker] : found.lanes,
+      next: Math.min(found.next, Math.min(next, isOverdue ? Infinity : since) + OVERDUE),
+    };
+  }
+
   /** Returns the rows that another service has left to a service of this process to their lane. */
   #takeBack(leftMark: string, lane: string): Promise<number> {
     const { mark } = this.sql;
@@ -305,13 +338,14 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
       },
       largestPage: LARGEST_PAGE,
       prepare: () => this.prepare(),
-      look: async (broker) => ({
-        lanes: await this.#finder.hasEvents(broker, lane) ? [lane] : [],
-        next: Infinity,
-      }),
+      look: async (broker) => {
+        await this.#aliases.update({ publishes: true });
+        return { lanes: await this.#finder.hasEvents(broker, lane) ? [lane] : [], next: Infinity };
+      },
       lease: (_, ms) => this.take(this.#leaseOf(lane), ms),
       release: () => this.free(this.#leaseOf(lane)),
-      oldest: (_, skip, page) => this.page({ broker: brokerName(), lane, skip, ...page }),
+      oldest: (_, skip, page) =>
+        this.page({ broker: brokerName(), aliases: this.#aliases.names, lane, skip, ...page }),
       settle: (relayed) => {
         if (relayed.published.length > 0) this.#finder.published(lane);
         return this.remove(relayed);
@@ -322,7 +356,13 @@ export abstract class SqlOutbox implements OutboxStore, SqlTable {
 
   #leaseOf(lane: string): LaneLease {
     const broker = this.#options.brokerName();
-    return lane === ANY_BROKER ? { own: lane } : { shared: broker, own: `${broker} ${lane || "common"}` };
+    return { shared: broker, own: `${broker} ${lane || "common"}` };
+  }
+
+  /** Returns the leases for a lane that {@link SqlOutbox.look} has found. That of an alias excludes all its processes. */
+  #leaseOfFound(lane: string): LaneLease {
+    const isCommon = lane !== ANY_BROKER && lane === this.#options.brokerName();
+    return isCommon ? this.#leaseOf(COMMON_LANE) : { own: lane };
   }
 
   #unmark(): Promise<number> {

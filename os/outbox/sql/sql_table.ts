@@ -5,6 +5,7 @@
  */
 
 import type { EventName } from "../outbox_entries.ts";
+import type { NoteStatements } from "./broker_notes.ts";
 import type { Row, Statement } from "./rows.ts";
 
 /** Number of rows that one statement changes or counts. */
@@ -32,6 +33,8 @@ export interface Expressions {
   readonly handledKey: string;
   /** The time $1, given in ms since the epoch, in the form of the column `time` of `muon_handled`. */
   readonly handledTime: string;
+  /** The statements for the ids of brokers. */
+  readonly notes: NoteStatements;
   /** Returns the value of a `LIMIT` for the first rows of an index. */
   limit(count: number): string;
   /** Returns the condition that a column has one of some texts. `parameter` returns the `$1`, `$2`… for a value. */

@@ -21,6 +21,7 @@ import { EventsFile } from "./file.ts";
 import { sqliteSchedule } from "./later.ts";
 import { SqliteLetters } from "./letters.ts";
 import { joinFile } from "./member.ts";
+import { storedIdOf } from "./origin.ts";
 
 /** Options of {@link createSqliteBroker}. */
 export interface SqliteBrokerOptions {
@@ -122,6 +123,7 @@ export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
       }
     },
 
+    storedId: () => storedIdOf(file),
     queues: () => queuesOf(file, clock.wall()),
     deleteQueue: (topic, queue) => file.writeDurably(({ store }) => store.deleteQueue(topic, queue)),
 

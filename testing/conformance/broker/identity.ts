@@ -1,5 +1,5 @@
 /**
- * Tests that a broker keeps what `ctx.uniqueEventId` is made of.
+ * Tests that a broker keeps what `ctx.uniqueEventId` is made of, and its own id.
  *
  * @module
  */
@@ -17,6 +17,14 @@ function timer(setting: string): Message {
 
 /** Defines the tests of this file. */
 export function testIdentity(run: Run): void {
+  run("all processes get the same stored id", async ({ here, there, other }) => {
+    if (here.storedId === undefined) notApplicable("the broker has no id");
+    await collect(there, TOPIC, "mail");
+    const [id, ...others] = await Promise.all([here, there, other].map((broker) => broker.storedId!()));
+    assert.ok(id);
+    assert.deepEqual([...others, await here.storedId!()], [id, id, id]);
+  });
+
   run("events that share an id are all delivered, each with its own unique id", async (harness) => {
     const { here, there, wall = Date.now } = harness;
     const got = await collect(there, TOPIC, "mail");

@@ -5,6 +5,7 @@ import { type Mesh, MuonError, type Resource } from "../../../mod.ts";
 import { event, outbox } from "../../../os/mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { SteppedClock } from "../stepped_time.ts";
+import { moveTests } from "./move_suite.ts";
 import type { AnyOutbox, SqlStorage } from "./storages.ts";
 import { type CreateStorage, DAY, down, type Fails, numbers, start } from "./world.ts";
 
@@ -13,6 +14,9 @@ interface ServiceOptions {
   readonly lane?: "service" | "common";
   readonly fails?: Fails;
   readonly clock?: SteppedClock;
+  /** The address and the id of its broker. */
+  readonly address?: string;
+  readonly storedId?: () => Promise<string>;
 }
 
 async function startWorld(create: CreateStorage<SqlStorage>) {
@@ -21,11 +25,14 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
   /** The events that any broker has accepted, in their order. */
   const heard: string[] = [];
 
-  async function service(name: string, { lane = "service", fails, ...more }: ServiceOptions = {}) {
+  async function service(
+    name: string,
+    { lane = "service", address = "a", fails, ...more }: ServiceOptions = {},
+  ) {
     const events = outbox(world.database as never, { lane }) as Resource<AnyOutbox>;
     const record: Fails = async (topic, word) => await fails?.(topic, word) ?? void heard.push(word);
     const open = (mesh: Mesh) => events.ready!(mesh.use(events));
-    const process = await world.process("a", record, { ...more, service: name, open });
+    const process = await world.process(address, record, { ...more, service: name, open });
     /** Writes events in one transaction. A word that has a colon begins with its key. */
     const write = (words: readonly string[], options = {}) =>
       world.transact((open) =>
@@ -212,7 +219,21 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual(world.heard, ["a:large", "a:1", "a:2", "a:3"]);
   });
 
+  test("after a move of the broker, a service's lane waits for the earlier events of its keys", async () => {
+    await using world = await startWorld(create);
+    const storedId = () => Promise.resolve("1");
+    const before = await world.service("billing", { address: "old", storedId, fails: down });
+    await before.write(["a:1", "a:2"]);
+    await world.until(() => before.tried.length > 0, 1);
+    await before.stop();
+    const after = await world.service("billing", { storedId });
+    await after.write(["a:3"]);
+    await world.until(() => world.heard.length === 3);
+    assert.deepEqual(world.heard, ["a:1", "a:2", "a:3"]);
+  });
+
   sharedLimitTests(create);
+  moveTests(create);
 }
 
 /** Adds the tests of the common lane, for an outbox in SQL or in a store. */

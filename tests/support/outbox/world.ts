@@ -99,15 +99,20 @@ export async function start<S extends Storage>(create: CreateStorage<S>) {
     }
   }
 
-  /** Starts a process. `open`: what it does first, instead of opening the outbox. `service`: the name of its service. */
+  /** Starts a process. `open`: what it does first, instead of opening the outbox. `service`: the name of its service. `storedId`: that of its broker. */
   async function process(
     address: string,
     fails: Fails = () => undefined,
-    more: MeshOptions & { clock?: VirtualClock; open?(mesh: Mesh): unknown; service?: string } = {},
+    more: MeshOptions & {
+      clock?: VirtualClock;
+      open?(mesh: Mesh): unknown;
+      service?: string;
+      storedId?: Broker["storedId"];
+    } = {},
   ) {
-    const { clock: own = clock, open = storage.open, service, ...options } = more;
+    const { clock: own = clock, open = storage.open, service, storedId, ...options } = more;
     const { broker, ...records } = recordingBroker(address, { fails, clock });
-    Object.assign(broker, { namespace: options.namespace });
+    Object.assign(broker, { namespace: options.namespace }, storedId && { storedId });
     const system = createVirtualSystem({ clock: own, seed: meshes.length + 1 });
     const log = jsonLogger((line) => lines.push(line));
     const all = { ...inMemory(), ...storage.options, broker, ...options, system, log };

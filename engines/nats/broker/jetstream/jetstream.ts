@@ -45,6 +45,7 @@ import {
   nameOf,
   NANOS,
   openJetStream,
+  storedIdOf,
   Streams,
 } from "./streams.ts";
 
@@ -256,6 +257,7 @@ function jetStreamDriver(
       }
     },
 
+    storedId: () => storedIdOf(jetstream, streams).catch(failing("read the stream of dead letters")),
     queues: () => queuesOf(jetstream).catch(failing("list the queues")),
     deleteQueue: (topic, queue) =>
       streams.of(topic).then((stream) =>

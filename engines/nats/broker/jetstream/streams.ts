@@ -154,6 +154,23 @@ export async function checkStreams({ manager, layout }: JetStream, nats: Nats): 
 }
 
 /**
+ * Returns when the stream of dead letters was created, in ns; `undefined` if this user may not create or read it. A
+ * stream for an id would count against the account's limit, and a backup keeps this time, too.
+ */
+export async function storedIdOf(
+  { manager, layout }: JetStream,
+  streams: Streams,
+): Promise<string | undefined> {
+  try {
+    await streams.own(layout.dead);
+    return (await manager.streams.info(layout.dead.name)).created;
+  } catch (error) {
+    if (isRefusal(error)) return undefined;
+    throw error;
+  }
+}
+
+/**
  * Returns a text as a name for a stream or consumer. Letters and digits stay as they are, and a dot becomes `_`.
  *
  * @example
