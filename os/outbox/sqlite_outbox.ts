@@ -64,6 +64,7 @@ const EXPRESSIONS: Expressions = {
   handledTime: "$1",
   notes: notesInHandled(String(NOTE_TIME)),
   limit: String,
+  keyIn: (table) => `${table}.key`,
   isOneOf: (column, texts, parameter) =>
     `${column} IN (SELECT value FROM json_each(${parameter(JSON.stringify(texts))}))`,
 };

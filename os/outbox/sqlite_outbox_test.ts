@@ -37,6 +37,24 @@ tableTests(inSqlite);
 firstTests(inSqlite);
 operatorTests(inSqlite, "sqlite");
 
+test("an event that comes back to its place is not passed while a topic is skipped", async () => {
+  await using world = await start(inSqlite);
+  const writer = await world.process("a", down);
+  for (const [topic, key] of [["a", "k"], ["skipped", "s"], ["a", "k"]]) {
+    await writer.write(topic, "word", { key });
+  }
+  await writer.stop();
+  const { store } = (await world.process("b")).mesh.use(world.events);
+  const broker = "redis://a:6379";
+  const positionsWith = async (mark) => {
+    await world.query(`UPDATE muon_outbox SET refused = '${mark}' WHERE position = 1`);
+    const page = await store.page({ broker, aliases: [], lane: "", skip: new Set(["skipped"]), limit: 100 });
+    return page.map(({ order }) => order);
+  };
+  assert.deepEqual(await positionsWith(`left to media for ${broker}: large`), []);
+  assert.deepEqual(await positionsWith(`waits for ${broker}`), [1, 3]);
+});
+
 test("the outbox neither reads nor writes within a transaction that the program keeps open", async () => {
   await using world = await start(inSqlite);
   const response = Promise.withResolvers();

@@ -59,6 +59,8 @@ const EXPRESSIONS: Expressions = {
     ]],
   },
   limit: String,
+  // The server cannot keep the results of a subquery that are blobs.
+  keyIn: (table) => `SHA2(${table}.key, 256)`,
   isOneOf: (column, texts, parameter) => `${column} IN (${texts.map(parameter).join()})`,
 };
 

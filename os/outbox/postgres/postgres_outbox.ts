@@ -46,6 +46,7 @@ const EXPRESSIONS: Expressions = {
   notes: notesInHandled(`to_timestamp(${NOTE_TIME / 1_000})`),
   // The statistics of a queue are always outdated. If a known limit exceeded them, the plan would sort the whole backlog.
   limit: (count) => `(SELECT ${count})`,
+  keyIn: (table) => `${table}.key`,
   isOneOf(column, texts, parameter) {
     const set = parameter(JSON.stringify(Object.fromEntries(texts.map((text) => [text, 1]))));
     return `(SELECT ${set}::jsonb) -> ${column} IS NOT NULL`;

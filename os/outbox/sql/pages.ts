@@ -104,12 +104,14 @@ async function readPage(
   { ofAllLanes }: { readonly ofAllLanes: boolean },
 ): Promise<readonly OutboxEntry[]> {
   const { broker, lane, skip, limit, after, except } = query;
-  const { mark } = table.sql;
+  const { mark, keyIn } = table.sql;
   const values: unknown[] = [markOf(lane === ANY_BROKER ? lane : broker), String(after ?? 0)];
   const conditions = [`${mark} = $1`, "position > CAST($2 AS bigint)"];
   // In the same statement, because a service may take its event back into this lane at any time.
   conditions.push(
-    `(muon_outbox.key IS NULL OR muon_outbox.key NOT IN (SELECT aside.key FROM muon_outbox AS aside
+    `(muon_outbox.key IS NULL OR ${keyIn("muon_outbox")} NOT IN (SELECT ${
+      keyIn("aside")
+    } FROM muon_outbox AS aside
     WHERE ${isLeftFor(table, query, values)} AND aside.key IS NOT NULL))`,
   );
   if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
@@ -157,20 +159,25 @@ async function firstInOtherLanes(
   const sharesWith = lane === ANY_BROKER ? COMMON_LANE : lane;
   const values: unknown[] = [String(after), keyed.at(-1)!.position];
   const isFor = (name: string): string => `${mark} = $${values.push(markOf(name))}`;
-  const others = [isLeftFor(table, query, values), ...aliases.map(isFor)];
+  const others = aliases.map(isFor);
   if (lane !== broker) others.push(`${isFor(broker)} AND ${LANE_OF_ROW} <> $${values.push(sharesWith)}`);
   if (sharesWith !== COMMON_LANE && table.namespace === undefined) others.push(isFor(ANY_BROKER));
   const keys = [...new Set(keyed.map(({ event }) => event!.key!))];
+  const hasKey = isOneOf("muon_outbox.key", keys, (value) => `$${values.push(value)}`);
   const conditions = [
     "position > CAST($1 AS bigint) AND position < CAST($2 AS bigint)",
-    isOneOf("muon_outbox.key", keys, (value) => `$${values.push(value)}`),
+    hasKey,
     ...Array.from(skip, (topic) => `topic <> $${values.push(topic)}`),
     `(${others.join(" OR ")})`,
   ];
+  // As one more alternative of the other query, this would make SQLite read past all timers.
+  const left = `${isLeftFor(table, query, values)} AND ${hasKey}`;
+  const firstWhere = (condition: string): string =>
+    `SELECT muon_outbox.key, min(position) AS position FROM muon_outbox WHERE ${condition} GROUP BY muon_outbox.key`;
   const rows = await table.read([
-    `SELECT muon_outbox.key, min(position) AS position FROM muon_outbox WHERE ${conditions.join(" AND ")}
-      GROUP BY muon_outbox.key`,
+    `${firstWhere(conditions.join(" AND "))} UNION ALL ${firstWhere(left)} ORDER BY position DESC`,
     ...values,
   ]);
+  // Of two rows with one key, the later row counts, which has the lower position.
   return new Map(rows.map(({ key, position }) => [String(key), Number(position)]));
 }

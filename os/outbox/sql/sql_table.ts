@@ -35,6 +35,8 @@ export interface Expressions {
   readonly handledTime: string;
   /** The statements for the ids of brokers. */
   readonly notes: NoteStatements;
+  /** Returns a column `key` in a form for which `IN` runs its subquery only once. */
+  keyIn(table: string): string;
   /** Returns the value of a `LIMIT` for the first rows of an index. */
   limit(count: number): string;
   /** Returns the condition that a column has one of some texts. `parameter` returns the `$1`, `$2`… for a value. */

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Mesh, MuonError, type Resource } from "../../../mod.ts";
 import { event, outbox } from "../../../os/mod.ts";
+import { oldestIn } from "../../../os/outbox/sql/pages.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { SteppedClock } from "../stepped_time.ts";
 import { moveTests } from "./move_suite.ts";
@@ -217,6 +218,24 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     await world.service("media");
     await world.until(() => world.heard.length === 4);
     assert.deepEqual(world.heard, ["a:large", "a:1", "a:2", "a:3"]);
+  });
+
+  test("an event that is left to its service while another lane reads its page holds back its key, too", async () => {
+    await using world = await start(create);
+    await world.leave("a", ["first", "second"], { key: "k" });
+    const [first] = await world.column("SELECT min(position) FROM muon_outbox");
+    const broker = "redis://a:6379";
+    const table = (await world.process("b")).mesh.use(world.events).store;
+    const leave =
+      `UPDATE muon_outbox SET refused = 'left to media for ${broker}: large' WHERE position = ${first}`;
+    const read = async (statement) => {
+      const rows = await table.read(statement);
+      await world.query(leave);
+      return rows;
+    };
+    const query = { broker, aliases: ["another"], lane: "", skip: new Set(), limit: 100 };
+    const page = await oldestIn({ sql: table.sql, read }, query);
+    assert.equal(page.at(-1).waits, true);
   });
 
   test("after a move of the broker, a service's lane waits for the earlier events of its keys", async () => {
