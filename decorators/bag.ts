@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { HasEdition } from "../runtime/model/edition.ts";
 import type { RecordOptions } from "../runtime/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
@@ -66,12 +67,18 @@ export interface WorkflowParts
   readonly methods: readonly AddedMethod[];
 }
 
+/** What a workflow needs to know of its service. */
+export interface WorkflowOwner extends HasEdition {
+  /** Has all jobs of the service once the scan has ended. */
+  readonly jobs: readonly JobDefinition[];
+}
+
 /** The note of one `@Workflow`. */
 export interface WorkflowNote {
   /** Distinguishes it from the other notes. */
   readonly as: "workflow";
-  /** Returns what the decorated member adds. `jobs` has all jobs of its service once the scan has ended. */
-  partsOf(member: string, jobs: readonly JobDefinition[]): WorkflowParts;
+  /** Returns what the decorated member adds. */
+  partsOf(member: string, service: WorkflowOwner): WorkflowParts;
 }
 
 /** The arguments of one decorator of a member. */

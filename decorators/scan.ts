@@ -194,7 +194,7 @@ function read(cls: Class, target: object): ServiceDefinition {
         jobs.push({ member, ...job });
         uses.add(note.scheduler);
       } else if (note.as === "workflow") {
-        const { methods, ...job } = note.partsOf(member, jobs);
+        const { methods, ...job } = note.partsOf(member, { jobs, edition });
         jobs.push({ member, ...job });
         uses.add(job.scheduler);
         for (const added of methods) {

@@ -16,6 +16,7 @@ import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
+import { withCause } from "./cause.ts";
 import { memberOf } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus } from "./flow.ts";
 import type { WorkflowOperation } from "./options.ts";
@@ -29,9 +30,11 @@ export interface WorkflowRun<I, R, S> {
   /** Id of the run. */
   readonly id: string;
   /**
-   * Resolves once the run is stored. A second start does nothing.
+   * Resolves once the run is stored. A second start does nothing. Its cause is the option `idempotencyKey`, or else the
+   * event, the step or the idempotency key of the context that `workflows` has got.
    *
-   * @throws {MuonError} `already_exists`, if the run was started with another input.
+   * @throws {MuonError} `already_exists`, if the run was started with another input. With the edition and without `reuseId`,
+   * `failed_precondition`, if the run is canceled or has failed, and this start has another cause.
    */
   start(...input: WithOptions<I>): Promise<void>;
   /**
@@ -160,7 +163,7 @@ export function workflows<T>(
       await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, actingFor(account, options));
     return {
       id,
-      start: async (input, options) => void await call("start", { input }, options),
+      start: async (input, options) => void await call("start", { input }, withCause(caller, options)),
       send: async (signal, ...[data, options]) => void await call("send", { signal, data }, options),
       cancel: async (options) => void await call("cancel", {}, options),
       resume: async (options) => void await call("resume", {}, options),

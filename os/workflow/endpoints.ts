@@ -92,7 +92,7 @@ export function memberOf(workflow: string, operation: WorkflowOperation): string
 /** Returns the methods that a workflow adds to its service. A workflow without signals has no `send`. */
 export function methodsOf(
   workflow: string,
-  settings: WorkflowSettings,
+  settings: WorkflowSettings & { readonly remembersCauses: boolean },
   operationsOf: OperationsOf,
 ): AddedMethod[] {
   const { signals, routes, expose, errors, interceptors = [], description } = settings;
@@ -118,7 +118,9 @@ export function methodsOf(
       metadata: {
         [WORKFLOW]: settings.name ?? workflow,
         [WORKFLOW_OPERATION]: operation,
-        ...operation === "send" && { [IDEMPOTENCY_KEY]: "true" },
+        // The key that a client adds to a start is the cause of its own retries.
+        ...(operation === "send" || operation === "start" && settings.remembersCauses) &&
+          { [IDEMPOTENCY_KEY]: "true" },
         ...!expose.includes(operation) && { [MESH_ONLY]: "true" },
       },
     },

@@ -9,6 +9,7 @@ import type { ResourceContext } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Store } from "../kv/stores.ts";
 import { Operations } from "./operations.ts";
+import { settingsIn } from "./options.ts";
 import type { EngineParts } from "./parts.ts";
 import { ERROR_ID } from "./replay/facts.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
@@ -30,17 +31,19 @@ export interface Engine {
 
 /** Creates the engine of a workflow. It does nothing until its worker is started, or an operation is called. */
 export function createEngine(
-  workflow: NamedWorkflow,
+  declared: NamedWorkflow,
   { store, findSibling }: Pick<EngineParts, "findSibling"> & { readonly store: Store },
   context: ResourceContext,
 ): Engine {
   const { system, log } = context;
-  const { service, member } = workflow;
+  const { service, member } = declared;
+  const edition = serviceIn(context, service)?.edition;
+  const workflow = { ...declared, settings: settingsIn({ edition }, declared.settings) };
   const { clock, platform } = system;
   const runs = new RunStore(store, new Keys(service, member));
   const parts: EngineParts = {
     workflow,
-    edition: serviceIn(context, service)?.edition,
+    edition,
     runs,
     gates: new Gates(runs, workflow, clock),
     endings: new Endings(),

@@ -4,11 +4,10 @@
  * @module
  */
 
-import { applies } from "../../runtime/model/edition.ts";
 import { validate } from "../../runtime/model/schema/schema.ts";
 import { digest } from "../responses/digest.ts";
 import type { KvStep } from "../store/kv.ts";
-import type { EngineParts } from "./parts.ts";
+import { type EngineParts, getsFormat3 } from "./parts.ts";
 import { encodeValue, type StartFact } from "./replay/facts.ts";
 import type { Head, Parent } from "./store/head.ts";
 import { isOwned } from "./store/run_id.ts";
@@ -24,11 +23,13 @@ export interface CheckedInput {
 }
 
 /** A run that is not stored yet. */
-export interface NewRun extends Omit<CheckedInput, "value">, Pick<Head, "account" | "parent"> {
+export interface NewRun extends Omit<CheckedInput, "value">, Pick<Head, "account" | "causes" | "parent"> {
   /** Its stored id. */
   readonly id: string;
   /** Its first fact. */
   readonly fact: Omit<StartFact, "time">;
+  /** The head of its parent. */
+  readonly parentHead?: Head;
 }
 
 /** The commit of a new run, without the steps for its head. */
@@ -57,9 +58,10 @@ export async function inputOf(
 
 /** Prepares the commit that stores a run. The commit is refused if the run exists, or its gate has changed. */
 export async function creating(
-  { workflow: { settings: { version } }, edition, gates, runs, system: { clock } }: EngineParts,
-  { id, gate, account, parent, ...run }: NewRun,
+  parts: EngineParts,
+  { id, gate, account, causes, parent, ...run }: NewRun,
 ): Promise<Creation> {
+  const { workflow: { settings: { version } }, gates, runs, system: { clock } } = parts;
   const entering = gate === undefined ? undefined : await gates.entering(gate, id);
   const time = Math.floor(clock.wall());
   const head: Head = {
@@ -70,8 +72,9 @@ export async function creating(
     inbox: [],
     unclaimed: true,
     account,
-    ...applies("blockOnFault", { edition }) && { onFault: "block" },
+    causes,
     ...(parent !== undefined || isOwned(id)) && { parent, format: 2 },
+    ...getsFormat3(parts, run.parentHead) && { format: 3 },
   };
   const facts = [{ ...run.fact, time }];
   const entry = runs.appending(id, 0, facts);

@@ -6,7 +6,7 @@
 
 import type { MaybeSchema, Parsed } from "../../decorators/types.ts";
 import type { ErrorDeclarations } from "../../runtime/model/declared_errors.ts";
-import type { LeavesRows, RowName } from "../../runtime/model/edition.ts";
+import { applies, type HasEdition, type LeavesRows, type RowName } from "../../runtime/model/edition.ts";
 import { errorsProblem } from "../../runtime/model/error_options.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { type Interceptor, interceptorsProblem } from "../../runtime/model/interceptor.ts";
@@ -70,12 +70,12 @@ export interface WorkflowOptions<
   readonly concurrency?: number;
   /** Time after which another node continues the runs of a silent node, in ms. @default {10_000} */
   readonly lease?: number;
-  /** How long a run is kept after its end, in ms; `Infinity`: for ever. @default {7 days} */
+  /** How long a run is kept after its end, in ms; `Infinity`: for ever. @default {30 days with the edition, and 7 without} */
   readonly retention?: number;
   /**
-   * What a fault does that only a deploy or an operator can mend: a step has used up its default attempts, gets
-   * `unimplemented` or `unauthenticated`, sends a value that a schema refuses, or returns an output that cannot be recorded; or
-   * the journal is full. With `fail`, the step throws or the run fails. With `block`, the run is blocked, and nothing is undone.
+   * What a fault does, such as a bug in a step, a long outage or a full journal. With `fail`, the step throws or the run
+   * fails. With `block`, the run is blocked, and nothing is undone. With the edition, each error that leaves the method is a
+   * fault, unless it is declared, or is a `MuonError` of users' code whose status muon does not retry.
    *
    * @default {for a child, what its parent has; else "block" with the edition, and "fail" without}
    */
@@ -88,6 +88,12 @@ export interface WorkflowOptions<
    * @default {false: all callers share the runs}
    */
   readonly perAccount?: boolean;
+  /**
+   * Whether a start replaces a run that is canceled or has failed. The new run has new keys, and the old run is deleted.
+   *
+   * @default {false: with the edition, such a start fails. Without the edition, it does nothing}
+   */
+  readonly reuseId?: boolean;
   /** Limits the runs by a key, over all nodes. @default {no limit} */
   readonly limit?: WorkflowLimit<Parsed<I>>;
 }
@@ -104,6 +110,8 @@ export type WorkflowSettings = Omit<WorkflowOptions, "http" | "limit"> & Numbers
 };
 
 const DEFAULTS: Numbers = { version: 1, concurrency: 64, lease: 10_000, retention: 7 * 86_400_000 };
+/** How long brokers keep a dead letter, which may start its run again, in ms. */
+const DEAD_LETTER_LIFE = 30 * 86_400_000;
 const OTHER_NAMES = [
   "input",
   "output",
@@ -116,6 +124,7 @@ const OTHER_NAMES = [
   "limit",
   "onFault",
   "perAccount",
+  "reuseId",
   "name",
 ];
 
@@ -129,7 +138,8 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
   const problem = schemaProblem(options, "input") ?? schemaProblem(options, "output") ??
     errorsProblem(options) ??
     interceptorsProblem(options) ?? signalsProblem(options) ?? exposeProblem(options.expose) ??
-    onFaultProblem(options.onFault) ?? perAccountProblem(options.perAccount);
+    onFaultProblem(options.onFault) ?? switchProblem(options, "perAccount") ??
+    switchProblem(options, "reuseId");
   if (problem !== undefined) throw new TypeError(problem);
   if (options.interceptors?.some((interceptor) => "installShortcut" in interceptor)) {
     throw new TypeError(
@@ -161,9 +171,29 @@ export function settingsOf(options: WorkflowOptions): WorkflowSettings {
   };
 }
 
-function editionRowsOf({ onFault, perAccount, http, expose }: WorkflowOptions): RowName[] {
-  const rows: RowName[] = onFault === undefined ? ["blockOnFault"] : [];
-  return perAccount === undefined && (http ?? expose) !== undefined ? [...rows, "runsOfAccounts"] : rows;
+/** Returns the settings of a workflow in a service. */
+export function settingsIn(service: HasEdition, settings: WorkflowSettings): WorkflowSettings {
+  const isLong = applies("longRetention", service) && settings.editionRows?.includes("longRetention");
+  return isLong ? { ...settings, retention: DEAD_LETTER_LIFE } : settings;
+}
+
+/** Whether the runs of a workflow remember what has caused their start. */
+export function remembersCauses(service: HasEdition, { reuseId }: WorkflowSettings): boolean {
+  return reuseId === true || applies("repeatedStart", service);
+}
+
+function editionRowsOf(
+  { onFault, retention, reuseId, perAccount, http, expose }: WorkflowOptions,
+): RowName[] {
+  const isOpen = {
+    blockOnFault: onFault === undefined,
+    deliberateErrors: onFault !== "fail",
+    keysFromCause: true,
+    longRetention: retention === undefined,
+    repeatedStart: reuseId !== true,
+    runsOfAccounts: perAccount === undefined && (http ?? expose) !== undefined,
+  } satisfies Partial<Record<RowName, boolean>>;
+  return Object.entries(isOpen).flatMap(([row, open]) => open ? row as RowName : []);
 }
 
 function signalsProblem(options: WorkflowOptions): string | undefined {
@@ -192,9 +222,10 @@ function onFaultProblem(onFault: unknown = "fail"): string | undefined {
   return `onFault must be "block" or "fail": current value is ${valueText(onFault)}`;
 }
 
-function perAccountProblem(perAccount: unknown = false): string | undefined {
-  if (typeof perAccount === "boolean") return undefined;
-  return `perAccount must be true or false: current value is ${valueText(perAccount)}`;
+function switchProblem(options: WorkflowOptions, name: "perAccount" | "reuseId"): string | undefined {
+  const value: unknown = options[name];
+  if (value === undefined || typeof value === "boolean") return undefined;
+  return `${name} must be true or false: current value is ${valueText(value)}`;
 }
 
 function limitOf(limit: WorkflowLimit<unknown>): Required<WorkflowLimit<unknown>> {

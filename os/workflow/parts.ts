@@ -58,8 +58,18 @@ export function wakeParent({ findSibling }: EngineParts, { parent }: Head): void
 /** Returns the option `onFault` of a run. A child without the option would otherwise fail a parent that has it. */
 export function onFaultOf(
   parts: EngineParts,
-  { parent, onFault }: Head,
+  { parent, format }: Head,
 ): "block" | "fail" | undefined {
-  return parts.workflow.settings.onFault ?? parent?.onFault ?? onFault ??
-    (applies("blockOnFault", parts) ? "block" : undefined);
+  return parts.workflow.settings.onFault ?? parent?.onFault ??
+    (format === 3 || applies("blockOnFault", parts) ? "block" : undefined);
+}
+
+/** Whether only a deliberate error may undo a run. */
+export function judgesErrors(parts: EngineParts, head: Head): boolean {
+  return head.format === 3 && onFaultOf(parts, head) === "block";
+}
+
+/** Whether a run that begins or restarts gets format 3. A child gets it from its parent, and a restart from its run. */
+export function getsFormat3(parts: EngineParts, origin?: Head): boolean {
+  return origin?.format === 3 || applies("deliberateErrors", parts);
 }

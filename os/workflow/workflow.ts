@@ -4,7 +4,12 @@
  * @module
  */
 
-import { noteMember, type WorkflowNote, type WorkflowParts } from "../../decorators/bag.ts";
+import {
+  noteMember,
+  type WorkflowNote,
+  type WorkflowOwner,
+  type WorkflowParts,
+} from "../../decorators/bag.ts";
 import type {
   AnyMethod,
   FitWith,
@@ -26,7 +31,7 @@ import { type Store, stores } from "../kv/stores.ts";
 import { methodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";
 import type { Flow, OutputOf, Recorded, Restart, Signals } from "./flow.ts";
-import { settingsOf, type WorkflowOptions } from "./options.ts";
+import { remembersCauses, settingsOf, type WorkflowOptions } from "./options.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
 
 /** What a decorator has declared. */
@@ -120,8 +125,8 @@ function noteOf(options: WorkflowOptions): WorkflowNote | string {
     let scheduler: Resource<WorkflowScheduler> | undefined;
     return {
       as: "workflow",
-      partsOf: (member, jobs) =>
-        partsOf(scheduler ??= schedulerOf({ member: settings.name ?? member, settings }), member, jobs),
+      partsOf: (member, service) =>
+        partsOf(scheduler ??= schedulerOf({ member: settings.name ?? member, settings }), member, service),
     };
   } catch (error) {
     return messageOf(error);
@@ -141,7 +146,7 @@ function schedulerOf(declared: Declared): Resource<WorkflowScheduler> {
 function partsOf(
   scheduler: Resource<WorkflowScheduler>,
   member: string,
-  jobs: readonly JobDefinition[],
+  { jobs, edition }: WorkflowOwner,
 ): WorkflowParts {
   const { settings } = declarations.get(scheduler)!;
   const { name: storedName, version, input, signals, editionRows } = settings;
@@ -150,7 +155,7 @@ function partsOf(
     ...storedName !== undefined && { storedName },
     methods: methodsOf(
       member,
-      settings,
+      { ...settings, remembersCauses: remembersCauses({ edition }, settings) },
       async (ctx) => (await ctx.use(scheduler).engineOf(ctx.service, jobs)).operations,
     ),
     workflow: {

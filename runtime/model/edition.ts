@@ -41,6 +41,33 @@ export const ROWS = {
       "A fault, such as a long outage, blocks a run and undoes nothing. This includes the runs that exist.",
     write: 'To let such runs fail, write onFault: "fail".',
   },
+  deliberateErrors: {
+    since: 2027,
+    asks: false,
+    what:
+      "Only a declared error, or a MuonError of your own code, undoes a new run. Any other error that the method does not " +
+      "catch blocks the run. Nodes of earlier releases leave these runs to other nodes.",
+    write: "To fail on such an error, catch it in the method, and throw your own MuonError.",
+  },
+  keysFromCause: {
+    since: 2027,
+    asks: false,
+    what:
+      "A run that an event or an idempotency key starts again after its deletion gets the same keys for its steps.",
+    write: "To get new keys, pass a new idempotencyKey to start.",
+  },
+  longRetention: {
+    since: 2027,
+    asks: false,
+    what: "A run is kept for 30 days after its end, as long as dead letters. Its id is in use for that time.",
+    write: "To keep runs for 7 days, write retention: 604_800_000.",
+  },
+  repeatedStart: {
+    since: 2027,
+    asks: false,
+    what: "A new start of a run that is canceled or has failed fails with failed_precondition.",
+    write: "To begin a new run with the same id, write reuseId: true.",
+  },
   ownLane: {
     since: 2027,
     asks: false,

@@ -5,7 +5,15 @@
  */
 
 import { cbor } from "../../../runtime/codec/cbor/cbor.ts";
-import { isOfCall, messageOf, MuonError, ofCall } from "../../../runtime/model/errors.ts";
+import type { ErrorReason } from "../../../runtime/model/error_reason.ts";
+import {
+  givenReason,
+  isOfCall,
+  messageOf,
+  MuonError,
+  ofCall,
+  withReason,
+} from "../../../runtime/model/errors.ts";
 import { isObject } from "../../../runtime/model/record/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
 import { redact, stringify } from "../../../runtime/system/redact.ts";
@@ -26,6 +34,8 @@ export interface StartFact {
   readonly account?: string | undefined;
   /** What the keys of the steps are derived from. It is the same if a restore repeats a restart or a call. @default {`time`} */
   readonly seed?: string;
+  /** Set if a later start with the same cause gets the same `seed`. Keys must then not depend on the trace in `metadata`. */
+  readonly isCaused?: true | undefined;
   /** What the head says after a restart. A restore may have to mend the head from it. */
   readonly restart?: Readonly<Record<"restarts" | "started" | "version", number>>;
   /** After a restart, the digests of the signals that were still unread. */
@@ -118,6 +128,8 @@ type StoredError =
   & {
     /** Whether it is the error of a call that a step made. */
     readonly inner: boolean;
+    /** Why muon has raised it. */
+    readonly reason?: ErrorReason;
   };
 
 /** Encodes an error. Details that cannot be recorded are left out, and the text says so. */
@@ -133,6 +145,7 @@ export function encodeError(error: MuonError): Uint8Array {
     answered,
     notProcessed,
     inner: isOfCall(error),
+    ...givenReason(error) && { reason: givenReason(error)! },
   };
   try {
     return encodeValue(stored, "error");
@@ -143,8 +156,8 @@ export function encodeError(error: MuonError): Uint8Array {
 
 /** Reads what {@link encodeError} has written. */
 export function decodeError(bytes: Uint8Array): MuonError {
-  const { status, detail, inner, ...options } = decode<StoredError>(bytes);
-  const error = new MuonError(status, detail, options);
+  const { status, detail, inner, reason, ...options } = decode<StoredError>(bytes);
+  const error = withReason(new MuonError(status, detail, options), reason);
   return inner ? ofCall(error) : error;
 }
 

@@ -82,8 +82,16 @@ export interface ReplayOptions {
 export type Outcome =
   | { readonly as: "returned"; readonly output: unknown }
   | { readonly as: "restarted"; readonly input: Uint8Array }
-  | { readonly as: "failed"; readonly error: MuonError; readonly task: Task | undefined }
+  | { readonly as: "failed" } & Uncaught
   | { readonly as: "bug"; readonly reason: string; readonly error?: unknown };
+
+/** An error that the method has not handled. */
+export interface Uncaught {
+  /** As the method has got it, or would get it. */
+  readonly error: MuonError;
+  /** The task that has failed. @default {the method itself has created the error} */
+  readonly task: Task | undefined;
+}
 
 /** A task that has not ended. */
 interface PendingTask extends PromiseWithResolvers<unknown> {
@@ -101,6 +109,10 @@ export class Replay {
   start: StartFact | undefined;
   /** How the method has ended. */
   outcome: Outcome | undefined;
+  /** The errors with which the method has failed. */
+  thrown: readonly Uncaught[] = [];
+  /** The errors that tasks have had after that. */
+  readonly lateErrors: Uncaught[] = [];
   /** The fact with which the undos have begun. */
   undoing: RunFact | undefined;
   /** Why the stored run is damaged, or does not fit the code. Then not even the undos are known. */
@@ -197,6 +209,9 @@ export class Replay {
     else if (task.undo !== undefined && fact.kind === "ok") {
       this.#undos.findLast(({ name }) => name === task.name)!.output = fact.value;
     }
+    if (this.outcome?.as === "failed" && fact.kind === "error") {
+      this.lateErrors.push({ error: decodeError(fact.value!), task });
+    }
     if (this.outcome !== undefined || this.undoing !== undefined) return undefined;
     if (fact.kind === "error") {
       const error = decodeError(fact.value!);
@@ -230,15 +245,16 @@ export class Replay {
     try {
       this.#settle(this.#outcomeOf(await this.#options.method(input, this.#flow() as never)));
     } catch (thrown) {
-      const error = failureIn(thrown);
+      this.thrown = errorsIn(thrown).map((error) => ({ error, task: this.#failedTasks.get(error) }));
+      const [first] = this.thrown;
       this.#settle(
-        error === undefined
+        first === undefined
           ? {
             as: "bug",
             reason: `The method has thrown an error that is no MuonError: ${reasonOf(thrown)}`,
             error: thrown,
           }
-          : { as: "failed", error, task: this.#failedTasks.get(error) },
+          : { as: "failed", ...first },
       );
     }
   }
@@ -286,8 +302,8 @@ export class Replay {
       ) => this.#ask("wait", name, () => waitOf(name, { wanted, declared }, options)),
       call: (name: string, method: unknown, ...[input, options]: [input?: unknown, options?: object]) =>
         this.#ask("call", name, () => {
-          const { seed, time, metadata } = this.start!;
-          const tag = digest(service, member, id, seed ?? time, metadata, name).slice(0, 32);
+          const { seed, time, metadata, isCaused } = this.start!;
+          const tag = digest(service, member, id, seed ?? time, isCaused ? [] : metadata, name).slice(0, 32);
           return callOf({ name, tag }, { method, input }, options);
         }),
       [RACE]: (promises) => this.#race(promises),
@@ -387,9 +403,9 @@ function takes(task: Task, signal: string | undefined): boolean {
   return signal === undefined || (isPause(task) && task.signals.includes(signal));
 }
 
-/** Returns the error with which a run fails; `undefined` for a bug. `Promise.any` rejects with the errors of all its steps. */
-function failureIn(thrown: unknown): MuonError | undefined {
-  if (thrown instanceof MuonError) return thrown;
+/** Returns the errors with which a run fails; none for a bug. `Promise.any` rejects with the errors of all its steps. */
+function errorsIn(thrown: unknown): readonly MuonError[] {
+  if (thrown instanceof MuonError) return [thrown];
   const { errors } = Object(thrown);
-  return Array.isArray(errors) && errors.every((error) => error instanceof MuonError) ? errors[0] : undefined;
+  return Array.isArray(errors) && errors.every((error) => error instanceof MuonError) ? errors : [];
 }

@@ -50,7 +50,14 @@ export async function atLastRestart(
     reason: undefined,
   };
   await entries.commit(
-    ...runs.replacing(stored, { ...head, ...begun, ...last, format: 2, state: "running", due: now }),
+    ...runs.replacing(stored, {
+      ...head,
+      ...begun,
+      ...last,
+      format: head.format ?? 2,
+      state: "running",
+      due: now,
+    }),
   );
   return await runs.existing(id);
 }

@@ -9,23 +9,14 @@ import type { ChildRun } from "../flow.ts";
 import type { Sibling } from "../parts.ts";
 import { fieldsOf } from "../replay/explanation.ts";
 import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
-import { Replay } from "../replay/replay.ts";
 import { labelOf } from "../replay/tasks.ts";
-import { methodTurns } from "../run/method_turns.ts";
 import type { StoredHead } from "../store/head.ts";
 import { publicId, storedId } from "../store/run_id.ts";
-import type { Patience } from "../store/run_store.ts";
+import type { Entry, Patience } from "../store/run_store.ts";
+import { entriesIn, errorsIn, replayed, rewritten } from "./rewriting.ts";
 
 /** What a retry needs of a workflow. */
 export type RetryingEngine = Pick<Sibling, "parts" | "worker">;
-
-/** The facts of one commit. */
-export interface Entry {
-  /** Its place in the journal. */
-  readonly index: number;
-  /** Oldest first. */
-  readonly facts: readonly Fact[];
-}
 
 /** What a retry changes in one run. */
 export interface Plan {
@@ -114,46 +105,22 @@ async function childPlan(
 
 /** Returns the entries of a journal without its end. */
 async function entriesOf({ parts: { runs } }: RetryingEngine, { id, head }: StoredHead): Promise<Entry[]> {
-  const { facts, lengths, entries, damage } = await runs.journal(id, head);
-  if (damage !== undefined || entries !== head.lastEntry! + 1) {
+  const journal = await runs.journal(id, head);
+  if (journal.damage !== undefined || journal.entries !== head.lastEntry! + 1) {
     throw refusal(id, "it has just been changed, or its journal is damaged");
   }
-  let taken = 0;
-  return lengths.slice(0, -1).map((length, at) => ({
-    index: (head.firstEntry ?? 0) + at,
-    facts: facts.slice(taken, taken += length),
-  }));
+  return entriesIn(journal, head).slice(0, -1);
 }
 
 /** Whether the present code fits some facts, and does not fail with them. A request on the edge has no method to ask. */
 async function wouldGoOn(
   { parts, worker: { method } }: RetryingEngine,
-  { id, head }: StoredHead,
+  stored: StoredHead,
   facts: readonly Fact[],
 ): Promise<boolean> {
-  const { workflow, log } = parts;
-  const { version, begun } = head;
-  if (method === undefined || version > workflow.settings.version) return false;
-  const inTurn = methodTurns(parts, log.with({ run: publicId(id) }));
-  const replay = new Replay({ workflow, method, id: publicId(id), version, begun, inTurn });
-  for (const fact of facts) await replay.apply(fact);
-  return replay.mismatch === undefined && replay.outcome?.as !== "failed";
-}
-
-/** Turns some errors into failed attempts, and takes back the cancellations of children. */
-function rewritten({ index, facts }: Entry, errors: ReadonlySet<Fact>): Entry {
-  return {
-    index,
-    facts: facts.filter(({ kind }) => kind !== "cancel").map((fact) => {
-      if (!errors.has(fact)) return fact;
-      const { value: _, ...attempt } = fact as TaskFact;
-      return { ...attempt, kind: "retry", until: fact.time };
-    }),
-  };
-}
-
-function errorsIn(entries: readonly Entry[]): TaskFact[] {
-  return tasksIn(entries).filter(({ kind }) => kind === "error");
+  if (method === undefined || stored.head.version > parts.workflow.settings.version) return false;
+  const { mismatch, outcome } = await replayed({ parts, method }, stored, facts);
+  return mismatch === undefined && outcome?.as !== "failed";
 }
 
 function tasksIn(entries: readonly Entry[]): TaskFact[] {

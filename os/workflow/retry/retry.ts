@@ -9,8 +9,8 @@ import type { KvStep } from "../../store/kv.ts";
 import { encode } from "../replay/facts.ts";
 import type { Head } from "../store/head.ts";
 import { publicId } from "../store/run_id.ts";
-import type { Patience } from "../store/run_store.ts";
-import { type Entry, type Plan, planOf, refusal, type RetryingEngine } from "./plan.ts";
+import type { Entry, Patience } from "../store/run_store.ts";
+import { type Plan, planOf, refusal, type RetryingEngine } from "./plan.ts";
 
 /**
  * Makes a failed run due again, or lets it queue for its limit.
@@ -54,9 +54,10 @@ async function carryOut(plan: Plan, call: Patience): Promise<void | typeof CONFL
     blocks: undefined,
     takeovers: undefined,
     state: "running",
+    rewrites: (ended.rewrites ?? 0) + 1,
     due: Math.floor(clock.wall()),
     // Preview 4 knows only new runs at a gate.
-    ...entering && { due: undefined, ...entering.admission, requeued: true, format: 2 },
+    ...entering && { due: undefined, ...entering.admission, requeued: true, format: ended.format ?? 2 },
   };
   const revision = await runs.commit([
     ...runs.replacing(stored, head),

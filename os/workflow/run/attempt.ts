@@ -9,6 +9,7 @@ import { ACCOUNT, CARRIED, decodeAccount } from "../../../runtime/events/event_c
 import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { declaredOf } from "../../../runtime/model/declared_detail.ts";
 import { MuonError, type Status, valueText } from "../../../runtime/model/errors.ts";
+import { hasUnknownOutcome } from "../../../runtime/model/own_errors.ts";
 import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/model/span.ts";
 import { isSampled, TRACEPARENT } from "../../../runtime/model/trace.ts";
@@ -17,6 +18,7 @@ import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts
 import type { Logger } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isFailure } from "../../responses/failures.ts";
+import { CAUSE, type HasCause } from "../cause.ts";
 import type { EngineParts } from "../parts.ts";
 import {
   decode,
@@ -44,6 +46,8 @@ export interface AttemptScope {
   readonly start: StartFact;
   /** As the option of the workflow. */
   readonly onFault: "block" | "fail" | undefined;
+  /** Whether the run has the rules of the edition for errors. */
+  readonly judgesErrors: boolean;
 }
 
 /** With these, the called service lacks a deploy, or this service lacks valid credentials. */
@@ -52,7 +56,8 @@ const SETUP_FAULTS: readonly Status[] = ["unimplemented", "unauthenticated"];
 const MAX_DETAIL = 10_000;
 
 /** The context of a step. Its log names the run and the step, where that of an event names a topic. */
-class StepContext extends ServerCall {
+class StepContext extends ServerCall implements HasCause {
+  [CAUSE]: string | undefined;
   readonly #log: () => Logger;
 
   constructor({ parts, host, id, start }: AttemptScope, step: Step, carrier: Carrier) {
@@ -86,6 +91,8 @@ export class Attempt implements Carrier {
   readonly deadline: number | undefined;
   /** Whether it has ended with a fault that blocks its run. */
   blocksRun = false;
+  /** Whether that block must last until `resume`, because a call of the step may have taken effect. */
+  needsOperator = false;
   readonly #scope: AttemptScope;
   readonly #step: Step;
   readonly #ended = Promise.withResolvers<unknown>();
@@ -159,6 +166,7 @@ export class Attempt implements Carrier {
       });
       if (ctx.span === undefined) recorder?.keep({ ...what, ...end, ms: clock.wall() - began }, traceparent);
       this.blocksRun = this.#isBlockedBy(error, hasReturned);
+      this.needsOperator = this.blocksRun && this.#scope.judgesErrors && hasUnknownOutcome(error);
       return {
         ...this.#factOf(error, () => this.#chosenPause(thrown, ctx.log)),
         began,
@@ -176,6 +184,7 @@ export class Attempt implements Carrier {
     const keyOf = (type: string): string =>
       digest(workflow.service, workflow.member, id, start.seed ?? start.time, type, name);
     const attempt = { key: keyOf(type), attempt: failures + 1 };
+    ctx[CAUSE] = attempt.key;
     return await (type === "step"
       ? work(ctx, attempt)
       : undo!(ctx, decode(output), { ...attempt, stepKey: keyOf("step") }));

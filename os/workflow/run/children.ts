@@ -103,7 +103,7 @@ function canShareCommit({ parts }: Family, calls: readonly Call[]): readonly Cal
 }
 
 async function startOne(family: Family, call: Call): Promise<Report> {
-  const { parts, id, head, start: { metadata, account }, patience, now } = family;
+  const { parts, id, head, start: { metadata, account, isCaused }, patience, now } = family;
   const { workflow, tag } = call;
   const parent: Parent = {
     workflow: parts.workflow.member,
@@ -142,8 +142,22 @@ async function startOne(family: Family, call: Call): Promise<Report> {
     const text = `The run "${child.id}" of ${workflow} has been started by another caller`;
     return { facts: [failureOf(call, new MuonError("already_exists", text, { id: ERROR_ID }), now)] };
   }
-  const fact = { kind: "start", value: input.value, metadata, account, seed: tag } as const;
-  const created = await creating(engine.parts, { ...input, id: childId, fact, account: starter, parent });
+  const fact = {
+    kind: "start",
+    value: input.value,
+    metadata,
+    account,
+    seed: tag,
+    ...isCaused && { isCaused },
+  } as const;
+  const created = await creating(engine.parts, {
+    ...input,
+    id: childId,
+    fact,
+    account: starter,
+    parent,
+    parentHead: head,
+  });
   return {
     facts: [opened],
     steps: [...runs.replacing({ id: childId, revision: 0 }, created.head), ...created.steps],

@@ -6,6 +6,7 @@
 
 import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
+import { ownError } from "../../../runtime/model/own_errors.ts";
 import { validate } from "../../../runtime/model/schema/schema.ts";
 import { asReply } from "../../../runtime/server/reply_error.ts";
 import { isFailure } from "../../responses/failures.ts";
@@ -14,6 +15,7 @@ import { encodeError, encodeValue, reasonOf } from "../replay/facts.ts";
 import type { NamedWorkflow, Outcome } from "../replay/replay.ts";
 import { labelOf } from "../replay/tasks.ts";
 import type { Conclusion } from "./decision.ts";
+import { isDeliberate } from "./uncaught_faults.ts";
 
 /** Returns what to record for the end of a method. An output that cannot be recorded is a bug, which a deploy can mend. */
 export async function concluded(
@@ -29,7 +31,7 @@ export async function concluded(
     const { task } = outcome;
     const failed = `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
     // With a status such as `unavailable`, callers would ask again, and take the node that responds for broken.
-    const error = isFailure(reply) ? new MuonError("aborted", failed, { id: service.name }) : reply;
+    const error = isFailure(reply) ? abortedError(outcome.error, failed, service) : reply;
     const fields = { step: task?.name, status: outcome.error.status };
     return {
       as: "failed",
@@ -46,4 +48,11 @@ export async function concluded(
   } catch (error) {
     return { as: "bug", reason: reasonOf(error) };
   }
+}
+
+/** A parent, or a step that waits for the result, fails in turn only if the original error was deliberate. */
+function abortedError(original: MuonError, detail: string, { name: id }: ServiceDefinition): MuonError {
+  return isDeliberate(original)
+    ? new MuonError("aborted", detail, { id })
+    : ownError("aborted", detail, { id });
 }

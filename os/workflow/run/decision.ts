@@ -29,13 +29,15 @@ export interface Situation {
   /** The size of the journal. Its `facts` leave out the attempts that are repeated. */
   readonly size: Readonly<Record<"facts" | "entries" | "bytes", number>>;
   /** The attempts that run, or whose facts are not recorded yet, by name. */
-  readonly busy: ReadonlyMap<string, Pick<Attempt, "blocksRun">>;
+  readonly busy: ReadonlyMap<string, Pick<Attempt, "blocksRun" | "needsOperator">>;
   /** Those facts, oldest first. */
   readonly finished: readonly TaskFact[];
   /** What an errand has met that a deploy or an operator must mend. */
   readonly callFault: CallFault | undefined;
   /** The version of this node's code. */
   readonly version: number;
+  /** The format of the run after a restart. */
+  readonly format: 2 | 3;
   /** Whether the node stops, and so begins no step. */
   readonly isStopping: boolean;
   /** How long a run is kept after its end, in ms. */
@@ -49,13 +51,13 @@ export interface Situation {
 /** What the facts `undo` and `end` record. */
 type Ending = Omit<RunFact, "kind" | "time">;
 
-/** The end of a method: its encoded output or next input, the encoded error for its callers, or a bug. */
+/** The end of a method: its encoded output or next input, the encoded error for its callers, or what blocks the run. */
 export interface Conclusion extends Ending {
-  /** Which of these it is. */
-  readonly as: "returned" | "restarted" | "failed" | "bug";
+  /** Which of these it is. A `fault` is a `MuonError` that is not deliberate. */
+  readonly as: "returned" | "restarted" | "failed" | "fault" | "bug";
 }
 
-/** What to do. If it has no facts, no head and no errand, the owner waits. */
+/** What to do. If it has no facts, no head, no errand and no block, the owner waits. */
 export interface Decision {
   /** The steps to begin. */
   readonly begin?: readonly Step[];
@@ -67,6 +69,8 @@ export interface Decision {
   readonly errand?: Errand;
   /** The head with which the owner leaves the run: parked, blocked, restarted or ended. */
   readonly leave?: Head;
+  /** Whether to block the run for the fault that its method has thrown. */
+  readonly blocksForThrown?: true;
   /** When to decide again at the latest. */
   readonly next?: number;
 }
@@ -97,9 +101,12 @@ export function decide(situation: Situation): Decision {
   if (conclusion === undefined) {
     return blockForFault(situation) ?? blockForCall(situation) ?? proceed(situation, replay.tasks());
   }
-  if (conclusion.as === "bug") {
-    return busy.size > 0
-      ? { facts: batchOf(finished) }
+  if (conclusion.as === "bug" || conclusion.as === "fault") {
+    // A step that needs an operator is recorded last, together with the block.
+    if (finished.some(({ name }) => busy.get(name)!.needsOperator)) return blockForFault(situation)!;
+    if (busy.size > 0) return { facts: batchOf(finished) };
+    return conclusion.as === "fault"
+      ? { blocksForThrown: true }
       : { leave: blockedHead(head, conclusion.reason!, now) };
   }
   // A step that the method has not awaited, such as the loser of a race, still gets its first attempt, and a child its time.
@@ -140,8 +147,13 @@ function blockForFault({ replay, head, size, busy, finished, now }: Situation): 
   const active = activeHead(head, replay, replay.tasks());
   // Time does not empty a journal, so that run waits for an operator.
   if (fault === undefined) return { leave: { ...blockedHead(active, FULL_JOURNAL, now), due: undefined } };
-  const facts = batchOf(faults);
+  const risky = faults.filter(({ name }) => busy.get(name)!.needsOperator);
+  const facts = batchOf([...faults.filter((fact) => !risky.includes(fact)), ...risky]);
   if (facts.length < faults.length) return { facts };
+  if (risky[0] !== undefined) {
+    const lead = `Only resume repeats ${labelOf(risky[0])}: `;
+    return { facts, leave: { ...blockedByAttempt(active, risky[0], { lead, now }), due: undefined } };
+  }
   return {
     facts,
     leave: blockedByAttempt(active, fault, { lead: `An attempt of ${labelOf(fault)} has failed: `, now }),
@@ -233,8 +245,8 @@ function proceed(situation: Situation, tasks: readonly Task[]): Decision {
 }
 
 /** The run is left as due, so that a run which restarts all the time takes turns with the others. */
-function restart({ replay, head, size, version, now }: Situation, value: Uint8Array): Decision {
-  const { seed, time, metadata, account } = replay.start!;
+function restart({ replay, head, size, version, format, now }: Situation, value: Uint8Array): Decision {
+  const { seed, isCaused, time, metadata, account } = replay.start!;
   const restart = { restarts: (head.restarts ?? 0) + 1, started: head.started, version };
   const unread = head.inbox.map((signal) => signal.digest);
   return {
@@ -245,10 +257,11 @@ function restart({ replay, head, size, version, now }: Situation, value: Uint8Ar
       metadata,
       account,
       seed: digest(seed ?? time),
+      ...isCaused && { isCaused },
       restart,
       unread,
     }],
-    leave: restartedHead(head, { ...restart, firstEntry: size.entries, due: now }),
+    leave: restartedHead(head, { ...restart, format, firstEntry: size.entries, due: now }),
   };
 }
 

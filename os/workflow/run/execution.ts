@@ -8,9 +8,9 @@ import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import { type EngineParts, onFaultOf } from "../parts.ts";
+import { type EngineParts, getsFormat3, judgesErrors, onFaultOf } from "../parts.ts";
 import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
-import { Replay } from "../replay/replay.ts";
+import { type Outcome, Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
 import type { Head, StoredSignal, UnreadSignal } from "../store/head.ts";
 import { spending } from "../store/restarts.ts";
@@ -26,6 +26,7 @@ import { logLeaving } from "./leaving_log.ts";
 import { methodTurns } from "./method_turns.ts";
 import { type Claim, LostRun, Ownership } from "./ownership.ts";
 import type { ParkedRun } from "./parked_runs.ts";
+import { blockOf, isDeliberate } from "./uncaught_faults.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** What an {@link Execution} needs from its worker. */
@@ -108,12 +109,13 @@ export class Execution {
 
   /** What a later claim can continue with; `undefined` unless this node has parked the run. */
   get parked(): ParkedRun | undefined {
-    const { owner, state, firstEntry = 0 } = this.head;
+    const { owner, state, firstEntry = 0, rewrites } = this.head;
     // A retry may take back the beginning of the undos.
     if (owner !== undefined || (state !== "running" && state !== "waiting") || this.restart !== undefined) {
       return undefined;
     }
-    return { replay: this.#replay, unapplied: this.#unapplied, end: this.#ownership.journalEnd, firstEntry };
+    const end = this.#ownership.journalEnd;
+    return { replay: this.#replay, unapplied: this.#unapplied, end, firstEntry, rewrites };
   }
 
   /** The entry of the journal with which this node has restarted the run, if it has. */
@@ -187,7 +189,8 @@ export class Execution {
   }
 
   async #round(): Promise<void> {
-    const { parts: { workflow, system: { clock } }, host, isStopping } = this.#options;
+    const { parts, isStopping } = this.#options;
+    const { workflow, system: { clock } } = parts;
     const ownership = this.#ownership;
     const replay = this.#replay;
     await this.#catchUp();
@@ -196,9 +199,7 @@ export class Execution {
       this.#isHeadStale = false;
       await ownership.refresh();
     }
-    if (replay.outcome !== undefined) {
-      this.#conclusion ??= await concluded(replay.outcome, workflow, host.service);
-    }
+    if (replay.outcome !== undefined) this.#conclusion ??= await this.#conclude(replay.outcome);
     if (this.#isAbandoned) return;
     if (this.head.canceled && replay.undoing === undefined) {
       const reason = new MuonError("canceled", "The run is canceled", { id: ERROR_ID });
@@ -214,13 +215,15 @@ export class Execution {
       finished: this.#finished,
       callFault: this.#callFault,
       version: workflow.settings.version,
+      format: getsFormat3(parts, this.head) ? 3 : 2,
       isStopping: isStopping(),
       retention: workflow.settings.retention,
-      blocksWhenFull: onFaultOf(this.#options.parts, this.head) === "block",
+      blocksWhenFull: onFaultOf(parts, this.head) === "block",
       now,
     });
     for (const step of decision.begin ?? []) if (ownership.isSure()) this.#begin(step);
     if (decision.errand !== undefined) return await this.#runErrand(decision.errand, now);
+    if (decision.blocksForThrown) return await this.#blockForThrown(now);
     const writesHead = changesHead(this.head, replay, decision) || ownership.untilRenewal() <= 0;
     const head = decision.leave ?? (writesHead ? headAfter(this.head, replay, decision) : undefined);
     if (head !== undefined || decision.facts?.length) return await this.#record(decision, head);
@@ -241,6 +244,25 @@ export class Execution {
     this.#replayed.resolve();
   }
 
+  async #conclude(outcome: Outcome): Promise<Conclusion> {
+    const { parts, host } = this.#options;
+    const isFault = outcome.as === "failed" && judgesErrors(parts, this.head) &&
+      !this.#replay.thrown.every(({ error }) => isDeliberate(error));
+    return isFault ? { as: "fault" } : await concluded(outcome, parts.workflow, host.service);
+  }
+
+  async #blockForThrown(now: number): Promise<void> {
+    const { parts, host: { method } } = this.#options;
+    const run = { parts, method, id: this.#id, head: this.head, replay: this.#replay, now };
+    const journal = await this.#ownership.untilStoreResponds(() => parts.runs.journal(run.id, run.head));
+    const { entries, head } = await blockOf(run, journal);
+    for (const replaced of entries.slice(0, -1)) {
+      if (!await this.#ownership.commit({ facts: [], replaced })) return;
+    }
+    if (!await this.#ownership.commit({ facts: [], replaced: entries.at(-1), head })) return;
+    logLeaving(this.#log, head, this.#replay.outcome);
+  }
+
   #begin(step: Step): void {
     const { parts, host } = this.#options;
     const attempt = new Attempt({
@@ -249,6 +271,7 @@ export class Execution {
       id: this.#id,
       start: this.#replay.start!,
       onFault: onFaultOf(parts, this.head),
+      judgesErrors: judgesErrors(parts, this.head),
     }, step);
     this.#busy.set(step.name, attempt);
     void (host.inScope?.(() => attempt.run()) ?? attempt.run()).then((fact) => {
@@ -275,7 +298,12 @@ export class Execution {
     this.#callFault = report.fault;
     if (report.fault !== undefined) return;
     const facts = batchOf(report.facts);
-    const informed: Head = { ...head, format: 2, notices: report.notices ?? head.notices, checked: now };
+    const informed: Head = {
+      ...head,
+      format: head.format ?? 2,
+      notices: report.notices ?? head.notices,
+      checked: now,
+    };
     await this.#record({ facts }, headAfter(informed, this.#replay, { facts }), report.steps);
     if (this.#unapplied.length > 0) report.onCommit?.();
   }

@@ -51,13 +51,12 @@ export function activeHead(head: Head, { undoing }: Replay, tasks: readonly Task
 /** Returns the head of a run that begins anew. */
 export function restartedHead(
   head: Head,
-  restart: Readonly<Record<"restarts" | "version" | "firstEntry" | "due", number>>,
+  restart: Readonly<Record<"restarts" | "version" | "firstEntry" | "due", number>> & Pick<Head, "format">,
 ): Head {
   return {
     ...head,
     ...restart,
     state: "running",
-    format: 2,
     firstVersion: head.firstVersion ?? head.version,
     owner: undefined,
     open: undefined,
@@ -100,6 +99,6 @@ function progressBy(
     state: undoing === undefined && facts[0]?.kind !== "undo" ? "running" : "undoing",
     takeovers: facts.length === 0 ? takeovers : undefined,
     // A failed attempt shows that the node is alive, but not that the cause of a block is gone.
-    blocks: facts.every(({ kind }) => kind === "retry") ? blocks : undefined,
+    blocks: facts.every(({ kind }) => kind === "retry" || kind === "error") ? blocks : undefined,
   };
 }

@@ -11,10 +11,10 @@ import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { KvStep } from "../../store/kv.ts";
 import { isRetryable } from "../../store/retries.ts";
 import type { EngineParts } from "../parts.ts";
-import { ERROR_ID, type Fact } from "../replay/facts.ts";
+import { encode, ERROR_ID, type Fact } from "../replay/facts.ts";
 import { type Head, leaseOf, type StoredHead } from "../store/head.ts";
 import { notifying } from "../store/notices.ts";
-import type { Journal, JournalEnd, Patience, RunStore } from "../store/run_store.ts";
+import type { Entry, Journal, JournalEnd, Patience, RunStore } from "../store/run_store.ts";
 
 /** A run that this node has claimed. */
 export interface Claim extends StoredHead {
@@ -28,6 +28,8 @@ export interface Change {
   readonly facts: readonly Fact[];
   /** The new head. If it has an owner, the lease is renewed. @default {the head stays} */
   readonly head?: Head | undefined;
+  /** An entry of the journal with other facts, in a commit that adds none. */
+  readonly replaced?: Entry | undefined;
   /** Further steps of the commit. */
   readonly steps?: readonly KvStep[] | undefined;
 }
@@ -185,12 +187,15 @@ export class Ownership {
     const head = sized?.owner === undefined
       ? sized
       : { ...sized, due: Math.ceil(this.#clock.wall() + leaseOf(sized, this.#usualLease)) };
+    const lastKey = runs.keys.log(id, entries - 1);
+    const { replaced } = change;
+    const rewrite = replaced && { key: runs.keys.log(id, replaced.index), value: encode(replaced.facts) };
+    const lastRewrite = rewrite?.key === lastKey ? rewrite : undefined;
     const steps = [
       ...head === undefined ? [runs.unchanged(this.#stored)] : runs.replacing(this.#stored, head),
       // A failover may lose the last entries and keep the head. The next entry must then not leave a gap.
-      ...this.#lastRevision === 0
-        ? []
-        : [{ key: runs.keys.log(id, entries - 1), revision: this.#lastRevision }],
+      ...this.#lastRevision === 0 ? [] : [{ ...lastRewrite, key: lastKey, revision: this.#lastRevision }],
+      ...rewrite === lastRewrite ? [] : [rewrite!],
       ...entry === undefined ? [] : [entry],
       ...further,
     ];
@@ -203,6 +208,10 @@ export class Ownership {
     } else if (head !== undefined) {
       this.#stored = { id, head, revision };
       this.#renewedAt = sentAt;
+    }
+    if (lastRewrite !== undefined) {
+      this.#lastRevision = revision;
+      this.#lastEntry = lastRewrite.value;
     }
     if (entry !== undefined) {
       this.#size = {

@@ -19,6 +19,8 @@ export interface ParkedRun {
   readonly end: JournalEnd;
   /** The index of the journal's first entry. */
   readonly firstEntry: number;
+  /** As the field of the head. */
+  readonly rewrites: number | undefined;
 }
 
 /** A shorter journal is cheap to replay, so most runs need no memory while they wait. */

@@ -263,7 +263,7 @@ export class Slots {
   async #read({ id, head }: StoredHead): Promise<Omit<ClaimedRun, "claim">> {
     const { runs } = this.#options.parts;
     const parked = this.#parked.take(id);
-    const journal = parked?.firstEntry === (head.firstEntry ?? 0)
+    const journal = parked?.firstEntry === (head.firstEntry ?? 0) && parked.rewrites === head.rewrites
       ? await runs.journalAfter(id, parked.end)
       : undefined;
     return journal === undefined ? { journal: await runs.journal(id, head) } : { journal, parked };

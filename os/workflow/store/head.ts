@@ -59,14 +59,16 @@ export interface Head extends Explanation {
   readonly state: RunState;
   /** The version of the workflow at the start, or at the last restart. */
   readonly version: number;
-  /** 2, if preview 4 would misread the run. */
-  readonly format?: 2;
+  /** 2, if preview 4 would misread the run. 3, if it began or restarted with the edition, whose rules it keeps. */
+  readonly format?: 2 | 3;
   /** The time of the first fact. */
   readonly started: number;
   /** The account that has started the run. Preview 4 has not noted it. */
   readonly account?: string | undefined;
-  /** Set if the run began with the edition, so that it keeps this default on a node without the edition. */
-  readonly onFault?: "block" | undefined;
+  /** The digests of what has caused its start, and the starts of the runs that it has replaced. Newest first. */
+  readonly causes?: readonly string[] | undefined;
+  /** How often errors in its journal were taken back. A replay from before that is stale. @default {0} */
+  readonly rewrites?: number | undefined;
   /** How often the run has restarted. @default {0} */
   readonly restarts?: number | undefined;
   /** In a run that has restarted, the version at its start. A restore may take the run back there. */
@@ -127,8 +129,8 @@ export interface StoredHead {
   readonly revision: number;
 }
 
-/** Added to the stored version of a run in format 2. Preview 4 leaves the runs of a higher version to other nodes. */
-const FORMAT_2 = 1e15;
+/** Added to the stored version of a run. Earlier releases ignore `format`, but leave a higher version to other nodes. */
+const VERSION_OFFSETS = { 2: 1e15, 3: 2e15 } as const;
 /** After this many takeovers, the run may be what kills its nodes. A node works on only one such run at a time. */
 export const SUSPECT_TAKEOVERS = 3;
 /** After this many takeovers, the run is blocked until it is resumed. */
@@ -145,7 +147,7 @@ export function encodeHead(head: Head): Uint8Array {
 /** Reads what {@link encodeHead} has written. */
 export function decodeHead(value: Uint8Array): Head {
   const head = decode<Head>(value);
-  return head.format === undefined ? head : { ...head, version: head.version - FORMAT_2 };
+  return head.format === undefined ? head : { ...head, ...splitVersion(head.version) };
 }
 
 /** Returns the value of the keys that list a run as due, blocked or failed. */
@@ -156,11 +158,17 @@ export function indexValue(head: Head): Uint8Array {
 /** Returns the version of a run from its {@link indexValue}. */
 export function versionIn(value: Uint8Array): number {
   const stored = decode<number>(value);
-  return stored > FORMAT_2 ? stored - FORMAT_2 : stored;
+  return stored > VERSION_OFFSETS[2] ? splitVersion(stored).version : stored;
+}
+
+/** The stored version names the format, because an earlier release may write 2 into the field of a run in format 3. */
+function splitVersion(stored: number): Required<Pick<Head, "version" | "format">> {
+  const format = stored > VERSION_OFFSETS[3] ? 3 : 2;
+  return { version: stored - VERSION_OFFSETS[format], format };
 }
 
 function storedVersion({ version, format }: Head): number {
-  return format === undefined ? version : version + FORMAT_2;
+  return format === undefined ? version : version + VERSION_OFFSETS[format];
 }
 
 /** Whether a run has not begun since its start or its retry. Under a limit, only its gate may make it due. */

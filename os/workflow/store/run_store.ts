@@ -37,6 +37,14 @@ export interface Journal {
   readonly damage?: string;
 }
 
+/** The facts of one commit. */
+export interface Entry {
+  /** Its place in the journal. */
+  readonly index: number;
+  /** Oldest first. */
+  readonly facts: readonly Fact[];
+}
+
 /** Where a journal ended at some time. */
 export interface JournalEnd extends Pick<Journal, "entries" | "bytes" | "last"> {
   /** Number of the facts that count towards the limit of a journal. */
