@@ -18,6 +18,10 @@ const asks = (row, at) =>
 /** What the service of each row does. The name of a place has what differs there. */
 const EXPECTED = {
   blockOnFault: { without: "failed and refunded", with: "blocked and charged" },
+  deliberateErrors: { without: "failed and refunded", with: "blocked and charged" },
+  keysFromCause: { without: "has a key from the time of the start", with: "has the key of its cause" },
+  longRetention: { without: "keeps a run for 7 days", with: "keeps a run for 30 days" },
+  repeatedStart: { without: "does nothing", with: "fails with failed_precondition" },
   ownLane: { without: "writes to the common lane", with: "writes to its own lane" },
   durableQueue: {
     without: "handles events",

@@ -168,7 +168,7 @@ describe("without the edition", () => {
 
   test("the description has the rows that concern a class, and none whose option is written", async () => {
     const database = { name: "sql", open: () => new DatabaseSync(":memory:") };
-    const shopWith = ({ lane, onFault, durable }) => {
+    const shopWith = ({ lane, durable, ...ofWorkflow }) => {
       @Service("shop", { uses: [outbox(database, { lane })] })
       class Shop {
         @Method({ interceptors: [allow("*")] })
@@ -177,7 +177,7 @@ describe("without the edition", () => {
         @Method()
         async *count() {}
 
-        @Workflow({ onFault })
+        @Workflow(ofWorkflow)
         order() {}
 
         @Subscribe("placed", { queue: "mail", durable })
@@ -191,13 +191,17 @@ describe("without the edition", () => {
       'expiringStream: member "watch"',
       'durableQueue: subscription to "placed"',
       'blockOnFault: member "order"',
+      'deliberateErrors: member "order"',
+      'keysFromCause: member "order"',
+      'longRetention: member "order"',
+      'repeatedStart: member "order"',
       "ownLane: outbox",
       "scopedFirst: outbox",
     ]);
     await using written = process({ settings: { kv: "memory:", auth_expired_streams: "keep" } })
-      .handle(shopWith({ lane: "common", onFault: "fail", durable: false }));
+      .handle(shopWith({ lane: "common", onFault: "fail", retention: 5_000, reuseId: true, durable: false }));
     await written.start();
-    assert.deepEqual(await rowsOf(written), ["scopedFirst: outbox"]);
+    assert.deepEqual(await rowsOf(written), ['keysFromCause: member "order"', "scopedFirst: outbox"]);
   });
 });
 

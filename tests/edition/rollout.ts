@@ -91,8 +91,11 @@ async function rollOutAndBack(engine: Engine, earlier: string): Promise<void> {
   const home = { TMPDIR: path, XDG_STATE_HOME: path, XDG_RUNTIME_DIR: path };
   const programs: Spawned[] = [];
   const state = (): string => programs.map(({ stderr }) => stderr).join("\n");
-  const start = async (name: string, hasEdition: boolean): Promise<Spawned> => {
-    const cwd = hasEdition ? ROOT : earlier;
+  const start = async (
+    name: string,
+    hasEdition: boolean,
+    cwd = hasEdition ? ROOT : earlier,
+  ): Promise<Spawned> => {
     const own = { NODE: name, EDITION: hasEdition ? "2027" : "", MUON_SERVER_ADDRESS: "127.0.0.1:0" };
     const env = { ...home, ...variables, ...own, MUON_REGISTRY_ADDRESS: registryAddress };
     const node = stack.use(spawnOn(currentRuntime(), join(cwd, SHOP), { cwd, env }));
@@ -147,6 +150,11 @@ async function rollOutAndBack(engine: Engine, earlier: string): Promise<void> {
     assert.notEqual(await stateOf(workflow, blocked), "failed");
   }));
   await replaceAll("after", false);
+  if (earlier !== ROOT) {
+    // The nodes of a release leave the runs of the edition alone.
+    for (const { workflow, blocked } of FAULTY) assert.equal(await stateOf(workflow, blocked), "blocked");
+    nodes.push(await start("after-3", false, ROOT));
+  }
   for (const { workflow, blocked } of FAULTY) {
     // After a minute, muon tries a blocked run again by itself, so it may have ended.
     await until(async () => {

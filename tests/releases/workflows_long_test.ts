@@ -1,4 +1,4 @@
-/** A node of preview 4 beside a current node whose runs restart, have children, belong to accounts or are retried. */
+/** Nodes of earlier releases beside a current node whose runs have a later format. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";
@@ -19,10 +19,10 @@ const LOOKS = 2_500;
 const as = (account) => ({ metadata: { "muon-account": account } });
 
 /** Starts a node with the workflows `order` and `pack`. All have version 1. */
-async function node(folder, store, { order, pack = () => {}, options = {}, packOptions = {} }) {
+async function node(folder, store, { order, pack = () => {}, options = {}, packOptions = {}, edition }) {
   const muon = await releaseIn(folder);
   const signals = { go: z.number() };
-  @muon.Service("shop")
+  @muon.Service("shop", edition && { edition })
   class Shop {
     @muon.Workflow({ signals, ...options })
     order(input, flow) {
@@ -168,5 +168,94 @@ describe("a node of eefecb9", { skip: old.skip }, () => {
     await using released = await node(old.folder, "block", { order });
     await released.run("1").resume();
     assert.equal(await released.run("1").result(), "sent");
+  });
+});
+
+const last = release("793fbd99");
+
+describe("beside a node with the edition, a node of 793fbd99", { skip: old.skip || last.skip }, () => {
+  const refusal = ({ MuonError }) =>
+    new MuonError("permission_denied", "The login is refused", { id: "muon.postgres" });
+
+  /** Charges, waits for a signal, and ships unless the signal is 0. A child charges, too. */
+  function shopOf(name, effects, edition?) {
+    const charge = (flow) =>
+      flow.step("charge", (_, { key }) => void effects.push([name, "charge", key]), {
+        undo: (_, _output, { stepKey }) => void effects.push([name, "refund", stepKey]),
+      });
+    const order = async (_, flow, muon) => {
+      await charge(flow);
+      const { data } = await flow.wait("next", "go");
+      await flow.step("ship", () => data === 0 ? Promise.reject(refusal(muon)) : undefined);
+      if (data === 404) throw new muon.MuonError("not_found", "There is no such street");
+      return data;
+    };
+    return { order, options: { onFault: "block" }, edition };
+  }
+
+  test("stores signals and cancels for the runs of the edition, and neither works on them nor undoes them", async () => {
+    using _ = keepAlive();
+    const effects = [];
+    const ids = ["ships", "refused", "canceled"];
+    {
+      await using current = await node(ROOT, "edition", shopOf("new", effects, 2027));
+      for (const id of ids) await current.run(id).start().then(() => reaches(current.run(id), "waiting"));
+    }
+    await using released = await node(last.folder, "edition", shopOf("old", effects));
+    await released.run("ships").start();
+    await released.run("ships").send("go", 7);
+    await released.run("refused").send("go", 0);
+    await released.run("canceled").cancel();
+    await sleep(LOOKS);
+    assert.equal(effects.length, 3);
+    await using _current = await node(ROOT, "edition", shopOf("new", effects, 2027));
+    assert.equal(await released.run("ships").result(), 7);
+    await reaches(released.run("refused"), "blocked");
+    await reaches(released.run("canceled"), "canceled");
+    assert.deepEqual(effects.slice(3), [["new", "refund", effects[2][2]]]);
+  });
+
+  test("does not take a run of the edition for its own after it has retried that run under a limit", async () => {
+    using _ = keepAlive();
+    const seen = [];
+    const code = (name, edition?) => ({
+      edition,
+      options: { limit: { runs: 1 } },
+      order: (_, flow, { MuonError }) =>
+        flow.step(
+          "ship",
+          () => seen.push(name) === 1 ? Promise.reject(new MuonError("not_found", "No")) : name,
+        ),
+    });
+    {
+      await using current = await node(ROOT, "retried-edition", code("new", 2027));
+      await current.run("1").start().then(() => reaches(current.run("1"), "failed"));
+    }
+    await using released = await node(last.folder, "retried-edition", code("old"));
+    await released.run("1").retry();
+    await sleep(LOOKS);
+    await using current = await node(ROOT, "retried-edition", code("new", 2027));
+    assert.equal(await current.run("1").result(), "new");
+    assert.deepEqual([seen, (await current.run("1").status()).version], [["new", "new"], 1]);
+  });
+
+  test("leaves unfinished runs that end with the same results and keys on the other node", async () => {
+    using _ = keepAlive();
+    const effects = [];
+    const signals = [7, 0, 404];
+    {
+      await using released = await node(last.folder, "unfinished", shopOf("old", effects));
+      for (const data of signals) {
+        await released.run(`${data}`).start().then(() => reaches(released.run(`${data}`), "waiting"));
+      }
+    }
+    await using current = await node(ROOT, "unfinished", shopOf("new", effects, 2027));
+    const results = [];
+    for (const data of signals) {
+      await current.run(`${data}`).send("go", data);
+      results.push(await statusOf(current.run(`${data}`).result()));
+    }
+    assert.deepEqual(results, ["ok", "permission_denied", "not_found"]);
+    assert.deepEqual(effects.slice(3), effects.slice(1, 3).map(([, , key]) => ["new", "refund", key]));
   });
 });

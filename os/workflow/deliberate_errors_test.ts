@@ -1,0 +1,396 @@
+/** With the edition, only a deliberate error undoes a run. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { z } from "zod";
+import { declared, Method, MuonError, Service } from "../../mod.ts";
+import { DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
+import { allow, once, table } from "../mod.ts";
+
+const HOUR = 60 * MINUTE;
+const EDITION = { service: { edition: 2027 } };
+const errors = { SoldOut: { status: "resource_exhausted" } };
+const users = table("users", z.object({ mail: z.string() }), { unique: ["mail"] });
+
+function fail(status, options?) {
+  throw new MuonError(status, `it is ${status}`, options);
+}
+
+/** As an engine whose server refuses the user. */
+const refusedLogin = () => fail("permission_denied", { id: "muon.postgres" });
+
+async function takeMailTwice(ctx) {
+  await ctx.use(users).set("ada", { mail: "a@example.com" });
+  await ctx.use(users).set("bob", { mail: "a@example.com" });
+}
+
+/** A world whose workflow charges, and then runs `rest`. `effects` has the charges, refunds and bookings. */
+async function shop(rest, { options = {}, process = EDITION, polls = false } = {}) {
+  const world = new WorkflowWorld({ polls });
+  const effects = [];
+  const interceptors = [once({ by: () => "all" })];
+  @Service("shipping")
+  class Shipping {
+    @Method()
+    refuses() {
+      fail("not_found");
+    }
+
+    @Method({ interceptors: [allow("admin")] })
+    guarded() {}
+
+    @Method()
+    stores(_, ctx) {
+      return takeMailTwice(ctx);
+    }
+
+    @Method({ interceptors })
+    async book(how, ctx) {
+      effects.push("booked");
+      if (how === "refuses") fail("not_found");
+      if (how === "stores") await takeMailTwice(ctx);
+      if (how === "calls") await ctx.client("shipping").refuses();
+      throw new Error("The database has closed the connection");
+    }
+
+    @Method()
+    booksInside(key, ctx) {
+      return ctx.client("shipping").book("throws", { idempotencyKey: key });
+    }
+  }
+  await world.serve((one) => one.handle(Shipping));
+  const deploy = (rest, how = process) =>
+    world.node(
+      async (_, flow) => {
+        await flow.step("charge", () => void effects.push("charge"), {
+          undo: () => void effects.push("refund"),
+        });
+        return await rest(flow);
+      },
+      { errors, ...options },
+      how,
+    );
+  const node = await deploy(rest);
+  await node.run().start();
+  return Object.assign(world, { effects, deploy, first: node, run: node.run() });
+}
+
+const stepWith = (work, options?) => (flow) => flow.step("ship", work, options);
+
+describe("a deliberate error fails the run:", () => {
+  const cases = {
+    "a MuonError of the method": () => fail("not_found"),
+    "a MuonError of a step": stepWith(() => fail("aborted")),
+    "a MuonError of a called service": stepWith((ctx) => ctx.client("shipping").refuses()),
+    "a MuonError behind once": stepWith((ctx, { key }) =>
+      ctx.client("shipping").book("refuses", { idempotencyKey: key })
+    ),
+    "a declared error with a status that muon would retry": stepWith(() => {
+      throw declared(errors, "SoldOut");
+    }),
+    "the method's own error in place of a fault": (flow) =>
+      stepWith(refusedLogin)(flow).catch(() => fail("failed_precondition")),
+    "the errors of all steps of Promise.any": (flow) =>
+      Promise.any(["a", "b"].map((name) => flow.step(name, () => fail("not_found")))),
+  };
+  for (const [what, rest] of Object.entries(cases)) {
+    test(what, async () => {
+      await using world = await shop(rest);
+      assert.deepEqual([await world.state(world.run, MINUTE), world.effects.at(-1)], ["failed", "refund"]);
+    });
+  }
+});
+
+describe("any other error blocks the run, and fails it without the edition:", () => {
+  const cases = {
+    "a refused login": stepWith(refusedLogin),
+    "an error of a table": stepWith(takeMailTwice),
+    "the same in a called service": stepWith((ctx) => ctx.client("shipping").stores()),
+    "a guard's refusal": stepWith((ctx) => ctx.client("shipping").guarded(), { retry: { attempts: 1 } }),
+    "an unknown method": stepWith((ctx) => ctx.client("shipping").missing(), { retry: { attempts: 1 } }),
+    "a misspelt field": stepWith((ctx) => ctx.client("shop").orderStatus({ di: "1" }), {
+      retry: { attempts: 1 },
+    }),
+    "a typo in a step with its own attempts": stepWith(() => undefined.mail, { retry: { attempts: 3 } }),
+    "a MuonError with a status that muon retries": () => fail("unavailable"),
+    "a fault among the errors of Promise.any": (flow) =>
+      Promise.any([flow.step("a", () => fail("not_found")), flow.step("b", refusedLogin)]),
+    "a child whose id is taken": (flow) => flow.call("again", "order", undefined, { id: "1" }),
+  };
+  for (const [what, rest] of Object.entries(cases)) {
+    test(what, async () => {
+      for (const options of [{}, { onFault: "block" }]) {
+        await using world = await shop(rest, { options });
+        assert.deepEqual([await world.state(world.run, 3 * HOUR), world.effects], ["blocked", ["charge"]]);
+        await world.run.cancel();
+        assert.deepEqual([await world.state(world.run), world.effects], ["canceled", ["charge", "refund"]]);
+      }
+      for (const how of [{ options: { onFault: "block" }, process: {} }, { options: { onFault: "fail" } }]) {
+        await using world = await shop(rest, how);
+        assert.deepEqual([await world.state(world.run, HOUR), world.effects], ["failed", [
+          "charge",
+          "refund",
+        ]]);
+      }
+    });
+  }
+});
+
+test("the method can still catch a fault", async () => {
+  await using world = await shop((flow) => stepWith(refusedLogin)(flow).catch(({ status }) => status));
+  assert.equal(await world.until(world.run.result()), "permission_denied");
+});
+
+test("the step runs again by itself, with its key and ever longer pauses, and the journal does not fill up", async () => {
+  const attempts = [];
+  let isRefused = true;
+  await using world = await shop(
+    stepWith((_, attempt) => attempts.push(attempt) && isRefused && refusedLogin()),
+  );
+  const { state, open, reason } = await world.status(world.run, 8 * MINUTE);
+  assert.deepEqual([state, open.map(({ name }) => name)], ["blocked", ["ship"]]);
+  assert.match(reason, /^An attempt of the step "ship" has failed: \[permission_denied\]/);
+  assert.deepEqual(attempts.map(({ attempt }) => attempt), [1, 2, 3, 4]);
+  assert.deepEqual(world.facts().map(({ kind }) => kind), [
+    "start",
+    "ok",
+    "retry",
+    "retry",
+    "retry",
+    "retry",
+  ]);
+  isRefused = false;
+  assert.deepEqual([await world.state(world.run, HOUR), world.effects], ["done", ["charge"]]);
+  assert.equal(new Set(attempts.map(({ key }) => key)).size, 1);
+  assert.equal(world.logged(/run blocked/).length, 4);
+});
+
+test("a step gets more than its own attempts only from resume", async () => {
+  for (const work of [() => undefined.mail, refusedLogin]) {
+    let attempts = 0;
+    await using world = await shop(stepWith(() => ++attempts && work(), { retry: { attempts: 3 } }));
+    const { state, reason } = await world.status(world.run, 2 * DAY);
+    assert.deepEqual([state, attempts], ["blocked", 3]);
+    assert.match(reason, /^Only resume repeats the step "ship": /);
+    await world.run.resume();
+    assert.deepEqual([await world.state(world.run, 2 * DAY), attempts], ["blocked", 4]);
+    await world.first.stop();
+    const { run } = await world.deploy(stepWith(() => "shipped", { retry: { attempts: 3 } }));
+    await run().resume();
+    assert.deepEqual([await world.until(run().result()), world.effects], ["shipped", ["charge"]]);
+  }
+});
+
+describe("a call that may have taken effect is not repeated when once has forgotten its key:", () => {
+  const book = (how) => (ctx, { key }) => ctx.client("shipping").book(how, { idempotencyKey: key });
+  const cases = {
+    "the handler has thrown a plain error": stepWith(book("throws")),
+    "a table has refused the handler": stepWith(book("stores")),
+    "a call of the handler has failed": stepWith(book("calls")),
+    "the call is made by a called service": stepWith((ctx, { key }) =>
+      ctx.client("shipping").booksInside(key)
+    ),
+    "another step has failed first": (flow) =>
+      Promise.all([flow.step("a", refusedLogin), stepWith(book("calls"))(flow)]),
+    "another step fails at the same time": (flow) =>
+      Promise.all([flow.step("a", refusedLogin), stepWith(book("stores"))(flow)]),
+  };
+  for (const [what, rest] of Object.entries(cases)) {
+    test(what, async () => {
+      await using world = await shop(rest);
+      const { state, reason } = await world.status(world.run, 3 * DAY);
+      assert.deepEqual([state, world.effects], ["blocked", ["charge", "booked"]]);
+      if (what !== "another step has failed first") {
+        assert.match(reason, /^Only resume repeats the step "ship"/);
+      }
+    });
+  }
+});
+
+describe("steps that fail side by side", () => {
+  const NAMES = Array.from({ length: 150 }, (_, index) => `ship ${index}`);
+
+  /** Each step fails in a commit of its own. */
+  async function failingShop(workOf = () => refusedLogin) {
+    const state = { isFixed: false, attempts: 0 };
+    const world = await shop((flow) =>
+      Promise.all(NAMES.map((name, index) =>
+        flow.step(name, async () => {
+          state.attempts++;
+          await Promise.resolve();
+          await world.sleep(index + 1);
+          if (!state.isFixed) workOf(index)();
+        })
+      ))
+    );
+    return Object.assign(world, { steps: state });
+  }
+
+  test("all run again at one resume", async () => {
+    await using world = await failingShop();
+    assert.equal(await world.state(world.run, 1_000), "blocked");
+    world.steps.isFixed = true;
+    await world.run.resume();
+    assert.deepEqual([await world.state(world.run, 1_000), world.steps.attempts], ["done", 300]);
+  });
+
+  test("still wait for resume if the node dies while it takes their errors back", async () => {
+    const unknown = () => fail("aborted", { id: "muon.once" });
+    await using world = await failingShop((index) => index === 3 ? unknown : refusedLogin);
+    let rewrites = 0;
+    world.first.around = (perform, { steps = [] }) => {
+      const isRewrite = steps.some(({ key, value, revision }) =>
+        key.includes("/log/") && value && revision !== 0
+      );
+      if (isRewrite && ++rewrites === 100) world.first.cut();
+      return perform();
+    };
+    await world.clock.advance(1_000);
+    assert.equal(rewrites, 100);
+    await world.deploy((flow) =>
+      Promise.all(NAMES.map((name) => flow.step(name, () => world.steps.attempts++)))
+    );
+    await world.clock.advance(2 * MINUTE);
+    assert.deepEqual([world.head().state, world.head().due, world.steps.attempts], [
+      "blocked",
+      undefined,
+      150,
+    ]);
+  });
+});
+
+test("a step runs again although other tasks have ended between its error and the throw", async () => {
+  let isRefused = true;
+  await using world = await shop(async (flow) => {
+    const shipping = stepWith(() => isRefused && refusedLogin())(flow);
+    await flow.sleep("a while", 1_000);
+    await shipping;
+  });
+  assert.equal(await world.state(world.run, 2_000), "blocked");
+  isRefused = false;
+  assert.equal(await world.state(world.run, MINUTE), "done");
+});
+
+test("a node does not continue a replay that has an error which another node has taken back", async () => {
+  let isRefused = true;
+  const rest = async (flow) => {
+    const shipping = stepWith(() => isRefused && refusedLogin())(flow);
+    for (let index = 0; index < 70; index++) await flow.step(`item ${index}`, () => {});
+    await flow.sleep("a while", 1_000);
+    await shipping;
+  };
+  await using world = await shop(rest, { polls: true });
+  assert.equal(await world.state(world.run, 100), "waiting");
+  world.first.cut();
+  const other = await world.deploy(rest);
+  assert.equal(await world.state(other.run(), 5_000), "blocked");
+  await other.stop();
+  isRefused = false;
+  world.first.around = (perform) => perform();
+  await world.run.resume();
+  assert.equal(await world.state(world.run, 5_000), "done");
+});
+
+test("a step does not run again if the method has reacted to its error, and new code can handle that error", async () => {
+  let attempts = 0;
+  const reacting = (afterwards) => async (flow) => {
+    try {
+      await flow.step("ship", () => ++attempts && refusedLogin());
+    } catch (error) {
+      await flow.step("tell the customer", () => {});
+      return afterwards(error);
+    }
+  };
+  await using world = await shop(reacting((error) => Promise.reject(error)));
+  const { state, reason } = await world.status(world.run, DAY);
+  assert.deepEqual([state, attempts], ["blocked", 1]);
+  assert.match(reason, /^The method has gone on after the error of the step "ship"/);
+  await world.first.stop();
+  const { run } = await world.deploy(reacting(() => "told"));
+  assert.deepEqual([await world.state(run(), HOUR), attempts, world.effects], ["done", 1, ["charge"]]);
+});
+
+describe("a parent", () => {
+  const withChild = (work, options = {}) =>
+    shop((flow) => flow.call("parcel", "pack", undefined, { id: "parcel" }), {
+      options: { pack: { method: (_, flow) => flow.step("wrap", work), options } },
+    });
+
+  test("fails with the deliberate error of its child, also with that of a call", async () => {
+    for (const work of [() => fail("not_found"), (ctx) => ctx.client("shipping").refuses()]) {
+      await using world = await withChild(work);
+      assert.deepEqual([await world.state(world.run, MINUTE), world.effects], ["failed", [
+        "charge",
+        "refund",
+      ]]);
+    }
+  });
+
+  test("waits for a child that a fault has blocked", async () => {
+    await using world = await withChild(refusedLogin);
+    assert.deepEqual([await world.state(world.run, HOUR), world.head("parcel", "pack").state], [
+      "waiting",
+      "blocked",
+    ]);
+  });
+
+  test("is blocked by a child that a fault has failed, and does not start that child again", async () => {
+    for (const work of [refusedLogin, (ctx) => ctx.client("shipping").stores()]) {
+      let attempts = 0;
+      await using world = await withChild((ctx) => ++attempts && work(ctx), {
+        onFault: "fail",
+        retention: 5_000,
+      });
+      const { state, reason } = await world.status(world.run, DAY);
+      assert.deepEqual([state, attempts, world.effects], ["blocked", 1, ["charge"]]);
+      assert.match(reason, /^The method has not caught the error of the call "parcel"/);
+    }
+  });
+});
+
+describe("a run keeps the rules that it began with", () => {
+  const late = async (flow) => {
+    await flow.sleep("a while", MINUTE);
+    await stepWith(refusedLogin)(flow);
+  };
+
+  test("if the edition comes or goes", async () => {
+    for (const [before, after, state] of [[{}, EDITION, "failed"], [EDITION, {}, "blocked"]]) {
+      await using world = await shop(late, { process: before });
+      await world.first.stop();
+      const { run } = await world.deploy(late, after);
+      assert.equal(await world.state(run(), HOUR), state);
+    }
+  });
+
+  test("and passes them to its children, and to its next round", async () => {
+    const options = { pack: { method: (_, flow) => late(flow) } };
+    for (
+      const next of [
+        (flow) => flow.call("parcel", "pack", undefined, { id: "parcel" }),
+        (flow) => flow.restart(),
+      ]
+    ) {
+      const rest = async (flow) => {
+        await flow.sleep("first", MINUTE);
+        return next(flow);
+      };
+      await using world = await shop(rest, { options });
+      await world.first.stop();
+      await world.deploy(rest, {});
+      await world.clock.advance(1.5 * MINUTE);
+      assert.equal((world.head("parcel", "pack") ?? world.head()).format, 3);
+      assert.equal(world.head().format, 3);
+    }
+  });
+
+  test("until it restarts on a node with the edition", async () => {
+    const rest = (flow) => flow.sleep("round", MINUTE).then(() => flow.restart());
+    await using world = await shop(rest, { process: {} });
+    await world.clock.advance(1.5 * MINUTE);
+    assert.equal(world.head().format, 2);
+    await world.first.stop();
+    await world.deploy(rest, EDITION);
+    await world.clock.advance(MINUTE);
+    assert.deepEqual([world.head().format, world.head().version], [3, 1]);
+  });
+});
