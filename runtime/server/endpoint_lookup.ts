@@ -9,6 +9,7 @@ import { CBOR, joinMarshals, type Marshal, PACKED_CBOR_FOR_JSON, PROTOBUF, typeO
 import type { Codecs } from "../codec/codecs.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
+import { ownError } from "../model/own_errors.ts";
 import { needsNativeTypes, withNativeTypes } from "../model/schema/json_input.ts";
 import { Shape } from "../model/schema/json_shape.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
@@ -214,7 +215,7 @@ export class EndpointLookup {
       );
     }
     const names = [...known.keys()].filter((name) => !isDebug(name));
-    return new MuonError(
+    return ownError(
       "unimplemented",
       `Service "${service}" has no endpoint "${endpoint}"; it has ${names.join(", ") || "none"}` +
         (didYouMean(endpoint, names) ||
