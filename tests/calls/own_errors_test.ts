@@ -87,8 +87,12 @@ for (const transport of ["memory", "ws", "http", "mucp", "grpc"]) {
 
 test("the error with which a server of another framework responds is not muon's own", async () => {
   const servers = {
-    grpc: createHttp2Server((_, response) =>
-      response.writeHead(200, { "content-type": "application/grpc", "grpc-status": "5" }).end()
+    grpc: createHttp2Server().on(
+      "stream",
+      (stream) =>
+        stream.resume().respond({ "content-type": "application/grpc", "grpc-status": "5" }, {
+          endStream: true,
+        }),
     ),
     http: createServer((_, response) =>
       response.writeHead(404, { "content-type": "application/json" }).end('{"code":"not_found"}')
