@@ -30,7 +30,8 @@ const customer = allow("customer");
 export class Billing {
   @Method({ input: Start, http: "POST /subscription", idempotent: true, interceptors: [customer] })
   async start(input: Input<typeof Start>, ctx: Context): Promise<void> {
-    await runOf(ctx).start(input);
+    // If a restore loses the run, a second start gives its charges the same keys.
+    await runOf(ctx).start(input, { idempotencyKey: "the only subscription" });
   }
 
   @Method({ http: "DELETE /subscription", interceptors: [customer] })

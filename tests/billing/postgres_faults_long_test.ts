@@ -1,7 +1,8 @@
-/** `examples/billing` as processes on PostgreSQL, through crashes, an outage of the database and a deploy. */
+/** `examples/billing` as processes on PostgreSQL, through crashes, outages, a deploy, a refused login and a restore. */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
+import { randomUUID } from "node:crypto";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -63,7 +64,8 @@ function secondVersion(code: string): string {
   ).replace("cents: PLAN.cents", "cents");
 }
 
-async function subscribe(site: string, mail: string): Promise<void> {
+/** @param door `/accounts` signs up, and `/session` logs in. */
+async function subscribe(site: string, mail: string, door = "/accounts"): Promise<void> {
   async function post(path: string, body: object, headers: object = {}): Promise<Headers> {
     const response = await fetch(site + path, {
       method: "POST",
@@ -73,7 +75,7 @@ async function subscribe(site: string, mail: string): Promise<void> {
     assert.ok(response.ok, await response.text());
     return response.headers;
   }
-  const cookie = (await post("/accounts", { mail, password: "12345678" })).get("set-cookie")!;
+  const cookie = (await post(door, { mail, password: "12345678" })).get("set-cookie")!;
   await post("/subscription", { card: "good" }, { authorization: `Bearer ${cookie.split(/[=;]/)[1]}` });
 }
 
@@ -157,6 +159,102 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   assert.ok(count("repeats") > 0, "a fault came between a charge and its record");
 }
 
+/** Starts subscriptions for events. While `hold` has a row, it fails afterwards, and each event becomes a dead letter. */
+const MAIN_WITH_IMPORTS = `
+import { Service, Subscribe } from "@muon/muon";
+import { workflows } from "@muon/muon/os";
+import { createApp } from "./app.ts";
+import { db } from "./shared.ts";
+
+@Service("imports", { edition: 2027, uses: [db] })
+class Imports {
+  @Subscribe("customer.imported", { queue: "imports", retry: { attempts: 1 } })
+  async imported(account, ctx) {
+    await workflows(ctx, "billing").subscription(account).start({ card: "good" });
+    if ((await ctx.use(db).execute("SELECT FROM hold")).length > 0) throw new Error("The import is not confirmed");
+  }
+}
+await createApp().handle(Imports).run();
+`;
+
+/** The example has no undos, so it could not show that a run fails. */
+function withRefunds(code: string): string {
+  const undo = 'undo: (ctx) => ctx.use(db).execute("INSERT INTO refunds DEFAULT VALUES")';
+  const changed = code.replace(/(return error === undefined;\s+}), PATIENT/, `$1, { ...PATIENT, ${undo} }`);
+  assert.notEqual(changed, code);
+  return changed;
+}
+
+/** Asserts that nobody is charged twice or refunded, whether a run is restored or is started again. */
+async function recoverYear(): Promise<void> {
+  await using project = await billingProject({ day: 150 });
+  const { database: { primary }, folder, muon } = project;
+  const count = (rows: string): number => Number(psql(primary, `SELECT count(*) FROM ${rows}`));
+  const edit = async (file: string, change: (code: string) => string): Promise<void> =>
+    await writeFile(join(folder, file), change(await readFile(join(folder, file), "utf8")));
+  psql(primary, "CREATE TABLE hold AS SELECT 1", "CREATE TABLE refunds ()", ...SLOW_CHARGES);
+  await edit("billing.ts", withRefunds);
+  await edit("main.ts", () => MAIN_WITH_IMPORTS);
+  let nodes: Spawned[] = [];
+  async function restart(meanwhile: () => Promise<unknown>): Promise<void> {
+    await Promise.all(nodes.map((node) => node.stop()));
+    await meanwhile();
+    nodes = await Promise.all([project.startNode("node"), project.startNode("bun")]);
+  }
+  const waitFor = (what: string, isReached: () => boolean | Promise<boolean>): Promise<boolean> =>
+    until(isReached, { what, state: () => nodes.map(({ stderr }) => stderr).join("\n"), limit: 180_000 });
+  const charged = (period: number, customers: number): Promise<boolean> =>
+    waitFor(`period ${period}`, () => count(`charges WHERE invoice LIKE '%/${period}'`) >= customers);
+  const runs = async (): Promise<Record<string, number>> => JSON.parse(await muon("workflows", "--json"))[0];
+  await restart(async () => {});
+  const site = await project.startSite();
+
+  // The backup has the run of the first customer, and lacks the other two.
+  await subscribe(site, "early@example.com");
+  await charged(1, 1);
+  await muon("store", "backup", "runs.jsonl", "--buckets", "muon.flow");
+  await subscribe(site, "late@example.com");
+  const imported = randomUUID();
+  psql(
+    primary,
+    `INSERT INTO accounts (id, mail, salt, hash) VALUES ('${imported}', 'imported@example.com', '', '')`,
+  );
+  await muon("publish", "customer.imported", JSON.stringify(imported));
+  await charged(1, 3);
+
+  await restart(() => edit("app.ts", (code) => code.replace('["internal"]', '["revoked"]')));
+  await waitFor("the refused login", async () => (await runs()).blocked === 3);
+  await restart(() => edit("app.ts", (code) => code.replace('["revoked"]', '["internal"]')));
+  const before = count("charges");
+  await muon("workflows", "resume", "billing", "subscription", "--state", "blocked", "--yes");
+  await waitFor("further charges", () => count("charges") >= before + 3);
+
+  await restart(() => muon("store", "restore", "runs.jsonl", "--buckets", "muon.flow", "--replace"));
+  psql(primary, "DELETE FROM hold");
+  await muon("events", "--again", "all");
+  await subscribe(site, "late@example.com", "/session");
+
+  await waitFor("the end", () => count("mails WHERE subject = 'ended'") >= 3);
+  await waitFor("all mails", () => count("mails") >= 3 * CHANGES);
+  assert.deepEqual({
+    charges: count("charges"),
+    invoices: count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
+    repeatedFor: count(
+      "(SELECT DISTINCT split_part(invoice, '/', 1) FROM repeats JOIN charges USING (key)) AS accounts",
+    ),
+    refunds: count("refunds"),
+    mails: count("mails"),
+    failed: (await runs()).failed,
+  }, {
+    charges: 3 * PERIODS,
+    invoices: 3 * PERIODS,
+    repeatedFor: 3,
+    refunds: 0,
+    mails: 3 * CHANGES,
+    failed: 0,
+  });
+}
+
 const timeout = 600_000;
 const skip = without("postgres");
 
@@ -177,6 +275,11 @@ test(
   { skip, timeout },
   () => runYear({ startDatabase: withStandby, day: 300 }),
 );
+
+test("nobody is charged twice or refunded after a refused login, a restore and a late dead letter", {
+  skip,
+  timeout,
+}, recoverYear);
 
 for (const old of releasesSince("eefecb9").map(release)) {
   test(`the same holds with nodes of ${old.commit} among the current ones`, {

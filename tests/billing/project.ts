@@ -23,6 +23,8 @@ export interface BillingProject extends AsyncDisposable {
   readonly database: Database;
   /** Runs a program to its end, asserts that it succeeds, and returns its output. */
   run(command: readonly string[]): Promise<string>;
+  /** Runs the command `muon` in the same way. */
+  muon(...args: readonly string[]): Promise<string>;
   /** Starts the `main.ts` of a folder. The name of the folder is the `application_name` of its connections. */
   startNode(runtime?: "bun" | "node", folder?: string): Promise<Spawned>;
   /** Does what the script `site` does, and returns the URL of the page. */
@@ -89,6 +91,7 @@ export async function billingProject(
     releaseFolder,
     database,
     run,
+    muon: (...args) => run([binaryOf("node"), join(muon, "dist/bin/muon.mjs"), ...args]),
     async startNode(runtime = "node", cwd = folder) {
       const node = spawn([...runtime === "node" ? TSX : [binaryOf(runtime)], "main.ts"], cwd);
       await node.ready(/started/);
