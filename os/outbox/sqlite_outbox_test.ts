@@ -364,3 +364,24 @@ test("a clean-up that fails is logged, and delays no event", async () => {
     0,
   ]);
 });
+
+test("the readiness check leaves an open transaction of the program alone", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  await world.clock.advance(0);
+  world.sql.exec("BEGIN");
+  await world.events.ready(shop.mesh.use(world.events));
+  world.sql.exec("COMMIT");
+});
+
+test("the count has the oldest lane first, and takes a mark that only resembles a lane for a refusal", async () => {
+  await using world = await start(inSqlite);
+  const shop = await world.process("a");
+  await world.clock.advance(0);
+  const insert = world.sql.prepare(
+    "INSERT INTO muon_outbox (id, topic, header, body, refused) VALUES (1, 1, 1, 1, ?)",
+  );
+  for (const mark of ["waits for z", "waits for an operator", "waits for b", "waits for "]) insert.run(mark);
+  const { lanes, refused } = await shop.state();
+  assert.deepEqual([lanes.map(({ broker }) => broker), refused], [["z", "b"], 2]);
+});
