@@ -161,7 +161,7 @@ test("the step runs again by itself, with its key and ever longer pauses, and th
   isRefused = false;
   assert.deepEqual([await world.state(world.run, HOUR), world.effects], ["done", ["charge"]]);
   assert.equal(new Set(attempts.map(({ key }) => key)).size, 1);
-  assert.equal(world.logged(/run blocked/).length, 4);
+  assert.deepEqual([world.logged(/run blocked/).length, world.head().rewrites], [4, 4]);
 });
 
 test("a step gets more than its own attempts only from resume", async () => {
@@ -345,6 +345,32 @@ describe("a parent", () => {
       assert.match(reason, /^The method has not caught the error of the call "parcel"/);
     }
   });
+});
+
+test("a child that has failed is not started again together with a step", async () => {
+  let attempts = 0;
+  const pack = {
+    method: (_, flow) => flow.step("wrap", () => ++attempts && refusedLogin()),
+    options: { onFault: "fail", retention: 5_000 },
+  };
+  await using world = await shop(async (flow) => {
+    const shipping = stepWith(refusedLogin)(flow);
+    await Promise.any([shipping, flow.call("parcel", "pack")]);
+  }, { options: { pack } });
+  assert.deepEqual([await world.state(world.run, HOUR), attempts], ["blocked", 1]);
+  assert.deepEqual(world.facts().filter(({ kind }) => kind === "error").map(({ name }) => name), ["parcel"]);
+});
+
+test("an error that the method has created blocks the run also beside the error of a step", async () => {
+  await using world = await shop((flow) =>
+    Promise.any([stepWith(refusedLogin)(flow), Promise.reject(new MuonError("internal", "No"))])
+  );
+  assert.match((await world.status(world.run, MINUTE)).reason, /^An attempt of the step "ship"/);
+  await using alone = await shop(() => fail("internal"));
+  assert.match(
+    (await alone.status(alone.run)).reason,
+    /^The method has thrown an error that is not deliberate: \[internal/,
+  );
 });
 
 describe("a run keeps the rules that it began with", () => {
