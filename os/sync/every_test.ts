@@ -93,8 +93,11 @@ function deployments() {
       return service;
     },
     /** Wakes the job as the edge does. `called` is the hour for which `Deno.cron` calls. */
-    async wake(when: string, called?: number) {
+    async wake(when: string, called?: number, afterEachUse = async () => {}) {
       await using mesh = await connect({ ...inMemory(), system });
+      const { store } = mesh.use(lockStore);
+      const use = store.use.bind(store);
+      store.use = (...args) => use(...args).finally(afterEachUse);
       const schedule = mesh.use(definitionOf(classOf(when)).jobs![0]!.scheduler);
       if (called !== undefined) await schedule.since("shop/report", START + called * HOUR - 1);
       const run = (tick: Tick) => (note(tick), Promise.resolve("ok"));
@@ -165,6 +168,18 @@ describe("a changed schedule", () => {
       await until(start + 1);
       assert.deepEqual(runs, expected);
     }
+  });
+
+  test("is noted once, and never over a run that another node has just recorded", async () => {
+    const { wake, until, stored, storeOldRun } = deployments();
+    await storeOldRun(3);
+    await until(3.5);
+    let uses = 0;
+    await wake("0 4 * * *");
+    await wake("0 4 * * *", undefined, async () => void uses++);
+    assert.equal(uses, 1);
+    await wake("0 5 * * *", undefined, async () => void (++uses === 2 && await storeOldRun(3.5)));
+    assert.equal((await stored()).began, START + 3.5 * HOUR);
   });
 
   test("on the edge, begins when it is first seen, or with the time for which the platform calls", async () => {
