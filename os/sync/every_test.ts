@@ -172,14 +172,15 @@ describe("a changed schedule", () => {
 
   test("is noted once, and never over a run that another node has just recorded", async () => {
     const { wake, until, stored, storeOldRun } = deployments();
-    await storeOldRun(3);
+    await wake("0 3 * * *");
     await until(3.5);
+    await wake("0 3 * * *");
     let uses = 0;
     await wake("0 4 * * *");
     await wake("0 4 * * *", undefined, async () => void uses++);
     assert.equal(uses, 1);
-    await wake("0 5 * * *", undefined, async () => void (++uses === 2 && await storeOldRun(3.5)));
-    assert.equal((await stored()).began, START + 3.5 * HOUR);
+    await wake("0 5 * * *", undefined, async () => void (++uses === 2 && await storeOldRun(3.6)));
+    assert.equal((await stored()).began, START + 3.6 * HOUR);
   });
 
   test("on the edge, begins when it is first seen, or with the time for which the platform calls", async () => {

@@ -97,7 +97,7 @@ test("muon doctor and muon workflows name the due runs of a renamed workflow or 
   const expected = /! no node has the code for 2 due runs of shop order; .*\n.*name: "order"/;
   for (const text of await told()) assert.match(text, expected);
   assert.equal((await json(cluster, "workflows store")).length, 1);
-  await start("shop");
+  const renamed = await start("shop");
   for (const text of await told()) assert.equal(text.match(/no node has/g).length, 1);
   const { overdue: _, ...orphan } = (await json(cluster, "workflows shop")).at(-1);
   assert.deepEqual(orphan, {
@@ -107,7 +107,7 @@ test("muon doctor and muon workflows name the due runs of a renamed workflow or 
     haveEnded: false,
     isOrphaned: true,
   });
-  await cluster.stop(store);
+  for (const service of [store, renamed]) await cluster.stop(service);
   await start("shop", "order");
   for (const text of await told()) assert.doesNotMatch(text, /no node has/);
 });
