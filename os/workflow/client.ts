@@ -11,12 +11,12 @@ import type { Declared } from "../../runtime/model/declared_errors.ts";
 import { timeoutProblem } from "../../runtime/model/definition.ts";
 import type { ServiceContract } from "../../runtime/model/endpoint.ts";
 import { MuonError, ofCall } from "../../runtime/model/errors.ts";
+import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
 import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
-import { withCause } from "./cause.ts";
 import { memberOf } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus } from "./flow.ts";
 import type { WorkflowOperation } from "./options.ts";
@@ -124,6 +124,18 @@ export const CALLER_NAME = "muon-account";
 /** The metadata with {@link RunOptions.account}. */
 export const RUN_ACCOUNT = "muon-run-account";
 
+/** The key under which the context of a step has the key of that step. */
+export const CAUSE: unique symbol = Symbol.for("muon.workflow.cause");
+
+/** The context of a step. */
+export interface HasCause {
+  /** The key of the step. */
+  readonly [CAUSE]?: string | undefined;
+}
+
+/** The metadata with the cause that a context has. It wins over the idempotency key that a client adds by itself. */
+export const CONTEXT_CAUSE = "muon-cause";
+
 type Endpoints = Record<string, (input: object, options?: CallOptions) => Promise<never>>;
 
 /** How long `result` goes on while the service is unavailable, and its pause between two calls, in ms. */
@@ -187,6 +199,19 @@ export function workflows<T>(
         ? undefined
         : (id: string, how?: RunOptions) => runOf(name, id, how),
   });
+}
+
+/** Adds the cause that a caller has to the options of a start, unless they have an idempotency key. */
+function withCause(
+  caller: Caller & HasCause & Partial<Pick<Context, "uniqueEventId" | "metadata">>,
+  options: CallOptions | undefined,
+): CallOptions | undefined {
+  const cause = caller[CAUSE] ?? caller.uniqueEventId ?? caller.metadata?.get?.(IDEMPOTENCY_KEY);
+  if (cause === undefined || options?.idempotencyKey !== undefined) return options;
+  const metadata = Metadata.from(options?.metadata);
+  return metadata.has(IDEMPOTENCY_KEY)
+    ? options
+    : { ...options, metadata: metadata.with({ [CONTEXT_CAUSE]: cause }) };
 }
 
 /** In a workflow without a guard, the caller's name decides. */

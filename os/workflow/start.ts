@@ -10,14 +10,14 @@ import { applies } from "../../runtime/model/edition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
+import type { Metadata } from "../../runtime/model/metadata.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
 import { digest } from "../responses/digest.ts";
 import { locate, type Located } from "./accounts.ts";
-import { causeIn } from "./cause.ts";
-import { CALLER_NAME } from "./client.ts";
+import { CALLER_NAME, CONTEXT_CAUSE } from "./client.ts";
 import { type CheckedInput, creating, inputOf, type NewRun } from "./new_run.ts";
 import { remembersCauses } from "./options.ts";
 import type { EngineParts } from "./parts.ts";
@@ -162,6 +162,12 @@ export class Starter {
       started.resolve(undefined);
     }
   }
+}
+
+/** Returns the cause that a call of `start` has. The quotes of the header `Idempotency-Key` are optional. */
+function causeIn(metadata: Metadata): string | undefined {
+  return (metadata.get(CONTEXT_CAUSE) ?? metadata.get(IDEMPOTENCY_KEY))?.replace(/^"(.*)"$/, "$1") ||
+    undefined;
 }
 
 /** Whether a run is canceled or has failed, also while it undoes its steps. */

@@ -7,6 +7,8 @@
  * @module
  */
 
+import { hasState } from "./query.ts";
+
 /** The SQLSTATE of "could not serialize access". */
 const SERIALIZATION_FAILURE = "40001";
 /** How often a statement is tried. Each failure means that another statement has succeeded, so no pause is needed. */
@@ -18,15 +20,7 @@ export async function repeatConflicts<T>(run: () => PromiseLike<T>): Promise<T> 
     try {
       return await run();
     } catch (error) {
-      if (attempt === ATTEMPTS || !isConflict(error)) throw error;
+      if (attempt === ATTEMPTS || !hasState(error, SERIALIZATION_FAILURE)) throw error;
     }
   }
-}
-
-/** Prisma wraps the server's error, in a way that depends on its version. */
-function isConflict(error: unknown): boolean {
-  const { code, sqlState, meta } = Object(error);
-  return [code, sqlState, meta?.code, meta?.driverAdapterError?.cause?.originalCode].includes(
-    SERIALIZATION_FAILURE,
-  );
 }

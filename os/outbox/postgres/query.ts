@@ -98,3 +98,11 @@ function withoutPlaceholders(name: string): string {
   if (!/[$?]/.test(name)) return name;
   return `U&${name.replaceAll(/[$?\\]/g, (character) => `\\00${character.charCodeAt(0).toString(16)}`)}`;
 }
+
+/** Whether an error has an SQLSTATE, at the place where one of the layers keeps it. */
+export function hasState(error: unknown, state: string): boolean {
+  const { code, sqlState, meta, cause } = Object(error);
+  return [code, sqlState, meta?.code, meta?.driverAdapterError?.cause?.originalCode, cause?.code].includes(
+    state,
+  );
+}

@@ -13,7 +13,7 @@ import type { EventName } from "../outbox_entries.ts";
 import { type Claim, record, timersOf } from "../sql/handled.ts";
 import { columnsOf, isTimerOf, type Statement } from "../sql/rows.ts";
 import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../sql/writer.ts";
-import { LOCKS, type PostgresConnection, qualified } from "./query.ts";
+import { hasState, LOCKS, type PostgresConnection, qualified } from "./query.ts";
 import { sequenceIsBehind, type Tables } from "./tables.ts";
 
 /** The channel on which a commit wakes the relays. */
@@ -205,14 +205,6 @@ function explainLongKey(error: unknown): never {
   const message =
     "The key of first is too long for an index of PostgreSQL: pass a hash of it, or at most 2,000 bytes";
   throw withReason(new TypeError(message, { cause: error }), "invalid_key");
-}
-
-/** Whether an error has an SQLSTATE, at the place where one of the layers keeps it. */
-function hasState(error: unknown, state: string): boolean {
-  const { code, sqlState, meta, cause } = Object(error);
-  return [code, sqlState, meta?.code, meta?.driverAdapterError?.cause?.originalCode, cause?.code].includes(
-    state,
-  );
 }
 
 function namesOf(timers: readonly EventName[]): string {

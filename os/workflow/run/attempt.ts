@@ -18,7 +18,7 @@ import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts
 import type { Logger } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
 import { isFailure } from "../../responses/failures.ts";
-import { CAUSE, type HasCause } from "../cause.ts";
+import { CAUSE, type HasCause } from "../client.ts";
 import type { EngineParts } from "../parts.ts";
 import {
   decode,
