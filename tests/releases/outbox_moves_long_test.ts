@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { cp, mkdtemp, rm } from "node:fs/promises";
+import { cp, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
@@ -136,3 +136,18 @@ test("a user of Redis who may not add the id has none, until another user adds i
     await storedIdAt("redis", server.url),
   );
 });
+
+test(
+  "a user of NATS who may not read the stream of dead letters has no id",
+  { skip: without("nats") },
+  async () => {
+    const config = join(folder, "nats.conf");
+    const permissions = `{ publish: { deny: ["$JS.API.STREAM.INFO.muon_dead_letters"] } }`;
+    await writeFile(
+      config,
+      `authorization { users: [{ user: shop, password: secret, permissions: ${permissions} }] }`,
+    );
+    await using server = await startServer("nats", { args: ["-c", config] });
+    assert.equal(await storedIdAt("jetstream", server.url.replace("://", "://shop:secret@")), undefined);
+  },
+);

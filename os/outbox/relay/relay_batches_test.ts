@@ -77,6 +77,20 @@ test("an event that the server or the limits refuse is set aside alone", async (
   assert.deepEqual([[...new Set(shop.stored)], (await shop.state()).refused], [numbers(4), 3]);
 });
 
+test("an event that was in one batch with an event that is left to its service follows that event again", async () => {
+  await using world = await start(inSqlite);
+  const writer = await world.process("a", down, { service: "media" });
+  for (const word of ["refused", "later"]) await writer.write("a", word, { key: "k" });
+  await writer.stop();
+  const fails = (_, word) => word === "refused" ? new RefusedMessage("no") : undefined;
+  const shop = await startShop(world, { fails });
+  await world.until(async () => (await shop.state()).refused === 1);
+  await shop.stop();
+  const media = await world.process("a", undefined, { service: "media" });
+  await world.until(() => media.heard.length === 2);
+  assert.deepEqual(media.heard, ["refused", "later"]);
+});
+
 test("while the broker is away, only the oldest event is tried", async () => {
   await using world = await start(inSqlite);
   await leaveEvents(world, 50);
