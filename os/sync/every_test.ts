@@ -177,7 +177,7 @@ describe("a changed schedule", () => {
     await wake("0 3 * * *");
     let uses = 0;
     await wake("0 4 * * *");
-    await wake("0 4 * * *", undefined, async () => void uses++);
+    await wake("0 4 * * *", undefined, () => Promise.resolve(void uses++));
     assert.equal(uses, 1);
     await wake("0 5 * * *", undefined, async () => void (++uses === 2 && await storeOldRun(3.6)));
     assert.equal((await stored()).began, START + 3.6 * HOUR);

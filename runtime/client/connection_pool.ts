@@ -261,7 +261,7 @@ export class ConnectionPool implements AsyncDisposable {
         return connection;
       },
       take: async (opened) => {
-        const connection = await opened.catch(() => undefined);
+        const connection = await opened.catch((): undefined => undefined);
         if (connection !== undefined) {
           this.#add({ key, way, connection, owner: { service, endpoint, streams } });
         }

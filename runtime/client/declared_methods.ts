@@ -93,7 +93,9 @@ export class DeclaredMethods {
       known.declared = last;
     } // No call waits a second time for a node that has not told its methods.
     else if (last === undefined || last.record !== undefined) {
-      known.awaited = this.#ask(known, { connection, node, service }).then(() => known.awaited = undefined);
+      known.awaited = this.#ask(known, { connection, node, service }).then(() => {
+        known.awaited = undefined;
+      });
     }
     return known;
   }

@@ -80,7 +80,7 @@ export class Examination {
       if (second === undefined) continue;
       greeted.abort();
       this.#finding = "unknown";
-      const finding = await silence.compareWith(second).catch(() => undefined);
+      const finding = await silence.compareWith(second).catch((): undefined => undefined);
       if (finding !== undefined) {
         silence.moveUnsent();
         this.#options.replace(second);
@@ -96,7 +96,7 @@ export class Examination {
     // Each attempt takes a place in the queue of a blocked node. When that is full, its host seems to be gone.
     const repeats = (): boolean => !this.#isAccepted;
     this.#connect = new Connect((signal) => this.#dialGreeted(signal), { clock, lingers, repeats });
-    return await this.#connect.connection.catch(() => undefined);
+    return await this.#connect.connection.catch((): undefined => undefined);
   }
 
   /** A node that stops, or has too many connections, says so with its greeting. Calls must then stay where they are. */

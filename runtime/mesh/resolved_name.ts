@@ -39,7 +39,7 @@ export function createNameSelector(named: Node, options: NameSelectorOptions): N
       const detail = `no answer for ${name}: ${Object(cause).code ?? messageOf(cause)}`;
       throw new MuonError("unavailable", detail, { id: "muon.client", cause });
     });
-    return ips.map((host) => {
+    return ips.map((host): ServiceRecord => {
       const address = hostAndPort({ host, port });
       const nodes = [{ id: address, address, metadata }];
       return { name: service, version: "", metadata: { [UNLISTED]: "true" }, endpoints: [], nodes };

@@ -6,10 +6,12 @@
 
 import assert from "node:assert/strict";
 import postgres from "postgres";
+import type { Db } from "../../../os/store/db.ts";
 import { search } from "../../../os/store/memory_search.ts";
 import { compile } from "../../../os/store/query.ts";
 import { openStore } from "../../../tests/support/engines.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
+import type { PostgresSession } from "../client/postgres.ts";
 import { countRows, findRows } from "../store/search.ts";
 
 /** Returns queries of orders that are numbered by `created`, each with the number of rows that its best index has for it. */
@@ -47,7 +49,7 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
       'status', CASE WHEN n % 50 = 0 THEN 'open' ELSE 'paid' END, 'created', n, 'day', lpad(n::text, 8, '0'), 'note', n % 7
     )::text, 'UTF8') FROM generate_series(1, ${rows}) n`,
   );
-  for (const field of indexed) await store.kv.index("orders", field);
+  for (const field of indexed) await (store.kv as Db).index("orders", field);
   const all = await Array.fromAsync(store.kv.list("orders/"));
   const cases = orderQueries(rows).map(({ best, query }) => {
     const compiled = compile("orders", query);
@@ -55,14 +57,15 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
   });
   const hasIndex = (field: string) => indexed.includes(field);
   const sql = postgres(url, { max: 1 });
-  const session = { query: (text, parameters) => sql.unsafe(text, parameters) };
-  const readSoFar = async () =>
-    Number(
-      (await sql`SELECT seq_tup_read + idx_tup_fetch AS n FROM pg_stat_xact_user_tables WHERE relname = 'muon_kv'`)[
-        0
-      ]
-        .n,
-    );
+  const session: Pick<PostgresSession, "query"> = {
+    query: async <Row>(text: string, parameters: readonly unknown[] = []) =>
+      await sql.unsafe(text, parameters as never[]) as unknown as Row[],
+  };
+  const readSoFar = async (): Promise<number> => {
+    const [row] = await sql`SELECT seq_tup_read + idx_tup_fetch AS n
+      FROM pg_stat_xact_user_tables WHERE relname = 'muon_kv'`;
+    return Number(row!.n);
+  };
   const measured: number[][] = [];
   try {
     for (const prepare of ["BEGIN; SET max_parallel_workers_per_gather = 0", "ANALYZE muon_kv"]) {

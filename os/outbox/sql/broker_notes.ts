@@ -4,21 +4,11 @@
  * @module
  */
 
-import { MARK, markOf, type Statement } from "./rows.ts";
-import type { SqlTable } from "./sql_table.ts";
+import { MARK, markOf } from "./rows.ts";
+import type { NoteStatements, SqlTable } from "./sql_table.ts";
 
 /** The time of a note, in ms since the epoch: the year 2200. Every release deletes only rows whose time is long past. */
 export const NOTE_TIME = 7_258_118_400_000;
-
-/** The statements for the notes. */
-export interface NoteStatements {
-  /** The condition that a row of `muon_handled` is no note. */
-  readonly isNoNote: string;
-  /** Returns the query for the id that is noted for a broker, as the column `id`. */
-  select(broker: string): Statement;
-  /** Returns the statements that note an id, in place of any other. */
-  replace(broker: string, id: string): readonly Statement[];
-}
 
 /**
  * Returns the statements for notes in `muon_handled`.

@@ -5,7 +5,6 @@
  */
 
 import type { EventName } from "../outbox_entries.ts";
-import type { NoteStatements } from "./broker_notes.ts";
 import type { Row, Statement } from "./rows.ts";
 
 /** Number of rows that one statement changes or counts. */
@@ -19,6 +18,16 @@ export interface Update {
   readonly where: string;
   /** The values. */
   readonly values: readonly unknown[];
+}
+
+/** The statements that note the ids of brokers. */
+export interface NoteStatements {
+  /** The condition that a row of `muon_handled` is no note. */
+  readonly isNoNote: string;
+  /** Returns the query for the id that is noted for a broker, as the column `id`. */
+  select(broker: string): Statement;
+  /** Returns the statements that note an id, in place of any other. */
+  replace(broker: string, id: string): readonly Statement[];
 }
 
 /** The expressions that differ between databases. */

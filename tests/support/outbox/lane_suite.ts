@@ -4,6 +4,8 @@ import { test } from "node:test";
 import { type Mesh, MuonError, type Resource } from "../../../mod.ts";
 import { event, outbox } from "../../../os/mod.ts";
 import { oldestIn } from "../../../os/outbox/sql/pages.ts";
+import type { Statement } from "../../../os/outbox/sql/rows.ts";
+import type { SqlTable } from "../../../os/outbox/sql/sql_table.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { SteppedClock } from "../stepped_time.ts";
 import { moveTests } from "./move_suite.ts";
@@ -225,17 +227,18 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
     await world.leave("a", ["first", "second"], { key: "k" });
     const [first] = await world.column("SELECT min(position) FROM muon_outbox");
     const broker = "redis://a:6379";
-    const table = (await world.process("b")).mesh.use(world.events).store;
+    const { mesh } = await world.process("b");
+    const { store: table } = mesh.use(world.events) as unknown as { store: SqlTable };
     const leave =
       `UPDATE muon_outbox SET refused = 'left to media for ${broker}: large' WHERE position = ${first}`;
-    const read = async (statement) => {
+    const read = async (statement: Statement) => {
       const rows = await table.read(statement);
       await world.query(leave);
       return rows;
     };
-    const query = { broker, aliases: ["another"], lane: "", skip: new Set(), limit: 100 };
-    const page = await oldestIn({ sql: table.sql, read }, query);
-    assert.equal(page.at(-1).waits, true);
+    const query = { broker, aliases: ["another"], lane: "", skip: new Set<string>(), limit: 100 };
+    const page = await oldestIn({ sql: table.sql, read } as unknown as SqlTable, query);
+    assert.equal(page.at(-1)?.waits, true);
   });
 
   test("after a move of the broker, a service's lane waits for the earlier events of its keys", async () => {
