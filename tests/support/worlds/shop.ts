@@ -40,6 +40,12 @@ export class Shop {
   async sum(items: AsyncIterable<number>) {
     return (await Array.fromAsync(items)).reduce((a, b) => a + b, 0);
   }
+
+  @Method({ output: z.number() })
+  async *quiet(_: unknown, { signal }: Context) {
+    yield 1;
+    await sleep(this.#system.clock, 3_600_000, { signal });
+  }
 }
 
 /** How a call has ended. `at` is when it was made. */
