@@ -9,12 +9,18 @@ import { isSchema, type StandardSchemaV1 } from "../../runtime/model/schema/sche
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
 import { fold, isContainer, type StoredValue } from "../kv/stored_value.ts";
-import type { DbCondition } from "../store/db.ts";
+import type { DbCondition, DbValue } from "../store/db.ts";
 import { MAX_INDEXED } from "../store/long_texts.ts";
 import { isField } from "../store/names.ts";
 import { isSearchable, MAX } from "../store/query.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
+
+/** The schema of a table, and its unique fields. */
+interface Shape {
+  readonly schema: StandardSchemaV1;
+  readonly unique?: readonly string[];
+}
 
 /** Ends the name of the field that has the digest of a unique field. */
 const DIGEST = "__sha256";
@@ -30,17 +36,19 @@ export function isStoredAsRead({ stored, read }: StoredValue, field: string): bo
 }
 
 /**
- * Improves a row that would be stored as its input. Each field that can be searched gets the value that is read, and a unique
+ * Improves a row that would be stored as its input. Each default and each unique field gets the value that is read. A unique
  * field for which that is no input gets its digest beside it. A change is made only if the row still reads the same.
  */
-export async function searchableRow(
+export async function comparableRow(
   row: StoredValue,
-  { schema, unique }: { readonly schema: StandardSchemaV1; readonly unique: readonly string[] },
+  { schema, unique = [] }: Shape,
 ): Promise<StoredValue> {
   if (typeof row.stored !== "object" || row.stored === null || Array.isArray(row.stored)) return row;
   const read: Fields = Object(row.read);
-  const changed = [...new Set([...Object.keys(read).filter((field) => fitsIndex(read[field])), ...unique])]
-    .filter((field) => !isStoredAsRead(row, field));
+  const defaults = Object.keys(read).filter((field) =>
+    !(field in Object(row.stored)) && fitsIndex(read[field])
+  );
+  const changed = [...new Set([...defaults, ...unique])].filter((field) => !isStoredAsRead(row, field));
   if (changed.length === 0) return row;
   const again: Fields = Object(await parsed(schema, JSON.parse(row.json)));
   let best = row;
@@ -65,12 +73,9 @@ export async function searchableRow(
   return best;
 }
 
-/**
- * Adds to the texts in conditions what the schema of their field makes of them, if that differs only in case, surrounding
- * space or Unicode form. Any other result, such as a fallback for an invalid text, would find rows that nobody asked for.
- */
-export async function withParsedTexts(
-  schema: StandardSchemaV1,
+/** Adds to the values in conditions what the schema of their field makes of them. */
+export async function withParsedValues(
+  { schema, unique = [] }: Shape,
   where: readonly DbCondition[],
 ): Promise<readonly DbCondition[]> {
   // Standard Schema does not describe fields. These are the public members of zod's and valibot's objects.
@@ -78,14 +83,25 @@ export async function withParsedTexts(
   return await Promise.all(where.map(async (condition) => {
     const ofField = fields[condition.field];
     if (!("in" in condition) || !isSchema(ofField)) return condition;
-    const values = await Promise.all(condition.in.map(async (given) => {
-      if (typeof given !== "string") return given;
-      const text = await parsed(ofField, given);
-      return typeof text === "string" && fold(text) === fold(given) ? text : given;
-    }));
-    // Rows that were written with another schema may have the given text.
+    const formOf = unique.includes(condition.field) ? storedForm : foldedForm;
+    const values = await Promise.all(condition.in.map((given) => formOf(ofField, given)));
+    // Rows that were written with another schema may have the given value.
     return { ...condition, in: [...new Set([...values, ...condition.in])].slice(0, MAX.values) };
   }));
+}
+
+/** Returns what a unique field would store for a value, so that a query finds the row with which a write would collide. */
+async function storedForm(schema: StandardSchemaV1, given: DbValue): Promise<DbValue> {
+  const value = await parsed(schema, given);
+  if (typeof value !== "string" && typeof value !== "number") return given;
+  return fitsIndex(value) && await parsed(schema, value) === value ? value : given;
+}
+
+/** Follows only a change of case, surrounding space or Unicode form. A fallback would find rows that nobody asked for. */
+async function foldedForm(schema: StandardSchemaV1, given: DbValue): Promise<DbValue> {
+  if (typeof given !== "string") return given;
+  const text = await parsed(schema, given);
+  return typeof text === "string" && fold(text) === fold(given) ? text : given;
 }
 
 /** Returns what a schema makes of a value, or `undefined` if it refuses the value. */

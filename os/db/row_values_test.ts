@@ -92,6 +92,21 @@ test("a field is stored as it was given if another field would read otherwise", 
   assert.equal(await users.set("2", { email: "ANN" }).catch(duplicateField), "email");
 });
 
+test("beside a transform, queries see the values that were passed, and find a unique value as it was passed", async () => {
+  await using mesh = await connect(optionsOf());
+  const digits = z.string().transform((text) => text.replace(/\D/g, ""));
+  const [rounded, cents] = [z.number().transform(Math.round), z.number().transform((euros) => euros * 100)];
+  const schema = z.object({ phone: digits, fax: digits, rank: rounded, kg: rounded, name: email, cents });
+  const users = mesh.use(table("users", schema, { unique: ["phone", "rank", "cents"] }));
+  const ann = { phone: "+49 1", fax: "+49 2", rank: 1.6, kg: 1.6, name: "Ann", cents: 2 };
+  await users.set("1", ann);
+  await users.set("2", { phone: "3", fax: "4", rank: 5, kg: 6, name: "Bob", cents: 200 });
+  for (const [field, value] of [...Object.entries(ann), ["name", { from: "A", to: "B" }]]) {
+    const found = await Array.fromAsync(users.find({ where: { [field]: value } }));
+    assert.deepEqual([field, found.map(({ key }) => key)], [field, ["1"]]);
+  }
+});
+
 test("a row that an earlier release has stored as it was given is found, and keeps its value", async () => {
   await using mesh = await connect(optionsOf());
   const users = mesh.use(usersOf(z.object({ email, other: url })));

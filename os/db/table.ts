@@ -31,7 +31,7 @@ import { type StoreCall, stores } from "../kv/stores.ts";
 import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
 import { databases, searchable } from "./databases.ts";
-import { digestFieldOf, isStoredAsRead, searchableRow, withParsedTexts } from "./row_values.ts";
+import { comparableRow, digestFieldOf, isStoredAsRead, withParsedValues } from "./row_values.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
 import type { Db, DbFilter } from "../store/db.ts";
 import {
@@ -210,18 +210,16 @@ export class TableCore extends BucketCore {
   }
 
   override async storedInput(key: string, input: StoredValue): Promise<StoredValue> {
-    const { name, schema, unique = [] } = this.#shared;
-    const row = await searchableRow(input, { schema, unique });
+    const { name, unique = [] } = this.#shared;
+    const row = await comparableRow(input, this.#shared);
     for (const field of unique) {
       const given = Object(input.stored)[field];
       const { [field]: stored, [digestFieldOf(field)]: digest } = Object(row.stored);
       if (stored !== given && (stored ?? null) !== null) await this.#refuseIfTaken(key, { field, given });
       if (isStoredAsRead(row, field)) continue;
-      if (digest !== undefined) await this.#makeDigestsUnique(field);
-      else {this.#warnOnce(
-          NOT_COMPARED,
-          `The schema of ${name} transforms ${field}, and keeps or refuses unknown fields`,
-        );}
+      const reason = `The schema of ${name} transforms ${field}, and keeps or refuses unknown fields`;
+      if (digest === undefined) this.#warnOnce(NOT_COMPARED, reason);
+      else await this.#makeDigestsUnique(field);
     }
     return row;
   }
@@ -361,7 +359,7 @@ export class TableCore extends BucketCore {
   ): AsyncGenerator<Row<unknown>, void> {
     warnOfNames(others, { names: ["onInvalid"], of: "table.find" });
     const { offset, ...compiled } = compile(this.#shared.name, query);
-    const where = await withParsedTexts(this.#shared.schema, compiled.where);
+    const where = await withParsedValues(this.#shared, compiled.where);
     if (!this.#shared.indexed) await this.#indexSoon();
     const now = () => this.#shared.context?.system.clock.now() ?? 0;
     for (let { after, limit } = compiled, size = PAGE; limit > 0;) {
@@ -396,7 +394,7 @@ export class TableCore extends BucketCore {
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
     const { table, where, has } = compile(this.#shared.name, query);
-    const filter = { table, where: await withParsedTexts(this.#shared.schema, where), ...has && { has } };
+    const filter = { table, where: await withParsedValues(this.#shared, where), ...has && { has } };
     if (!this.#shared.indexed) await this.#indexSoon();
     return await this.#use("count", (db, options) => {
       this.#check(db, filter);

@@ -27,7 +27,8 @@ export interface OpenOptions extends SqlOutboxOptions {
 const NEEDS =
   "outbox needs a database of node:sqlite, bun:sqlite or better-sqlite3 from an open that is not async, " +
   "what postgres(url) returns, a Pool of pg, or a pool of mysql2. It also takes Drizzle on these clients, " +
-  "TypeORM on PostgreSQL and MySQL, and Kysely and Prisma on PostgreSQL";
+  "TypeORM on PostgreSQL and MySQL, and Kysely and Prisma on PostgreSQL. For Kysely on MySQL or SQLite, write " +
+  "outbox(client, { orm: db })";
 
 /**
  * Opens an outbox in a database.

@@ -48,6 +48,8 @@ export interface Wanted {
   readonly again: boolean;
   /** How long the entry is kept, in ms. */
   readonly ttl: number;
+  /** Whether that time begins anew with each repeat. */
+  readonly renews: boolean;
   /** Largest entry, in bytes. */
   readonly maxBytes: number;
 }
@@ -102,12 +104,18 @@ export class Claims {
       const { entry, revision } = await this.#read(attempt, context);
       if (entry?.claim === attempt.id) return await this.#begin(attempt, revision, entry.until!);
       if (entry !== undefined) checkRepeat(entry, wanted);
-      if (entry?.response !== undefined) return { response: entry.response };
+      if (entry?.response !== undefined) {
+        this.#renew(attempt, entry, revision);
+        return { response: entry.response };
+      }
       if (entry?.until !== undefined && clock.wall() < entry.until) {
         await sleep(clock, pause, { signal: context.signal });
         continue;
       }
-      if (entry !== undefined && !wanted.again) throw interrupted(entry);
+      if (entry !== undefined && !wanted.again) {
+        this.#renew(attempt, entry, revision);
+        throw interrupted(entry);
+      }
       const until = clock.wall() + Math.ceil(wanted.timeout) + GRACE;
       const claimed = await this.#take(attempt, revision, until);
       if (claimed !== undefined) return await this.#begin(attempt, claimed, until);
@@ -137,6 +145,17 @@ export class Claims {
   async #read({ key }: Attempt, call?: StoreCall): Promise<{ entry: Entry | undefined; revision: number }> {
     const found = await this.store.use((kv) => kv.get(key), call, `get ${ID}`);
     return { entry: found && decode<Entry>(found.value), revision: found?.revision ?? 0 };
+  }
+
+  /** A blocked run repeats its call each hour for as long as its bug lasts, which may be longer than any `ttl`. */
+  #renew(attempt: Attempt, entry: Entry, revision: number): void {
+    if (!attempt.renews) return;
+    const { context } = attempt;
+    context.waitUntil(
+      this.#write(attempt, encode(entry), revision).catch((error) => {
+        context.log.warn("an idempotency key is not renewed, so it expires at its earlier time", { error });
+      }),
+    );
   }
 
   async #take(attempt: Attempt, revision: number, until: number): Promise<number | undefined> {

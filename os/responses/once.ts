@@ -6,6 +6,7 @@
 
 import type { Detachment } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
+import { applies } from "../../runtime/model/edition.ts";
 import { isOfCall, MuonError, valueText } from "../../runtime/model/errors.ts";
 import { isOwnError } from "../../runtime/model/own_errors.ts";
 import {
@@ -31,7 +32,7 @@ import { isFailure } from "./failures.ts";
 
 /** Options of {@link once}. */
 export interface OnceOptions {
-  /** How long a key and its response are kept, in ms. @default {24 hours} */
+  /** How long a key and its response are kept, in ms. With the edition, each repeat renews them. @default {24 hours} */
   readonly ttl?: number;
   /** Largest response that is kept, in bytes. The store may have a lower limit. @default {256 KiB} */
   readonly maxBytes?: number;
@@ -120,6 +121,7 @@ export function once(options: OnceOptions = {}): Interceptor {
         timeout: Math.min(limit, ONCE.longest),
         again: idempotent,
         ttl,
+        renews: applies("renewedKeys", site.definition),
         maxBytes,
       });
       if ("response" in found) {
@@ -148,7 +150,7 @@ export function once(options: OnceOptions = {}): Interceptor {
       uses: idempotencyKeys,
       metadata: { [IDEMPOTENCY_KEY]: required ? KEY_REQUIRED : "true" },
     };
-  }, { editionRows: (by ?? compare) === undefined ? ["repeatedBy"] : [] });
+  }, { editionRows: (by ?? compare) === undefined ? ["repeatedBy", "renewedKeys"] : ["renewedKeys"] });
 }
 
 function keyOf({ metadata }: Context): string | undefined {

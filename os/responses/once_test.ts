@@ -71,6 +71,21 @@ test("a key expires, and each call without one gets its own", async () => {
   assert.deepEqual([await w.shop.run(1, K), await w.shop.run(1), await w.shop.run(1)], [2, 3, 4]);
 });
 
+test("with the edition, each repeat renews a key, whether it has a response or a failure", async () => {
+  const options = { interceptors: [once({ ttl: 60_000, by: () => "all" })] };
+  for (const [handler, repeated] of [[count, "ok"], [() => undefined.x, "aborted"]]) {
+    await using w = await twoNodes(options, handler, { edition: 2027 });
+    await statusOf(w.shop.run(1, K));
+    for (const _repeat of [1, 2, 3]) {
+      await w.clock.advance(59_000);
+      assert.deepEqual([await statusOf(w.shop.run(1, K)), w.runs.length], [repeated, 1]);
+    }
+    await w.clock.advance(61_000);
+    await statusOf(w.shop.run(1, K));
+    assert.equal(w.runs.length, 2);
+  }
+});
+
 test("each account has its own keys, whatever its token, and a repeat passes the guard", async () => {
   await using w = await twoNodes({ interceptors: [allow("buy"), once()] }, count);
   const as = async (id, scopes) => ({ ...K, ...bearer(await w.mesh.use(auth).issue({ id, scopes })) });

@@ -143,6 +143,17 @@ describe("a changed schedule", () => {
     assert.deepEqual(runs, [[3, 3], [36, 27], [46, 44]]);
   });
 
+  test("does not catch up if it has itself had no time since the last run", async () => {
+    const { node, until, runs } = deployments();
+    const old = await node("0 * * * *");
+    await until(1.5);
+    await old.stop();
+    await until(3.5);
+    await using _new = await node("0 12 * * *");
+    await until(13);
+    assert.deepEqual(runs, [[1, 1], [12, 12]]);
+  });
+
   test("keeps its next time and the status of a run during which it is deployed", async () => {
     const { node, until, stored } = deployments();
     await using _old = await node("0 3 * * *");

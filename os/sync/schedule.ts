@@ -179,7 +179,9 @@ export class Schedule implements Scheduler {
     const now = this.#context.system.clock.wall();
     const next = await this.#parse();
     const noted = last.next === undefined ? presumedNext(last, next, now) : last.next ?? Infinity;
-    if (noted <= now) return noted;
+    // A time is missed only if both the noted schedule and the present one have had a time since the last run.
+    const missed = Math.max(noted, next(last.began));
+    if (missed <= now) return missed;
     const due = next(Math.max(last.began, deployed));
     if (due !== noted) await this.#runs.write(name, { ...last, next: due }, { revision });
     return due;

@@ -189,6 +189,9 @@ describe("a call that may have taken effect is not repeated when once has forgot
     "the call is made by a called service": stepWith((ctx, { key }) =>
       ctx.client("shipping").booksInside(key)
     ),
+    "the step has wrapped the error": stepWith((...args) =>
+      book("throws")(...args).catch((cause) => Promise.reject(new Error("Cannot ship", { cause })))
+    ),
     "another step has failed first": (flow) =>
       Promise.all([flow.step("a", refusedLogin), stepWith(book("calls"))(flow)]),
     "another step fails at the same time": (flow) =>
@@ -204,6 +207,24 @@ describe("a call that may have taken effect is not repeated when once has forgot
       }
     });
   }
+});
+
+test("a bug after a call to a method with once does not run that method again, however long the bug lasts", async () => {
+  let typo = "reciept";
+  await using world = await shop(
+    stepWith(async (ctx, { key }) => (await ctx.client("pay").charge(1, { idempotencyKey: key }))[typo].id),
+  );
+  @Service("pay", { edition: 2027 })
+  class Pay {
+    @Method({ interceptors: [once({ by: () => "all" })] })
+    charge() {
+      return { receipt: { id: world.effects.push("paid") } };
+    }
+  }
+  await world.serve((one) => one.handle(Pay));
+  assert.equal(await world.state(world.run, 3 * DAY), "blocked");
+  typo = "receipt";
+  assert.deepEqual([await world.state(world.run, 2 * HOUR), world.effects], ["done", ["charge", "paid"]]);
 });
 
 describe("steps that fail side by side", () => {

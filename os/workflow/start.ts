@@ -120,6 +120,12 @@ export class Starter {
         if (!reuseId) {
           throw refusal(givenId, `${state}. Use another id, or give the workflow the option reuseId`);
         }
+        if (head.causes === undefined) {
+          throw refusal(
+            givenId,
+            `${state}, and has not noted its cause, so this may be a repeat of its start. Use another id, or delete the run`,
+          );
+        }
         if (head.ended === undefined) return id;
         causes = [cause, ...earlier].slice(0, MOST_CAUSES);
       }

@@ -242,6 +242,17 @@ describe("with reuseId, a start with another cause", () => {
     assert.equal(world.head().causes.length, 16);
   });
 
+  test("does not replace a run that has not noted its cause, because the start may be a repeat", async () => {
+    await using world = await endingShop({ reuseId: true });
+    await world.start({ ends: "failed" }, because("a"));
+    await world.clock.advance(1_000);
+    world.changeHead({ causes: undefined });
+    await assert.rejects(world.run.start({ ends: "failed" }, because("a")), {
+      detail: /has not noted its cause/,
+    });
+    assert.equal(world.charges.length, 1);
+  });
+
   test("begins one run if several callers start at once", async () => {
     await using world = await endingShop({ reuseId: true });
     await world.start({ ends: "failed" });

@@ -68,6 +68,13 @@ export const ROWS = {
     what: "A new start of a run that is canceled or has failed fails with failed_precondition.",
     write: "To begin a new run with the same id, write reuseId: true.",
   },
+  renewedKeys: {
+    since: 2027,
+    asks: false,
+    what:
+      "The ttl of once begins anew with each repeat, so a blocked run that repeats its call does not run the method again.",
+    write: "To run the method again, send a new key.",
+  },
   ownLane: {
     since: 2027,
     asks: false,

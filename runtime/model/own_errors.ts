@@ -36,8 +36,17 @@ export function standingFor(original: MuonError, error: MuonError): MuonError {
   return withReason(error, givenReason(original) ?? (isOwnError(original) ? "refused" : undefined));
 }
 
-/** Whether `once` has refused the repeat of a call that may have taken effect. After its `ttl`, the repeat would run. */
+/**
+ * Whether `once` has refused the repeat of a call that may have taken effect, or such a refusal is a `cause` of the error. After
+ * its `ttl`, the repeat would run.
+ */
 export function hasUnknownOutcome(thrown: unknown): boolean {
+  const chain = new Set<Error>();
+  for (let error = thrown; error instanceof Error && !chain.has(error); error = error.cause) chain.add(error);
+  return [...chain].some(isRefusedRepeat);
+}
+
+function isRefusedRepeat(thrown: Error): boolean {
   const reason = givenReason(thrown);
   if (reason !== undefined) return reason === "outcome_unknown" || reason === "inner_outcome_unknown";
   // Earlier releases send no reason.

@@ -22,6 +22,7 @@ const EXPECTED = {
   keysFromCause: { without: "has a key from the time of the start", with: "has the key of its cause" },
   longRetention: { without: "keeps a run for 7 days", with: "keeps a run for 30 days" },
   repeatedStart: { without: "does nothing", with: "fails with failed_precondition" },
+  renewedKeys: { without: "keeps the time of its key", with: "renews its key" },
   ownLane: { without: "writes to the common lane", with: "writes to its own lane" },
   durableQueue: {
     without: "handles events",
