@@ -99,6 +99,8 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   readonly #left = new Map<string, Pick<Listed, "revision" | "eventKey">>();
   /** When the next event is due, and when to read the index in any case. */
   #due = { next: Infinity, stale: -Infinity };
+  /** When this process has first looked at the lane of another address, in ms since the epoch. */
+  #firstLook: number | undefined;
   /** The broker of the last look. */
   #ownLane = ANY_BROKER;
   /** Whether another process may have read events of this process since the last {@link KvOutbox.takeBack}. */
@@ -201,19 +203,32 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
       if (![...lanes, ...aliases].includes(brokerIn(position))) this.#left.delete(position);
     }
     const overdue: string[] = [];
-    for (const alias of aliases) if (await this.#isOverdue(kv, alias)) overdue.push(alias);
+    let hasEarlierEvents = false;
+    for (const alias of aliases) {
+      const state = await this.#stateOf(kv, alias);
+      if (state === "overdue") overdue.push(alias);
+      hasEarlierEvents ||= state === "comes first";
+    }
+    if (hasEarlierEvents) return { lanes: has[0] ? [ANY_BROKER] : [], next: this.#due.next };
     // The lanes of a broker keep one order, so the process that has the broker's own lane publishes them all.
     this.#ownLane = broker;
     has[1] ||= overdue.length > 0;
     return { lanes: [...lanes.filter((_, at) => has[at]), ...overdue], next: this.#due.next };
   }
 
-  /** Whether a lane has an event that the processes with its address have not published in time. */
-  async #isOverdue(kv: Kv, lane: string): Promise<boolean> {
+  /**
+   * A lane is `overdue` if the processes with its address have not published one of its events in time. Until then, it `comes
+   * first` if it has an event with a key from before the first look: the events of this process must not pass that event.
+   */
+  async #stateOf(kv: Kv, lane: string): Promise<"overdue" | "comes first" | undefined> {
+    const firstLook = this.#firstLook ??= this.#clock.wall();
+    let comesFirst = false;
     for await (const { value } of kv.list(prefixOf("lanes", lane), { routine: true })) {
-      if ((eventOf(value)?.time ?? -Infinity) <= this.#clock.wall() - OVERDUE) return true;
+      const { time = -Infinity, key } = eventOf(value) ?? {};
+      if (time <= this.#clock.wall() - OVERDUE) return "overdue";
+      comesFirst ||= key !== undefined && time <= firstLook;
     }
-    return false;
+    return comesFirst ? "comes first" : undefined;
   }
 
   async lease(lane: string): Promise<boolean> {

@@ -13,8 +13,7 @@ const NOT_LISTED =
 
 const UNTRACKED =
   "the outbox has not seen this ORM before its first transaction, so it may publish an event of an early transaction " +
-  "that was rolled back. Pass the resource of the ORM, as outbox(db) or as outbox(client, { orm: db }), and list the " +
-  "outbox in uses";
+  "that was rolled back. Pass the resource of the ORM, as in outbox(client, { orm: db }), and list the outbox in uses";
 
 /** How an outbox is set up. */
 export interface SetUp {

@@ -40,7 +40,9 @@ export async function findRows(
   // The index of a field has the rows with one value in the order of their keys.
   const isObvious = order === undefined && tries.length === 1 &&
     where.some((condition) => hasIndex(condition.field) && "in" in condition && condition.in.length === 1);
-  if (tries.length === 0 || isObvious) return await selectRows(session, query, DIALECT);
+  // The planner takes a condition without an index for rare, and would read and sort the whole table.
+  const filtersInOrder = order !== undefined && isOrdered && where.some(({ field }) => field !== order.field);
+  if ((tries.length === 0 && !filtersInOrder) || isObvious) return await selectRows(session, query, DIALECT);
   if (tries.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES);
   const rows = await firstComplete<Row>(session, isOrdered ? [...tries, inOrder(query)] : tries);
   return rows.filter(({ key }) => key !== null);

@@ -28,6 +28,7 @@ export function orderQueries(rows: number) {
     { best: 0, query: { where: { status: "lost", created: { from: 0 } }, order: "created", limit: 20 } },
     { best: 600, query: { where: { status: "paid", created: { to: 600 } } } },
     { best: 1_000, query: { where: { status: "open" }, order: "-created", limit: 20 } },
+    { best: 140, query: { where: { note: 1 }, order: "created", limit: 20 } },
     { best: 4_306, query: { where: { status: "paid" }, order: "-created", limit: 20, offset: 4_200 } },
   ];
 }

@@ -47,6 +47,15 @@ export function moveTests(create: CreateStorage): void {
     assert.equal(world.logged(/another address of this broker.*redis:\/\/old/), 1);
   });
 
+  test("the events of a key keep their order if the move takes only a moment", async () => {
+    await using world = await start(create);
+    await leave(world, "old", withId("1"));
+    const moved = await world.process("new", undefined, withId("1"));
+    await moved.write("a", "new", { key: "k" });
+    await world.until(() => moved.heard.length === 2);
+    assert.deepEqual(moved.heard, ["due", "new"]);
+  });
+
   test("the id also covers events that were written without it, and outlasts the clean-up", async () => {
     await using world = await start(create);
     await leave(world, "old", {});
