@@ -9,6 +9,7 @@
 
 import {
   givenReason,
+  isError,
   isOfCall,
   MuonError,
   type MuonErrorOptions,
@@ -42,7 +43,7 @@ export function standingFor(original: MuonError, error: MuonError): MuonError {
  */
 export function hasUnknownOutcome(thrown: unknown): boolean {
   const chain = new Set<Error>();
-  for (let error = thrown; error instanceof Error && !chain.has(error); error = error.cause) chain.add(error);
+  for (let error = thrown; isError(error) && !chain.has(error); error = error.cause) chain.add(error);
   return [...chain].some(isRefusedRepeat);
 }
 

@@ -42,7 +42,7 @@ export class Shop {
   }
 
   @Method({ output: z.number() })
-  async *quiet(_: unknown, { signal }: Context) {
+  async *quiet(_: void, { signal }: Context) {
     yield 1;
     await sleep(this.#system.clock, 3_600_000, { signal });
   }
