@@ -49,6 +49,8 @@ import type { System } from "./runtime/system/platform.ts";
 export type { EdgeOptions } from "./runtime/edge/options.ts";
 export { type EdgePart, withEvents, withProtobuf, withRoutes } from "./runtime/edge/parts.ts";
 export { fromEnv } from "./decorators/from_env.ts";
+export { type Contract, contract } from "./decorators/contract.ts";
+export { Intercept } from "./decorators/intercept.ts";
 export { Method } from "./decorators/method.ts";
 export { Service } from "./decorators/service.ts";
 export { Subscribe } from "./decorators/subscribe.ts";

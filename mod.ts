@@ -134,6 +134,8 @@ export const Service: typeof serviceDecorator = serviceDecorator;
 // Not an alias: TypeScript could not name one in the declarations of a library that exports a service.
 export interface Service extends ServiceInterface {}
 
+export { type Contract, contract } from "./decorators/contract.ts";
+export { Intercept } from "./decorators/intercept.ts";
 export { Method } from "./decorators/method.ts";
 export { Subscribe } from "./decorators/subscribe.ts";
 export { topic } from "./decorators/topic.ts";

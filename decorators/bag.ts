@@ -8,8 +8,10 @@
 import type { HasEdition } from "../runtime/model/edition.ts";
 import type { RecordOptions } from "../runtime/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
+import type { Interceptor } from "../runtime/model/interceptor.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
 import type { AnySchema } from "../runtime/model/schema/schema.ts";
+import type { WorkflowContract } from "../runtime/model/workflow.ts";
 import type { UnknownOption } from "../runtime/util/unknown_options.ts";
 import type { MethodOptions, ServiceOptions, SubscribeTopicOptions } from "./options.ts";
 
@@ -77,6 +79,8 @@ export interface WorkflowOwner extends HasEdition {
 export interface WorkflowNote {
   /** Distinguishes it from the other notes. */
   readonly as: "workflow";
+  /** Its options, for the comparison with a contract. A note from an earlier copy of muon lacks them. */
+  readonly options?: WorkflowContract;
   /** Returns what the decorated member adds. */
   partsOf(member: string, service: WorkflowOwner): WorkflowParts;
 }
@@ -86,6 +90,7 @@ export type MemberNote =
   | MethodNote
   | SubscribeNote
   | WorkflowNote
+  | { readonly as: "intercept"; readonly interceptors: readonly Interceptor[] }
   | { readonly as: "job" } & Omit<JobDefinition, "member">;
 
 /** The notes of one class, without those of its base classes. */
@@ -175,7 +180,7 @@ export function ownNotes(target: object): Notes | undefined {
 export function noteMember(
   args: readonly unknown[],
   { decorator, note }: {
-    readonly decorator: "@Method" | "@Subscribe" | "@Every" | "@Workflow";
+    readonly decorator: "@Method" | "@Subscribe" | "@Every" | "@Workflow" | "@Intercept";
     readonly note: MemberNote | string;
   },
 ): void {

@@ -4,6 +4,7 @@
  * @module
  */
 
+export { Intercept } from "./intercept.ts";
 export { Method } from "./method.ts";
 export { definitionOf, scan, type Scanned } from "./scan.ts";
 export { Service } from "./service.ts";

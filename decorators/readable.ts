@@ -32,6 +32,8 @@ export function readable<T>(definition: ServiceDefinition<T>): ServiceDefinition
   Object.freeze(definition.subscriptions);
   return show(definition, () => ({
     ...shownFunctions(definition),
+    // The endpoints show the methods.
+    ...definition.isContract && { methods: undefined, workflows: Object.keys(definition.workflows ?? {}) },
     endpoints: definition.endpoints.map(shownEndpoint),
     subscriptions: definition.subscriptions.map(shownSubscription),
   }));

@@ -7,10 +7,8 @@
 
 import { type Edition, editionProblem } from "../runtime/model/edition.ts";
 import { messageOf, valueText } from "../runtime/model/errors.ts";
-import { RESERVED_MEMBERS } from "../runtime/model/call.ts";
 import {
   checkHandlerName,
-  checkMethodName,
   checkServiceName,
   checkTopicName,
   DEFAULT_VERSION,
@@ -23,24 +21,19 @@ import {
   type SubscriptionDefinition,
   timeoutProblem,
 } from "../runtime/model/definition.ts";
-import { errorsProblem, passOnProblem } from "../runtime/model/error_options.ts";
+import { passOnProblem } from "../runtime/model/error_options.ts";
 import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
 import type { JobDefinition } from "../runtime/model/job.ts";
-import { isKey, isValue } from "../runtime/model/metadata.ts";
-import { parseHttpRoute, withHttpOptions } from "../runtime/model/http_route.ts";
+import { isKey } from "../runtime/model/metadata.ts";
 import { type AnyResource, usesProblem } from "../runtime/model/resource.ts";
-import { implementationProblems, implemented } from "./implemented.ts";
+import type { WorkflowContract } from "../runtime/model/workflow.ts";
+import { checkCallable, checkEndpointNames, compact, readInterceptors, readMethod } from "./endpoint.ts";
+import { checkImplementation, implemented } from "./implemented.ts";
+import { type At, checkStrings, Problems } from "./problems.ts";
 import { type Class, descriptorOf, lineage, nameOf } from "./reflect.ts";
 import { readable } from "./readable.ts";
 import { schemaProblem } from "../runtime/model/schema/schema.ts";
-import {
-  type MemberNote,
-  type MethodNote,
-  ownNotes,
-  type ServiceNote,
-  type SubscribeNote,
-  type Tolerant,
-} from "./bag.ts";
+import { type MemberNote, ownNotes, type ServiceNote, type SubscribeNote, type Tolerant } from "./bag.ts";
 import type { ServiceOf } from "./types.ts";
 
 /** The result of {@link scan}. */
@@ -94,35 +87,6 @@ export function definitionOf<T extends object>(target: T): ServiceDefinition<Ser
 
 /** Definitions by class. Clients cache by definition, so a class must always have the same one. */
 const DEFINITIONS = new WeakMap<Class, ServiceDefinition>();
-
-/** Collects problems, so that one error lists them all. */
-class Problems {
-  readonly list: string[] = [];
-
-  add(text: string): void {
-    this.list.push(text);
-  }
-
-  /** Adds the message of the error that a check throws. */
-  try(check: () => void, before = ""): void {
-    try {
-      check();
-    } catch (error) {
-      this.add(before + (error as Error).message);
-    }
-  }
-
-  throwAny(cls: Class, service: string | undefined): void {
-    if (this.list.length === 0) return;
-    const head = `Class ${nameOf(cls)}${
-      service === undefined ? "" : ` (service "${service}")`
-    } cannot be served:`;
-    const text = this.list.length === 1
-      ? ` ${this.list[0]}`
-      : this.list.map((line) => `\n  - ${line}`).join("");
-    throw new TypeError(head + text);
-  }
-}
 
 /** The decorators of one member. If several classes decorate it, the most derived class counts. */
 interface Member {
@@ -182,13 +146,30 @@ function read(cls: Class, target: object): ServiceDefinition {
   const endpoints: EndpointDefinition[] = [];
   const subscriptions: SubscriptionDefinition[] = [];
   const jobs: JobDefinition[] = [];
+  const workflows = new Map<string, WorkflowContract | undefined>();
+  const intercepted = new Map<string, readonly Interceptor[]>();
+  const { handler } = head;
   for (const [member, { owner, notes }] of members) {
     const at = owner === cls ? `member "${member}"` : `member "${member}" of base class ${nameOf(owner)}`;
     const seen = checkMember(target, { member, at, notes, problems });
     for (const note of notes) {
       if ("unknown" in note) noteUnknown(note, `${DECORATORS[note.as]} at ${at}`);
       if (note.as === "method") {
-        endpoints.push(readMethod(note, { member, at, handler: head.handler, seen, problems }));
+        if (seen !== undefined && (note.kind === "unary" || note.kind === "client")) {
+          problems.add(
+            `${at}: kind is "${note.kind}", but it is an async generator: write "server" or "bidi"`,
+          );
+        }
+        endpoints.push(readMethod({ ...note, kind: note.kind ?? seen }, { member, at, handler, problems }));
+      } else if (note.as === "intercept") {
+        if (service.definition === undefined) {
+          problems.add(
+            `${at} has @Intercept, which is for the methods of a contract: write the option interceptors of its ` +
+              "other decorator",
+          );
+        }
+        const added = readInterceptors(note, { at, problems }) ?? [];
+        intercepted.set(member, [...intercepted.get(member) ?? [], ...added]);
       } else if (note.as === "job") {
         const { as: _, ...job } = note;
         jobs.push({ member, ...job });
@@ -197,21 +178,33 @@ function read(cls: Class, target: object): ServiceDefinition {
         const { methods, ...job } = note.partsOf(member, { jobs, edition });
         jobs.push({ member, ...job });
         uses.add(job.scheduler);
+        workflows.set(member, note.options);
         for (const added of methods) {
           if (members.has(added.member)) {
             problems.add(`${at} adds "${added.member}", which the class has, too: rename one`);
           }
-          const where = { member: added.member, at, handler: head.handler, seen, problems };
+          const where = { member: added.member, at, handler, problems };
           endpoints.push({ ...readMethod(added.note, where), addedHandler: added.handle });
         }
       } else subscriptions.push(readSubscription(note, { member, at, problems }));
     }
   }
-  checkNames(endpoints, problems);
   checkStoredNames(jobs, problems);
   const { definition } = service;
-  if (definition !== undefined) problems.list.push(...implementationProblems(definition, endpoints));
-  problems.throwAny(cls, service.name);
+  if (definition !== undefined) {
+    const isGenerator = (member: string): boolean => tagOf(target, member) === "AsyncGeneratorFunction";
+    checkImplementation(
+      definition,
+      { endpoints, workflows, interceptors: intercepted, isGenerator },
+      problems,
+    );
+  }
+  if (endpoints.length > 0) checkEndpointNames([...definition?.endpoints ?? [], ...endpoints], problems);
+  problems.throwAny(
+    `Class ${nameOf(cls)}${
+      service.name === undefined ? "" : ` (service "${service.name}")`
+    } cannot be served`,
+  );
   const own = {
     ...head,
     ...(edition === undefined ? {} : { edition }),
@@ -222,7 +215,7 @@ function read(cls: Class, target: object): ServiceDefinition {
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
     ...(unknownOptions.length === 0 ? {} : { unknownOptions }),
   };
-  return readable(definition === undefined ? own : implemented(definition, own));
+  return readable(definition === undefined ? own : implemented(definition, own, intercepted));
 }
 
 const DECORATORS = {
@@ -230,6 +223,7 @@ const DECORATORS = {
   subscribe: "@Subscribe",
   job: "@Every",
   workflow: "@Workflow",
+  intercept: "@Intercept",
 } as const;
 
 function noService(cls: Class, members: ReadonlyMap<string, Member>): TypeError {
@@ -280,8 +274,6 @@ function readService(note: ServiceNote, problems: Problems) {
   };
 }
 
-const UNCALLABLE: ReadonlySet<string> = new Set(RESERVED_MEMBERS);
-
 /** Checks a member and its decorators. Returns `"server"` for an async generator, otherwise `undefined`. */
 function checkMember(
   target: object,
@@ -292,12 +284,9 @@ function checkMember(
     readonly problems: Problems;
   },
 ): Kind | undefined {
-  const { member, notes, problems } = at;
-  if (UNCALLABLE.has(member)) {
-    problems.add(
-      `${at.at} cannot be called from a client, which keeps that name for JavaScript and its libraries: rename the member`,
-    );
-  }
+  const { member, problems } = at;
+  const notes = at.notes.filter((note) => note.as !== "intercept");
+  checkCallable(member, at);
   const methods = notes.filter((note) => note.as === "method").length;
   if (methods > 1) problems.add(`${at.at} has @Method twice: keep one`);
   const job = notes.find((note) => note.as === "job" || note.as === "workflow");
@@ -313,12 +302,11 @@ function checkMember(
   const twice = topics.find((topic, i) => topics.indexOf(topic) !== i);
   if (twice !== undefined) problems.add(`${at.at} has @Subscribe("${twice}") twice: keep one`);
 
-  const found = descriptorOf(typeof target === "function" ? target.prototype : target, member);
-  if (typeof found?.value !== "function") {
+  const tag = tagOf(target, member);
+  if (tag === undefined) {
     problems.add(`${at.at} is overridden by what is no method: write \`${member}(input) { … }\``);
     return undefined;
   }
-  const tag = found.value[Symbol.toStringTag];
   if (tag === "GeneratorFunction") {
     problems.add(`${at.at} is a synchronous generator: write \`async *${member}(input) { … }\``);
   }
@@ -336,70 +324,18 @@ function checkMember(
   return "server";
 }
 
-interface At {
-  readonly member: string;
-  readonly at: string;
-  readonly problems: Problems;
+/** Returns the sort of function that a member is, such as `AsyncGeneratorFunction`; `undefined` if it is no method. */
+function tagOf(target: object, member: string): string | undefined {
+  const method = descriptorOf(typeof target === "function" ? target.prototype : target, member)?.value;
+  return typeof method === "function" ? method[Symbol.toStringTag] ?? "Function" : undefined;
 }
 
-const KINDS: readonly unknown[] = ["unary", "server", "client", "bidi"];
-
-function readMethod(
-  note: MethodNote,
-  at: At & { readonly handler: string; readonly seen: Kind | undefined },
-): EndpointDefinition {
-  const { member, problems, seen } = at;
-  const { name = member, input, output, kind, timeout, metadata, description, http } = note;
-  const takesStream = kind === "client" || kind === "bidi";
-  const isGet = http !== undefined && String(http).startsWith("GET ") && !takesStream;
-  const { readOnly = isGet } = note;
-  const { idempotent = readOnly } = note;
-  const method = pascalCase(String(name));
-  problems.try(() => checkMethodName(method, member));
-  checkSchema(note, { ...at, field: "input" });
-  checkSchema(note, { ...at, field: "output" });
-  if (kind !== undefined && !KINDS.includes(kind)) {
-    problems.add(`${at.at}: kind must be "unary", "server", "client" or "bidi": current value is "${kind}"`);
-  } else if (seen !== undefined && (kind === "unary" || kind === "client")) {
-    problems.add(`${at.at}: kind is "${kind}", but it is an async generator: write "server" or "bidi"`);
-  }
-  const wrong = timeoutProblem(timeout) ?? errorsProblem(note);
-  if (wrong !== undefined) problems.add(`${at.at}: ${wrong}`);
-  if (http !== undefined) problems.try(() => parseHttpRoute(http), `${at.at}: `);
-  if (isGet && !readOnly) {
-    problems.add(
-      `${at.at}: a method with http "GET …" changes nothing: use POST, or leave out readOnly: false`,
-    );
-  }
-  if (readOnly && !idempotent) {
-    problems.add(`${at.at}: a method that changes nothing is idempotent: leave out idempotent: false`);
-  }
-  if (metadata !== undefined) checkStrings(metadata, { at: `metadata of ${at.at}`, problems });
-  let all = metadata;
-  problems.try(() => all = withHttpOptions(note), `${at.at}: `);
-  return compact({
-    name: `${at.handler}.${method}`,
-    member,
-    kind: kind ?? seen,
-    input,
-    output,
-    errors: note.errors,
-    idempotent,
-    readOnly: readOnly ? true : undefined,
-    http,
-    timeout,
-    description,
-    metadata: all === undefined ? undefined : Object.freeze({ ...all }),
-    interceptors: readInterceptors(note, at),
-  });
-}
-
-function readSubscription(note: SubscribeNote, at: At): SubscriptionDefinition {
+function readSubscription(note: SubscribeNote, at: At & { readonly member: string }): SubscriptionDefinition {
   const { topic, input, queue, everyNode, timeout, durable, concurrency, retry, from, tombstones, raw } =
     note;
   const { problems, member } = at;
   problems.try(() => checkTopicName(topic), `${at.at}: `);
-  checkSchema(note, { ...at, field: "input" });
+  problems.add(schemaProblem(note, "input"), `${at.at}: `);
   if (queue !== undefined && (typeof queue !== "string" || queue === "")) {
     problems.add(
       `${at.at}: queue must be a string that is not empty: current value is ${JSON.stringify(queue)}`,
@@ -422,40 +358,6 @@ function readSubscription(note: SubscribeNote, at: At): SubscriptionDefinition {
     raw,
     interceptors: readInterceptors(note, at),
   });
-}
-
-function readInterceptors(note: MethodNote | SubscribeNote, at: At): readonly Interceptor[] | undefined {
-  const problem = interceptorsProblem(note);
-  if (problem !== undefined) at.problems.add(`${at.at}: ${problem}`);
-  else if (note.interceptors !== undefined) return Object.freeze([...note.interceptors]);
-  return undefined;
-}
-
-function checkSchema(note: object, at: At & { readonly field: string }): void {
-  const problem = schemaProblem(note, at.field);
-  if (problem !== undefined) at.problems.add(`${at.at}: ${problem}`);
-}
-
-function checkStrings(map: object, at: { readonly at: string; readonly problems: Problems }): void {
-  for (const [key, value] of Object.entries(map)) {
-    if (typeof value !== "string" || !isValue(value)) {
-      at.problems.add(`${at.at} must map strings to strings: "${key}" is ${JSON.stringify(value)}`);
-    }
-  }
-}
-
-function checkNames(endpoints: readonly EndpointDefinition[], problems: Problems): void {
-  const members = new Map<string, string>();
-  for (const { name, member } of endpoints) {
-    const other = members.get(name);
-    if (other === undefined) members.set(name, member);
-    else if (other !== member) {
-      problems.add(
-        `members "${other}" and "${member}" are both endpoint "${name}": give one another name with ` +
-          `@Method({ name: "…" })`,
-      );
-    }
-  }
 }
 
 /** Programs name a workflow by its method, and the store by its stored name, so neither may stand for another one. */
@@ -503,9 +405,4 @@ function instanceOf(cls: Class, service: string): object {
       cause,
     });
   }
-}
-
-/** Removes undefined fields, so that the value prints short. */
-function compact<T extends object>(value: T): T {
-  return Object.fromEntries(Object.entries(value).filter(([, field]) => field !== undefined)) as T;
 }

@@ -46,8 +46,9 @@ const OPTIONS: Readonly<Record<keyof ServiceOptions, true>> = {
  */
 export function Service(name: string, options?: ServiceOptions): ServiceDecorator;
 /**
- * Makes a class the implementation of a definition, such as one from a `.proto` file. A missing or wrong method is a type
- * error. The definition lists the endpoints, so the class has no `@Method`. It may have `@Subscribe`.
+ * Makes a class the implementation of a definition, such as a contract or a service of a `.proto` file. A missing or wrong
+ * method is a type error. The definition lists the endpoints, so the class has no `@Method`. It may have the other
+ * decorators, and `@Intercept` for the guards of a method.
  *
  * @example
  * ```ts

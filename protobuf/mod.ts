@@ -19,6 +19,7 @@ export { message, type MessageOptions, type MessageSchema } from "./message.ts";
 export {
   proto,
   type ProtoCalls,
+  type ProtoContract,
   type ProtoHandlers,
   type ProtoMethodOptions,
   type ProtoOptions,

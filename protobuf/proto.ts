@@ -7,38 +7,69 @@
 import type { DescMethod, DescService, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import type { GenService, GenServiceMethods } from "@bufbuild/protobuf/codegenv2";
 import { MethodOptions_IdempotencyLevel as Idempotency } from "@bufbuild/protobuf/wkt";
-import { readable } from "../decorators/readable.ts";
-import type { Context } from "../runtime/model/context.ts";
+import { given } from "../decorators/bag.ts";
+import { contractOf } from "../decorators/contract_of.ts";
+import type {
+  ContextOf,
+  Declares,
+  WorkflowContracts,
+  WorkflowHandlers,
+} from "../decorators/contract_types.ts";
+import { CALL_OPTIONS, endpointOf } from "../decorators/endpoint.ts";
+import type { MethodOptions } from "../decorators/options.ts";
+import { Problems } from "../decorators/problems.ts";
+import type { Misfit } from "../decorators/types.ts";
 import {
   checkServiceName,
-  DEFAULT_VERSION,
   type EndpointDefinition,
   type Kind,
   RESERVED_HANDLER,
   type ServiceDefinition,
-  timeoutProblem,
 } from "../runtime/model/definition.ts";
 import { valueText } from "../runtime/model/errors.ts";
-import { type HttpOptions, withHttpOptions } from "../runtime/model/http_route.ts";
 import { checkNames } from "../runtime/model/policy.ts";
+import type { ProtoFile } from "../runtime/model/proto_file.ts";
 import { fileOf, registryOf } from "./files.ts";
 import { message, type MessageOptions } from "./message.ts";
 
 /** `T`, or a stream of `T` if the method's kind `K` streams on the side `Side`. */
 type Streamed<K, Side, T, Single = T> = K extends Side | "bidi_streaming" ? AsyncIterable<T> : Single;
 
+/** Of the options `O` of all methods, only their declared errors. */
+export type ProtoErrors<O> = {
+  readonly [K in keyof O as O[K] extends { readonly errors: object } ? K : never]: Pick<
+    O[K],
+    "errors" & keyof O[K]
+  >;
+};
+
+type OptionsOf<E, K> = K extends keyof E ? E[K] : unknown;
+
+/** The parameter that tells a typed client the declared errors of a method, if it has any. */
+type ErrorsParameter<E, K> = K extends keyof E ? [ctx: Declares<E[K]>] : [];
+
+/** Makes the name of an unknown method or option in `O` a compiler error. */
+type KnownNames<O, M> = {
+  readonly [K in keyof O]: K extends keyof M ? {
+      readonly [Option in keyof O[K]]: Option extends keyof ProtoMethodOptions ? unknown
+        : Misfit<"a method of a .proto file has no such option">;
+    }
+    : Misfit<"the service has no such method">;
+};
+
 /** The methods of a service, as its clients see them: they send plain objects and receive complete messages. */
-export type ProtoCalls<M extends GenServiceMethods> = {
+export type ProtoCalls<M extends GenServiceMethods, E = Record<never, never>> = {
   readonly [K in keyof M]: (
     input: Streamed<M[K]["methodKind"], "client_streaming", MessageInitShape<M[K]["input"]>>,
+    ...errors: ErrorsParameter<E, K>
   ) => Streamed<M[K]["methodKind"], "server_streaming", MessageShape<M[K]["output"]>>;
 };
 
 /** The methods of an implementation: they receive complete messages and return plain objects. */
-export type ProtoHandlers<M extends GenServiceMethods> = {
+export type ProtoHandlers<M extends GenServiceMethods, E = Record<never, never>> = {
   readonly [K in keyof M]: (
     input: Streamed<M[K]["methodKind"], "client_streaming", MessageShape<M[K]["input"]>>,
-    ctx: Context,
+    ctx: ContextOf<OptionsOf<E, K>>,
   ) => Streamed<
     M[K]["methodKind"],
     "server_streaming",
@@ -48,44 +79,42 @@ export type ProtoHandlers<M extends GenServiceMethods> = {
 };
 
 /** The definition of a service from a `.proto` file. Pass it to `handle`, `client` or `@Service`. */
-export interface ProtoService<M extends GenServiceMethods> extends ServiceDefinition<ProtoCalls<M>> {
+export interface ProtoService<M extends GenServiceMethods, E = Record<never, never>>
+  extends ServiceDefinition<ProtoCalls<M, E>> {
   /** Full name of the service in its `.proto` file: `acme.shop.v1.Shop`. */
   readonly type: string;
   /** Type of the implementation, for the compiler only. Never has a value. */
-  readonly "~implementation"?: ProtoHandlers<M>;
+  readonly "~implementation"?: ProtoHandlers<M, E>;
+}
+
+/** What {@link proto} returns: a service with the declared errors `E` and the workflows `W`. */
+export interface ProtoContract<M extends GenServiceMethods, E, W extends WorkflowContracts>
+  extends ProtoService<M, E> {
+  /** The workflows as they were written. Each is the options of a `@Workflow`. */
+  readonly workflows: W;
+  /** Type of the implementation, for the compiler only. Never has a value. */
+  readonly "~implementation"?: ProtoHandlers<M, E> & WorkflowHandlers<W>;
 }
 
 /** The options of `@Method` that a `.proto` file cannot express. */
-export type ProtoMethodOptions =
-  & Pick<
-    EndpointDefinition,
-    "interceptors" | "timeout" | "http" | "description" | "metadata"
-  >
-  & HttpOptions;
+export type ProtoMethodOptions = Pick<MethodOptions, typeof CALL_OPTIONS[number] | "interceptors">;
 
 /** Options of {@link proto}. */
-export interface ProtoOptions<M = GenServiceMethods> extends MessageOptions {
+export interface ProtoOptions<M = GenServiceMethods, O = unknown, W = WorkflowContracts>
+  extends MessageOptions {
   /**
    * Name in the registry. The paths of gRPC and Connect do not change.
    *
    * @default {the package, or the service's name if the file has no package}
    */
   readonly name?: string;
-  /** Options of single methods, by member: `{ getItem: { timeout: 500 } }`. @default {none} */
-  readonly methods?: { readonly [K in keyof M]?: ProtoMethodOptions };
+  /** Options of single methods, by member: `{ getItem: { idempotent: true } }`. @default {none} */
+  readonly methods?: O & { readonly [K in keyof M]?: ProtoMethodOptions } & NoInfer<KnownNames<O, M>>;
+  /** The workflows that callers can start, as in `contract`. They are not a part of the `.proto` file. @default {none} */
+  readonly workflows?: W;
 }
 
-const METHOD_OPTIONS: readonly (keyof ProtoMethodOptions)[] = [
-  "interceptors",
-  "timeout",
-  "http",
-  "body",
-  "download",
-  "httpStatus",
-  "crossSite",
-  "description",
-  "metadata",
-];
+const METHOD_OPTIONS: readonly (keyof ProtoMethodOptions)[] = ["interceptors", ...CALL_OPTIONS];
 
 const KINDS: Readonly<Record<DescMethod["methodKind"], Kind>> = {
   unary: "unary",
@@ -108,11 +137,18 @@ const KINDS: Readonly<Record<DescMethod["methodKind"], Kind>> = {
  * const item = await mesh.client(ShopService).getItem({ id: 5n });
  * ```
  */
-export function proto<M extends GenServiceMethods>(
+export function proto<
+  M extends GenServiceMethods,
+  const O = unknown,
+  const W extends WorkflowContracts = Record<never, never>,
+>(
   service: GenService<M>,
-  options?: ProtoOptions<NoInfer<M>>,
-): ProtoService<M>;
-export function proto(service: Omit<DescService, "method">, options: ProtoOptions = {}): ServiceDefinition {
+  options?: ProtoOptions<NoInfer<M>, O, W>,
+): ProtoContract<M, ProtoErrors<O>, NoInfer<W>>;
+export function proto(
+  service: Omit<DescService, "method">,
+  options: ProtoOptions<GenServiceMethods, Record<string, ProtoMethodOptions>> = {},
+): ServiceDefinition {
   if (service?.kind !== "service") {
     throw new TypeError(
       `proto takes a service from a *_pb.ts file of protobuf-es 2: current value is ${valueText(service)}`,
@@ -123,49 +159,40 @@ export function proto(service: Omit<DescService, "method">, options: ProtoOption
       `Cannot use ${service.typeName}: muon reserves the name "${RESERVED_HANDLER}". Rename it`,
     );
   }
-  checkNames(options, { names: ["name", "methods", "types"], of: "proto" });
-  const { name = service.file.proto.package || service.name, methods = {} } = options;
+  checkNames(options, { names: ["name", "methods", "workflows", "types"], of: "proto" });
+  const { name = service.file.proto.package || service.name, methods = {}, workflows } = options;
   checkServiceName(name);
   checkNames(methods, { names: service.methods.map(({ localName }) => localName), of: `"methods" of proto` });
   const types = options.types ?? registryOf(service.file);
-  return readable({
-    name,
-    type: service.typeName,
-    file: () => fileOf(service.file),
-    version: DEFAULT_VERSION,
-    handler: service.name,
-    metadata: {},
-    forward: [],
-    subscriptions: [],
-    endpoints: service.methods.map((method) =>
-      endpointOf(method, methods[method.localName] ?? {}, { types })
-    ),
-  });
+  const problems = new Problems();
+  const endpoints = service.methods.map((method) =>
+    readProtoMethod(method, methods[method.localName] ?? {}, { types, problems })
+  );
+  const file = (): ProtoFile => fileOf(service.file);
+  return contractOf(
+    { name, type: service.typeName, file, handler: service.name, endpoints, workflows },
+    problems,
+  );
 }
 
-function endpointOf(
+function readProtoMethod(
   method: DescMethod,
   own: ProtoMethodOptions,
-  options: MessageOptions,
+  { problems, ...options }: MessageOptions & { readonly problems: Problems },
 ): EndpointDefinition {
   const name = `${method.parent.name}.${method.name}`;
   checkNames(own, { names: METHOD_OPTIONS, of: name });
-  const problem = timeoutProblem(own.timeout);
-  if (problem !== undefined) throw new TypeError(`${name}: ${problem}`);
-  const readOnly = method.idempotency === Idempotency.NO_SIDE_EFFECTS ||
-    own.http?.startsWith("GET ") === true;
-  const { body: _body, download: _download, httpStatus: _httpStatus, crossSite: _crossSite, ...rest } = own;
+  const { interceptors: _, ...shared } = own;
+  // The user's options win over those of the file, which may belong to somebody else.
+  const {
+    readOnly = method.idempotency === Idempotency.NO_SIDE_EFFECTS || own.http?.startsWith("GET ") === true,
+    idempotent = readOnly || method.idempotency === Idempotency.IDEMPOTENT,
+  } = own;
   const [input, output] = [message(method.input, options), message(method.output, options)];
-  const metadata = withHttpOptions({ ...own, input, output });
-  return {
-    ...rest,
-    ...(metadata && { metadata }),
-    name,
-    member: method.localName,
-    kind: KINDS[method.methodKind],
-    input,
-    output,
-    idempotent: readOnly || method.idempotency === Idempotency.IDEMPOTENT,
-    ...(readOnly ? { readOnly } : {}),
-  };
+  const endpoint = endpointOf(
+    { ...shared, readOnly, idempotent, kind: KINDS[method.methodKind], input, output },
+    { name, member: method.localName, at: name, problems },
+  );
+  // A client does not use them, so only the server checks them.
+  return { ...endpoint, ...given(own, ["interceptors"]) };
 }

@@ -4,11 +4,12 @@
  * @module
  */
 
+import type { WorkflowCalls, WorkflowContracts } from "../../decorators/contract_types.ts";
 import type { Wire } from "../../decorators/types.ts";
 import type { CallOptions, ClientOptions } from "../../runtime/model/call.ts";
 import type { Caller, Context, Resource } from "../../runtime/model/context.ts";
 import type { Declared } from "../../runtime/model/declared_errors.ts";
-import { timeoutProblem } from "../../runtime/model/definition.ts";
+import { type ServiceDefinition, timeoutProblem } from "../../runtime/model/definition.ts";
 import type { ServiceContract } from "../../runtime/model/endpoint.ts";
 import { MuonError, ofCall } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
@@ -17,6 +18,7 @@ import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
 import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
+import { workflowEndpointsOf } from "./contract.ts";
 import { memberOf } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus } from "./flow.ts";
 import type { WorkflowOperation } from "./options.ts";
@@ -144,6 +146,21 @@ const RESULT = { patience: 60_000, pause: 250 } as const;
 const clockOfCaller: Resource<Clock> = { name: "clock", open: ({ system }) => system.clock };
 
 /**
+ * Returns the workflows of a contract.
+ *
+ * @param caller A handler's context, a mesh or a service.
+ *
+ * @example
+ * ```ts
+ * await workflows(mesh, Orders).fulfil("order-42").start(order);
+ * ```
+ */
+export function workflows<W extends WorkflowContracts>(
+  caller: Caller,
+  contract: ServiceContract & { readonly workflows: W },
+  options?: ClientOptions,
+): FullWorkflows<WorkflowCalls<W>>;
+/**
  * Returns the workflows of a service. As a client, it needs only an `import type` of the class.
  *
  * @param caller A handler's context, a mesh or a service.
@@ -159,8 +176,15 @@ export function workflows<T>(
   caller: Caller,
   service: string | ServiceContract<T>,
   options?: ClientOptions,
+): FullWorkflows<T>;
+export function workflows<T>(
+  caller: Caller,
+  service: string | ServiceContract<T>,
+  options?: ClientOptions,
 ): FullWorkflows<T> {
-  const endpoints = caller.client(service, options) as unknown as Endpoints;
+  const definition = service as ServiceDefinition | undefined;
+  const called = definition?.isContract ? workflowEndpointsOf(definition) : service;
+  const endpoints = caller.client<unknown>(called, options) as unknown as Endpoints;
   const runOf = (
     workflow: string,
     id: string,

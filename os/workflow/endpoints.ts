@@ -89,20 +89,35 @@ export function memberOf(workflow: string, operation: WorkflowOperation): string
   return workflow + operation[0]!.toUpperCase() + operation.slice(1);
 }
 
-/** Returns the methods that a workflow adds to its service. A workflow without signals has no `send`. */
+/** The settings of a workflow, and what its service adds. */
+type ServedSettings = WorkflowSettings & { readonly remembersCauses: boolean };
+
+/** Returns the methods that a workflow adds to its service. */
 export function methodsOf(
   workflow: string,
-  settings: WorkflowSettings & { readonly remembersCauses: boolean },
+  settings: ServedSettings,
   operationsOf: OperationsOf,
 ): AddedMethod[] {
+  return declaredMethodsOf(workflow, settings).map(({ operation, member, note }) => ({
+    member,
+    note,
+    handle: handlerOf(operation, operationsOf),
+  }));
+}
+
+/** Returns the methods of a workflow without their handlers. A workflow without signals has no `send`. */
+export function declaredMethodsOf(
+  workflow: string,
+  settings: ServedSettings,
+): (Omit<AddedMethod, "handle"> & { readonly operation: WorkflowOperation })[] {
   const { signals, routes, expose, errors, interceptors = [], description } = settings;
   const schemas = schemasOf(settings);
   const operations = OPERATIONS.filter((operation) =>
     operation !== "send" || Object.keys(signals).length > 0
   );
   return operations.map((operation) => ({
+    operation,
     member: memberOf(workflow, operation),
-    handle: handlerOf(operation, operationsOf),
     note: {
       as: "method",
       kind: "unary",

@@ -7,6 +7,7 @@
 import type { Parsed } from "../../decorators/types.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { RetryPolicy } from "../../runtime/model/policy.ts";
+import type { Arrived } from "../../runtime/model/schema/arrived.ts";
 import type { Sendable } from "../../runtime/model/schema/input.ts";
 import type { AnySchema } from "../../runtime/model/schema/schema.ts";
 import type { Logger } from "../../runtime/system/log.ts";
@@ -14,20 +15,8 @@ import type { Logger } from "../../runtime/system/log.ts";
 /** The signals of a workflow: the schema of each signal's data, by name. */
 export type Signals = Readonly<Record<string, AnySchema>>;
 
-type Kept = string | number | bigint | boolean | null | undefined | void | Date | {
-  readonly [key: string]: Kept;
-} | readonly Kept[];
-
 /** The type of a value that has been through a journal: what `toJSON` returns, or else the fields without the methods. */
-export type Recorded<T> = unknown extends T ? T
-  : T extends Kept ? T
-  : T extends Uint8Array | ArrayBuffer | DataView ? Uint8Array<ArrayBuffer>
-  : T extends ArrayBufferView ? T
-  : T extends { toJSON(): infer Json } ? Json
-  : T extends ReadonlyMap<infer K, infer V> ? Map<Recorded<K>, Recorded<V>>
-  : T extends ReadonlySet<infer V> ? Set<Recorded<V>>
-  : T extends readonly unknown[] ? { [I in keyof T]: Recorded<T[I]> }
-  : { [K in keyof T as T[K] extends (...parameters: never) => unknown ? never : K]: Recorded<T[K]> };
+export type Recorded<T> = Arrived<T>;
 
 /** What identifies an attempt of a step or of an undo. */
 export interface StepAttempt {

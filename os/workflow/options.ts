@@ -13,14 +13,14 @@ import { type Interceptor, interceptorsProblem } from "../../runtime/model/inter
 import { checkNames, numbersOf } from "../../runtime/model/policy.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { schemaProblem } from "../../runtime/model/schema/schema.ts";
+import type { WorkflowOperation } from "../../runtime/model/workflow.ts";
 import { isName } from "../store/names.ts";
 import type { Signals } from "./flow.ts";
 
 /** What callers can do with a run. Each operation is an endpoint. */
 export const OPERATIONS = ["start", "send", "cancel", "resume", "status", "result"] as const;
 
-/** One of the things that callers can do with a run. */
-export type WorkflowOperation = typeof OPERATIONS[number];
+export type { WorkflowOperation };
 
 /** Limits the runs of each key, over all nodes. Further runs are stored, and begin in the order of their starts. */
 export interface WorkflowLimit<I> {

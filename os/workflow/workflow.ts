@@ -125,6 +125,7 @@ function noteOf(options: WorkflowOptions): WorkflowNote | string {
     let scheduler: Resource<WorkflowScheduler> | undefined;
     return {
       as: "workflow",
+      options,
       partsOf: (member, service) =>
         partsOf(scheduler ??= schedulerOf({ member: settings.name ?? member, settings }), member, service),
     };

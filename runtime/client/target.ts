@@ -6,6 +6,7 @@
 
 import { type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
+import { readingNativeTypes } from "../codec/native_types.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { packageOf } from "../model/proto_file.ts";
 import type { CallOptions } from "../model/call.ts";
@@ -66,6 +67,7 @@ export class Target {
   /** Content type that the endpoint's types prefer, if they have their own codec. */
   readonly contentType: string | undefined;
   readonly #defined: Endpoint | undefined;
+  readonly #hasContract: boolean;
   readonly #package: string | undefined;
   #codec: { readonly contentType: string; readonly marshal: Marshal } | undefined;
   /** Context for the selector, for calls without options of their own. */
@@ -106,6 +108,7 @@ export class Target {
       };
     }
     this.#defined = defined;
+    this.#hasContract = what.definition?.isContract === true;
     this.#package = what.definition?.type === undefined ? undefined : packageOf(what.definition);
     const isProtobuf = typeOf(defined?.input) !== undefined && typeOf(defined?.output) !== undefined;
     this.contentType = isProtobuf ? PROTOBUF : undefined;
@@ -153,11 +156,15 @@ export class Target {
    */
   marshal(contentType: string, codecs: Codecs): Marshal {
     if (this.#codec?.contentType === contentType) return this.#codec.marshal;
-    const marshal = codecs.between(contentType, {
+    let marshal = codecs.between(contentType, {
       reads: this.#defined?.output,
       writes: this.#defined?.input,
     });
     if (marshal === undefined) throw codecs.unknown(contentType);
+    // The types of a contract promise a date or a bigint, also where the call goes as JSON.
+    if (this.#hasContract && codecs.find(contentType) === codecs.find("application/json")) {
+      marshal = readingNativeTypes(marshal, this.#defined?.output, "output");
+    }
     this.#codec = { contentType, marshal };
     return marshal;
   }
@@ -204,8 +211,9 @@ export class Target {
     };
   }
 
-  /** A definition has all options, but the node may run a version that ignores keys. */
+  /** A definition has all options, but the node may run a version that ignores keys. A contract says nothing of keys. */
   get #needsRecord(): boolean {
+    if (this.#hasContract) return true;
     return this.#defined === undefined ? !isDebug(this.endpoint) : honoursKeys(this.#defined.metadata);
   }
 

@@ -82,6 +82,7 @@ export class MeshCore implements Mesh, Outgoing {
   readonly #publisher: Publisher;
   readonly #targets = new Map<string, Target>();
   readonly resources: Resources;
+  readonly #contractTargets = new WeakMap<ServiceDefinition, Map<string, Target>>();
   readonly #compatibility = new WeakMap<ServiceDefinition, Compatibility>();
   readonly #waited = new Set<Promise<unknown>>();
   #environment: Readonly<Record<string, unknown>> | undefined;
@@ -191,12 +192,7 @@ export class MeshCore implements Mesh, Outgoing {
     return createProxy<T>(service, (member) => {
       const target = definition === undefined
         ? this.#target(`${name} .${member}`, { service: name, member })
-        : new Target({
-          service: name,
-          member,
-          definition,
-          compatibility: this.#compatibilityOf(definition),
-        });
+        : this.#definedTarget(definition, member);
       return (input, own) => {
         const options = defaults === undefined ? own : withDefaults(defaults, own);
         return this.#client.call(target, input, { options, parent, plain });
@@ -374,6 +370,23 @@ export class MeshCore implements Mesh, Outgoing {
       this.#compatibility.set(definition, known);
     }
     return known;
+  }
+
+  /** Handlers make a client for each call, so the targets of a contract are kept. Other definitions may still change. */
+  #definedTarget(definition: ServiceDefinition, member: string): Target {
+    let targets = this.#contractTargets.get(definition);
+    if (targets === undefined && definition.isContract) {
+      this.#contractTargets.set(definition, targets = new Map());
+    }
+    const target = targets?.get(member) ??
+      new Target({
+        service: definition.name,
+        member,
+        definition,
+        compatibility: this.#compatibilityOf(definition),
+      });
+    targets?.set(member, target);
+    return target;
   }
 
   #target(key: string, what: ConstructorParameters<typeof Target>[0]): Target {

@@ -18,6 +18,7 @@ import { type RetryPolicy, retryPolicyOf } from "./policy.ts";
 import type { ProtoFile } from "./proto_file.ts";
 import { type AnyResource, usesProblem } from "./resource.ts";
 import type { AnySchema } from "./schema/schema.ts";
+import type { WorkflowContract } from "./workflow.ts";
 
 export type { Kind };
 
@@ -96,6 +97,10 @@ export interface ServiceDefinition<T = unknown> extends ServiceContract<T> {
   readonly interceptors?: readonly Interceptor[];
   /** Resources that are opened before the service listens. */
   readonly uses?: readonly AnyResource[];
+  /** Whether `contract` or `proto` has made it. It then lacks what only the server has, such as `once`. @default {false} */
+  readonly isContract?: boolean;
+  /** The workflows of a contract, which its class must have. @default {none} */
+  readonly workflows?: Readonly<Record<string, WorkflowContract>>;
   /** The options of its decorators that muon does not know, each with its decorator and member. @default {none} */
   readonly unknownOptions?: readonly (UnknownOption & { readonly at: string })[];
 }
@@ -170,6 +175,12 @@ export function checkDefinition(definition: ServiceDefinition): void {
       throw wrong(`"${list}", an array that is empty if there are none`, definition[list]);
     }
   }
+  const [workflow] = definition.isContract ? Object.keys(definition.workflows ?? {}) : [];
+  if (workflow !== undefined) {
+    throw new TypeError(
+      `The contract of "${name}" has the workflow "${workflow}": serve it with a class that has @Service and @Workflow`,
+    );
+  }
   const problem = usesProblem(definition) ??
     (namesEdition(definition) ? editionProblem(definition) : undefined);
   if (problem !== undefined) throw new TypeError(`The definition of service "${name}": ${problem}`);
@@ -187,19 +198,23 @@ export function checkDefinition(definition: ServiceDefinition): void {
 /**
  * Checks a handler name, the part of an endpoint's name before the dot: a letter or `_`, then letters, digits or `_`.
  *
+ * @param way How the user gives another name.
  * @throws {TypeError} If the name is not valid, or is {@link RESERVED_HANDLER}.
  */
-export function checkHandlerName(name: string, service: string): void {
+export function checkHandlerName(
+  name: string,
+  service: string,
+  way = `@Service("${service}", { handler: "…" })`,
+): void {
   if (!HANDLER_NAME.test(name)) {
     throw new TypeError(
       `Handler name of service "${service}" must be a letter followed by letters and digits: current value is ` +
-        `${JSON.stringify(name)}; give one with @Service("${service}", { handler: "…" })`,
+        `${JSON.stringify(name)}; give one with ${way}`,
     );
   }
   if (name === RESERVED_HANDLER) {
     throw new TypeError(
-      `Handler name "${RESERVED_HANDLER}" is muon's own; give service "${service}" another with ` +
-        `@Service("${service}", { handler: "…" })`,
+      `Handler name "${RESERVED_HANDLER}" is muon's own; give service "${service}" another with ${way}`,
     );
   }
 }
@@ -300,13 +315,14 @@ const METHOD_NAME = /^[A-Za-z][A-Za-z0-9]*$/;
 /**
  * Checks a method name, the part of an endpoint's name after the dot: a letter, then letters and digits.
  *
+ * @param way How the user gives another name.
  * @throws {TypeError} If the name is not valid.
  */
-export function checkMethodName(name: string, member: string): void {
+export function checkMethodName(name: string, member: string, way = `@Method({ name: "…" })`): void {
   if (!METHOD_NAME.test(name)) {
     throw new TypeError(
       `Method name of member "${member}" must be a letter followed by letters and digits: current value is ` +
-        `${JSON.stringify(name)}; give one with @Method({ name: "…" })`,
+        `${JSON.stringify(name)}; give one with ${way}`,
     );
   }
 }

@@ -6,6 +6,7 @@
  */
 
 import type { ServiceDefinition } from "./definition.ts";
+import { findWorkflow, storedNameOf } from "./job.ts";
 import { qualifiedMember } from "./names.ts";
 
 /**
@@ -32,6 +33,14 @@ function conflictOf(one: ServiceDefinition, other: ServiceDefinition): string | 
     if ((other.metadata[key] ?? value) !== value) {
       return `${both} have different values for the metadata "${key}"`;
     }
+  }
+  // The runs of a workflow are stored under the names of its service and its own, without the handler.
+  const shared = one.jobs?.find((job) =>
+    job.workflow !== undefined &&
+    (findWorkflow(other.jobs, job.member) ?? findWorkflow(other.jobs, storedNameOf(job)))
+  );
+  if (shared !== undefined && (one.type ?? other.type) !== undefined) {
+    return `${both} both have the workflow "${shared.member}". Rename one of them`;
   }
   // A client that has only the type of a class finds endpoints by member. Clients of a .proto have its definition.
   const key = one.type === undefined || other.type === undefined ? "member" : "name";

@@ -5,6 +5,7 @@
  */
 
 import type { Context } from "./context.ts";
+import type { ErrorDeclarations } from "./declared_errors.ts";
 import type { AnySchema } from "./schema/schema.ts";
 
 /** In the metadata of an endpoint: the stored name of the workflow that it belongs to. */
@@ -13,6 +14,38 @@ export const WORKFLOW = "muon_workflow";
 export const WORKFLOW_OPERATION = "muon_operation";
 /** In the metadata of an endpoint: `true` if no gateway may expose it. */
 export const MESH_ONLY = "muon_mesh_only";
+
+/** One of the things that callers can do with a run. */
+export type WorkflowOperation = "start" | "send" | "cancel" | "resume" | "status" | "result";
+
+/** A workflow of a contract: the options of `@Workflow` that concern its callers. */
+export interface WorkflowContract {
+  /** Schema of the input. @default {none} */
+  readonly input?: AnySchema | undefined;
+  /** Schema of the result. @default {none} */
+  readonly output?: AnySchema | undefined;
+  /** The errors with which a run may fail. @default {none} */
+  readonly errors?: ErrorDeclarations | undefined;
+  /** The schema of each signal's data, by name. @default {none} */
+  readonly signals?: Readonly<Record<string, AnySchema>>;
+  /** Description for people and tools. @default {none} */
+  readonly description?: string;
+  /** The route that starts a run, or a route for each operation that should have one. @default {none} */
+  readonly http?: string | { readonly [K in WorkflowOperation]?: string };
+  /** The operations that a gateway may expose, besides `start` and those with a route. @default {none} */
+  readonly expose?: readonly WorkflowOperation[];
+}
+
+/** The names of the options of a {@link WorkflowContract}. */
+export const WORKFLOW_CONTRACT_OPTIONS: readonly (keyof WorkflowContract)[] = [
+  "input",
+  "output",
+  "errors",
+  "signals",
+  "description",
+  "http",
+  "expose",
+];
 
 /** The method of a workflow, bound to its service. */
 export type WorkflowMethod = (input: unknown, flow: never) => unknown;

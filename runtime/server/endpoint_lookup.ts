@@ -7,18 +7,15 @@
 import { honoursKeys } from "../model/idempotency.ts";
 import { CBOR, joinMarshals, type Marshal, PACKED_CBOR_FOR_JSON, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
+import { readingNativeTypes } from "../codec/native_types.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
-import { needsNativeTypes, withNativeTypes } from "../model/schema/json_input.ts";
-import { Shape } from "../model/schema/json_shape.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { packageOf } from "../model/proto_file.ts";
-import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import type { ProtobufServices } from "../protobuf/protobuf.ts";
 import type { Clock } from "../system/clock.ts";
 import type { IncomingCall, RequestHeader } from "../transport/transport.ts";
-import { readsWithBigints } from "../util/json.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
@@ -40,7 +37,6 @@ export interface FoundEndpoint {
 const STANDARD_PACKAGES = new Set(["grpc.health.v1", "grpc.reflection.v1", "grpc.reflection.v1alpha"]);
 
 const JSON_TYPE = "application/json";
-const shapes = new WeakMap<AnySchema, Shape>();
 
 /** The endpoints of all services of a server. */
 export class EndpointLookup {
@@ -187,7 +183,7 @@ export class EndpointLookup {
       marshal = joinMarshals(derived.input ?? marshal, derived.output ?? marshal);
     }
     if (this.#codecs.find(contentType) === this.#codecs.find(JSON_TYPE)) {
-      marshal = readingNativeTypes(marshal, input);
+      marshal = readingNativeTypes(marshal, input, "input");
     }
     this.#marshals.set(entry, { contentType, marshal });
     return marshal;
@@ -223,20 +219,6 @@ export class EndpointLookup {
       { id: service, code: 404, notProcessed: true },
     );
   }
-}
-
-/** Returns a codec for JSON that reads bytes, dates and bigints where the input takes them. */
-function readingNativeTypes(marshal: Marshal, input: AnySchema | undefined): Marshal {
-  if (input === undefined || typeOf(input) !== undefined) return marshal;
-  const shape = shapes.get(input) ?? Shape.of(jsonSchema(input, "input").schema);
-  shapes.set(input, shape);
-  if (!needsNativeTypes(shape)) return marshal;
-  const decode = (bytes: Uint8Array) => {
-    const before = readsWithBigints();
-    const value = marshal.decode(bytes);
-    return withNativeTypes(shape, value, readsWithBigints() !== before);
-  };
-  return joinMarshals({ ...marshal, decode }, marshal);
 }
 
 function notIdempotent(endpoint: string): MuonError {

@@ -11,7 +11,7 @@ import { CallError, IdempotentCallError, isStream, silenceError, valuesOf } from
 import { TIMEOUT_PATH, timeoutIn, unlessSilent } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
 import { type CallToken, tokensOf } from "./tokens.ts";
-import type { CallOptions, Client, ClientOptions, Stream } from "./types.ts";
+import type { CallOptions, Client, ClientOptions, NamedContract, Stream } from "./types.ts";
 
 export { isDeclared, safe } from "../../runtime/model/declared_errors.ts";
 export type { Status } from "../../runtime/model/status.ts";
@@ -30,7 +30,7 @@ const PLAIN = /^(?! |=\?)[ -~]*(?<! )$/;
 /**
  * Creates a client of a service. It sends nothing until a method is called.
  *
- * @param service Name of the service.
+ * @param named Name of the service, or its contract.
  * @throws {TypeError} If the name or the URL is missing, or an option is unknown.
  *
  * @example
@@ -41,7 +41,8 @@ const PLAIN = /^(?! |=\?)[ -~]*(?<! )$/;
  * const order = await orders.get({ id: 42n });
  * ```
  */
-export function createClient<T>(service: string, options: ClientOptions): Client<T> {
+export function createClient<T>(named: string | NamedContract<T>, options: ClientOptions): Client<T> {
+  const service = typeof named === "string" ? named : named?.methods && named.name;
   if (typeof service !== "string" || !options?.url) {
     throw new TypeError(`createClient needs a service and a URL, as createClient("shop", { url: "/api" })`);
   }

@@ -50,6 +50,16 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
   readonly fetch?: (request: Request) => Promise<Response>;
 }
 
+/** What the client needs of the result of `contract`. A `.proto` service lacks `methods`: its messages need its codec. */
+export interface NamedContract<T> {
+  /** Name of the service. */
+  readonly name: string;
+  /** Its methods as they were written. */
+  readonly methods: object;
+  /** Type of its calls, for the compiler only. Never has a value. */
+  readonly "~type"?: T;
+}
+
 /** The items of a call, which can be read once. Leaving the loop cancels the call. */
 export interface Stream<T> extends AsyncIterable<T> {
   /** Cancels the call, also on the server. */

@@ -50,7 +50,7 @@ const STARTS = [
 ];
 
 /** These entries share no chunks with the library, which a page would have to load whole. */
-const BROWSER = ["toolkit/browser/mod.js", "toolkit/browser/queries.js"];
+const BROWSER = ["toolkit/browser/mod.js", "toolkit/browser/queries.js", "decorators/contract.js"];
 
 /** Is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");

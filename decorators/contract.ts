@@ -1,0 +1,93 @@
+/**
+ * Contracts: what the callers and the server of a service share. This module imports no code of a server or a client, so a
+ * contract can be a package of its own, and a page can load it.
+ *
+ * ```ts
+ * import { contract } from "@muon/muon/contract";
+ *
+ * export const Users = contract("users", { get: { input: Id, output: User, http: "GET /users/:id" } });
+ * ```
+ *
+ * @module
+ */
+
+import {
+  checkHandlerName,
+  checkServiceName,
+  type EndpointDefinition,
+  handlerOf,
+  pascalCase,
+  type ServiceDefinition,
+} from "../runtime/model/definition.ts";
+import { checkNames } from "../runtime/model/policy.ts";
+import type {
+  CheckedMethods,
+  Contract,
+  ContractOptions,
+  MethodContracts,
+  WorkflowContracts,
+} from "./contract_types.ts";
+import { contractOf, entriesOf } from "./contract_of.ts";
+import { CALL_OPTIONS, checkCallable, checkEndpointNames, readMethod } from "./endpoint.ts";
+import { Problems } from "./problems.ts";
+
+export type { WorkflowContract } from "../runtime/model/workflow.ts";
+export type { Contract, ContractOptions, MethodContract } from "./contract_types.ts";
+
+const RENAMING = `the option name: "…"`;
+const METHOD_OPTIONS: readonly string[] = ["input", "output", "kind", "name", ...CALL_OPTIONS];
+
+/**
+ * Makes the definition of a service from schemas. Callers get the types that arrive, whatever the implementation returns,
+ * and a class with `@Service(contract)` does not compile unless it has each method.
+ *
+ * @param name Name under which the service is registered and called.
+ * @param methods The options of each method, as for `@Method`. A stream needs `kind`, and `interceptors` stay on the server.
+ * @throws {TypeError} If a name or an option is invalid. The message lists all mistakes.
+ *
+ * @example
+ * ```ts
+ * export const Users = contract("users", { get: { input: Id, output: User, idempotent: true } });
+ *
+ * @Service(Users, { edition: 2027 })
+ * class UserService {
+ *   get({ id }: Input<typeof Id>) {
+ *     return { id, name: "Ada" };
+ *   }
+ * }
+ *
+ * const user = await mesh.client(Users).get({ id: "7" });
+ * ```
+ */
+export function contract<
+  const M extends MethodContracts,
+  const W extends WorkflowContracts = Record<never, never>,
+>(
+  name: string,
+  methods: M & NoInfer<CheckedMethods<M>>,
+  options?: ContractOptions<W>,
+): Contract<M, NoInfer<W>>;
+export function contract(
+  name: string,
+  methods: MethodContracts,
+  options: ContractOptions = {},
+): ServiceDefinition {
+  checkServiceName(name);
+  checkNames(options, { names: ["handler", "workflows"], of: "contract" });
+  const problems = new Problems();
+  const handler = options.handler === undefined ? handlerOf(name) : pascalCase(String(options.handler));
+  problems.try(() => checkHandlerName(handler, name, `contract("${name}", methods, { handler: "…" })`));
+  const endpoints: EndpointDefinition[] = [];
+  for (const [member, method] of entriesOf(methods, "method", problems)) {
+    const at = `method "${member}"`;
+    checkCallable(member, { at, problems });
+    if ("interceptors" in method) {
+      problems.add(
+        `${at}: interceptors belong to the server: write @Intercept(…) above the method of the class`,
+      );
+    } else problems.try(() => checkNames(method, { names: METHOD_OPTIONS, of: at }));
+    endpoints.push(readMethod(method, { handler, member, way: RENAMING, at, problems }));
+  }
+  checkEndpointNames(endpoints, problems, RENAMING);
+  return contractOf({ name, handler, endpoints, methods, workflows: options.workflows }, problems);
+}

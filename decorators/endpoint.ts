@@ -1,0 +1,136 @@
+/**
+ * Makes an endpoint from the options of a method. `@Method`, `contract` and `proto` share these rules.
+ *
+ * @module
+ */
+
+import { RESERVED_MEMBERS } from "../runtime/model/call.ts";
+import {
+  checkMethodName,
+  type EndpointDefinition,
+  pascalCase,
+  timeoutProblem,
+} from "../runtime/model/definition.ts";
+import { errorsProblem } from "../runtime/model/error_options.ts";
+import { parseHttpRoute, withHttpOptions } from "../runtime/model/http_route.ts";
+import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
+import { schemaProblem } from "../runtime/model/schema/schema.ts";
+import type { MethodOptions } from "./options.ts";
+import { type At, checkStrings, type Problems } from "./problems.ts";
+
+/** The options of a method that concern its callers, and that a `.proto` file cannot express. */
+export const CALL_OPTIONS = [
+  "errors",
+  "idempotent",
+  "readOnly",
+  "timeout",
+  "http",
+  "body",
+  "download",
+  "httpStatus",
+  "crossSite",
+  "description",
+  "metadata",
+] as const satisfies readonly (keyof MethodOptions)[];
+
+const KINDS: readonly unknown[] = ["unary", "server", "client", "bidi"];
+
+/**
+ * Checks the options of a method that a user has written whole, and returns its endpoint.
+ *
+ * @param place `way` says how the user gives the method another name.
+ */
+export function readMethod(
+  options: MethodOptions,
+  place: At & { readonly handler: string; readonly member: string; readonly way?: string },
+): EndpointDefinition {
+  const { handler, member, way, at, problems } = place;
+  const { name = member, kind, http, metadata } = options;
+  const method = pascalCase(String(name));
+  problems.try(() => checkMethodName(method, member, way));
+  for (const field of ["input", "output"]) problems.add(schemaProblem(options, field), `${at}: `);
+  if (kind !== undefined && !KINDS.includes(kind)) {
+    problems.add(`${at}: kind must be "unary", "server", "client" or "bidi": current value is "${kind}"`);
+  }
+  if (http !== undefined) problems.try(() => parseHttpRoute(http), `${at}: `);
+  if (metadata !== undefined) checkStrings(metadata, { at: `metadata of ${at}`, problems });
+  return endpointOf(options, { name: `${handler}.${method}`, member, at, problems });
+}
+
+/** Returns the endpoint of a method whose name, schemas and kind are known to be valid. */
+export function endpointOf(
+  options: MethodOptions,
+  { name, member, at, problems }: At & Pick<EndpointDefinition, "name" | "member">,
+): EndpointDefinition {
+  const { input, output, errors, kind, timeout, description, http } = options;
+  const takesStream = kind === "client" || kind === "bidi";
+  const isGet = http !== undefined && String(http).startsWith("GET ") && !takesStream;
+  const { readOnly = isGet } = options;
+  const { idempotent = readOnly } = options;
+  problems.add(timeoutProblem(timeout) ?? errorsProblem(options), `${at}: `);
+  if (isGet && !readOnly) {
+    problems.add(`${at}: a method with http "GET …" changes nothing: use POST, or leave out readOnly: false`);
+  }
+  if (readOnly && !idempotent) {
+    problems.add(`${at}: a method that changes nothing is idempotent: leave out idempotent: false`);
+  }
+  let { metadata } = options;
+  problems.try(() => metadata = withHttpOptions(options), `${at}: `);
+  return compact({
+    name,
+    member,
+    kind,
+    input,
+    output,
+    errors,
+    idempotent,
+    readOnly: readOnly ? true : undefined,
+    http,
+    timeout,
+    description,
+    metadata: metadata === undefined ? undefined : Object.freeze({ ...metadata }),
+    interceptors: readInterceptors(options, { at, problems }),
+  });
+}
+
+/** Checks the option `interceptors`, and returns a copy of the list. */
+export function readInterceptors(
+  options: Pick<MethodOptions, "interceptors">,
+  { at, problems }: At,
+): readonly Interceptor[] | undefined {
+  const problem = interceptorsProblem(options);
+  problems.add(problem, `${at}: `);
+  if (problem !== undefined || options.interceptors === undefined) return undefined;
+  return Object.freeze([...options.interceptors]);
+}
+
+/** Checks that a typed client can have a member. */
+export function checkCallable(member: string, { at, problems }: At): void {
+  if (!(RESERVED_MEMBERS as readonly string[]).includes(member)) return;
+  problems.add(
+    `${at} cannot be called from a client, which keeps that name for JavaScript and its libraries: rename the member`,
+  );
+}
+
+/** Checks that no two members are the same endpoint. `way` says how the user gives a method another name. */
+export function checkEndpointNames(
+  endpoints: readonly EndpointDefinition[],
+  problems: Problems,
+  way = `@Method({ name: "…" })`,
+): void {
+  const members = new Map<string, string>();
+  for (const { name, member } of endpoints) {
+    const other = members.get(name);
+    if (other === undefined) members.set(name, member);
+    else if (other !== member) {
+      problems.add(
+        `members "${other}" and "${member}" are both endpoint "${name}": give one another name with ${way}`,
+      );
+    }
+  }
+}
+
+/** Removes undefined fields, so that the value prints short. */
+export function compact<T extends object>(value: T): T {
+  return Object.fromEntries(Object.entries(value).filter(([, field]) => field !== undefined)) as T;
+}
