@@ -188,7 +188,7 @@ export class TableCore extends BucketCore {
   }
 
   override set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
-    return this.#whenUnique(() => super.set(key, value, options));
+    return this.#explained(super.set(key, value, options));
   }
 
   override update(
@@ -196,13 +196,18 @@ export class TableCore extends BucketCore {
     change: (value: never) => unknown,
     options?: Omit<WriteOptions, "revision">,
   ): Promise<unknown> {
-    return this.#whenUnique(() => super.update(key, change, options));
+    return this.#explained(super.update(key, change, options));
   }
 
   /** Writes only once the store refuses duplicates. */
-  #whenUnique<T>(write: () => Promise<T>): Promise<T> {
-    if (!this.#shared.unique?.length) return write();
-    return (this.#isUnique ? write() : this.#makeUnique().then(write)).catch((error) => {
+  override prepareWrite(): Promise<void> | undefined {
+    return this.#isUnique ? undefined : this.#makeUnique();
+  }
+
+  /** Gives the errors about unique fields the form that callers may see. */
+  #explained<T>(write: Promise<T>): Promise<T> {
+    if (!this.#shared.unique?.length) return write;
+    return write.catch((error) => {
       const field = this.#shared.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
       if (field !== undefined) throw duplicateError({ table: this.#shared.name, field });
       throw this.#call === undefined ? error : this.#withoutKeys(error);

@@ -10,13 +10,14 @@ import type { Topic } from "../../runtime/model/context.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
+import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { topicOf } from "../outbox/waiting_event.ts";
+import { type TakenEvent, topicOf } from "../outbox/waiting_event.ts";
 import { checkKeeps, COMPLETE } from "../store/abilities.ts";
 import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
@@ -84,6 +85,11 @@ export interface BucketOptions {
 /** Id of the detail in the error for a wrong revision, so that `update` can tell it from others. */
 const CHANGED = "muon.kv.Changed";
 
+/** The options of a write, as they were when it began. */
+interface Write extends Omit<WriteOptions, "publish"> {
+  readonly publish?: TakenEvent | undefined;
+}
+
 /** Implements {@link Bucket}. */
 export class BucketCore implements Bucket<unknown> {
   readonly #options: BucketOptions;
@@ -135,7 +141,7 @@ export class BucketCore implements Bucket<unknown> {
 
   set(key: string, value: unknown, options: WriteOptions = {}): Promise<Entry<unknown>> {
     warnOfNames(options, { names: ["ttl", "keepTtl", "revision", "lease", "publish"], of: "bucket.set" });
-    return this.#set({ key, value, isUpdate: false }, options);
+    return this.#write(options, (write) => this.#set({ key, value, isUpdate: false }, write));
   }
 
   async update(
@@ -144,23 +150,54 @@ export class BucketCore implements Bucket<unknown> {
     options: Omit<WriteOptions, "revision"> = {},
   ): Promise<unknown> {
     warnOfNames(options, { names: ["ttl", "keepTtl", "lease", "publish"], of: "bucket.update" });
+    return await this.#write(options, (write) => this.#update(key, change, write));
+  }
+
+  /** Starts a write, and takes its options and its event before it waits. */
+  #write<T>(options: WriteOptions, start: (write: Write) => Promise<T>): Promise<T> {
+    try {
+      if (options.publish === undefined) return start(takeOptions(options) as Write);
+      const { ttl, keepTtl, revision, lease } = options;
+      const publish = this.#options.store.take(options.publish);
+      const writing = start({ ttl, keepTtl, revision, lease, publish } as Write);
+      publish.passed.keep();
+      return writing;
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async #update(key: string, change: (value: never) => unknown, options: Write): Promise<unknown> {
+    const preparing = this.prepareWrite();
+    if (preparing !== undefined) await preparing;
+    const event = options.publish?.passed;
     return await this.#options.store.turns.run(this.#key(key), async (waiting) => {
       const old = await this.entry(key);
+      // `change` may complete the event with what it has read.
+      event?.lend();
       const changing = change(old?.value as never);
       if (isPromise(changing)) waiting();
-      const value = await changing;
+      const value = isPromise(changing) ? await changing : changing;
+      event?.takeBack();
       const revision = old?.revision ?? 0;
       try {
         if (value !== undefined) {
-          return (await this.#set({ key, value, isUpdate: true }, { ...options, revision })).value;
+          const writing = this.#set({ key, value, isUpdate: true }, { ...options, revision });
+          event?.keep();
+          return (await writing).value;
         }
-        if (old !== undefined) await this.delete(key, { ...options, revision });
+        if (old !== undefined) await this.#delete(key, { ...options, revision });
         return undefined;
       } catch (error) {
         if (BucketCore.isConflict(error)) return CONFLICT;
         throw error;
       }
     }, this.#call?.signal);
+  }
+
+  /** Returns a promise if `set` and `update` have to wait for something. */
+  prepareWrite(): Promise<void> | undefined {
+    return undefined;
   }
 
   /** Throws if a value may not be stored, although it fits the schema. */
@@ -173,13 +210,15 @@ export class BucketCore implements Bucket<unknown> {
 
   async #set(
     { key, value, isUpdate }: { readonly key: string; readonly value: unknown; readonly isUpdate: boolean },
-    options: WriteOptions,
+    options: Write,
   ): Promise<Entry<unknown>> {
     const full = this.#key(key);
     const json = JSON.stringify(value);
     if (json === undefined) {
       throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
     }
+    const preparing = isUpdate ? undefined : this.prepareWrite();
+    if (preparing !== undefined) await preparing;
     const checking = storedValue(
       this.#options.schema,
       json,
@@ -211,8 +250,12 @@ export class BucketCore implements Bucket<unknown> {
 
   async delete(key: string, options: Omit<WriteOptions, "ttl"> = {}): Promise<void> {
     warnOfNames(options, { names: ["revision", "keepTtl", "lease", "publish"], of: "bucket.delete" });
+    await this.#write(options, (write) => this.#delete(key, write));
+  }
+
+  #delete(key: string, options: Write): Promise<number> {
     const { revision } = options;
-    await this.#commit(
+    return this.#commit(
       { key: this.#key(key), value: null, ...(revision === undefined ? {} : { revision }) },
       options,
     );
@@ -315,15 +358,15 @@ export class BucketCore implements Bucket<unknown> {
     return isPromise(parsed) ? parsed.then(entry) : entry(parsed);
   }
 
-  #commit(step: KvStep, options: Pick<WriteOptions, "lease" | "publish">): Promise<number> {
+  #commit(step: KvStep, options: Write): Promise<number> {
     const { publish } = options;
     if (publish === undefined) return this.#send(step, options);
     checkTopicName(publish.topic?.name);
-    const checking = validate(publish.topic.schema, publish.event, `event for ${publish.topic.name}`);
-    return isPromise(checking) ? checking.then(() => this.#send(step, options)) : this.#send(step, options);
+    const checking = publish.passed.check();
+    return checking?.then(() => this.#send(step, options)) ?? this.#send(step, options);
   }
 
-  #send(step: KvStep, { lease, publish }: Pick<WriteOptions, "lease" | "publish">): Promise<number> {
+  #send(step: KvStep, { lease, publish }: Write): Promise<number> {
     const { store } = this.#options;
     if (step.revision !== undefined && !(Number.isSafeInteger(step.revision) && step.revision >= 0)) {
       throw new TypeError(

@@ -17,7 +17,7 @@ import { TimerWheel, WheelTimer } from "../../runtime/util/timer_wheel.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { Closing } from "../../runtime/util/closing.ts";
-import type { EventToPublish } from "../outbox/waiting_event.ts";
+import type { EventToPublish, TakenEvent } from "../outbox/waiting_event.ts";
 import { type Recent, recent } from "../recent.ts";
 import { checkKeeps, withAbilityChecks } from "../store/abilities.ts";
 import { withFormatChecks } from "../store/formats.ts";
@@ -204,8 +204,13 @@ export class Store {
     return this.#closing.aborted;
   }
 
+  /** Takes an event over from the caller of a write, for {@link Store.publication}. */
+  take(event: EventToPublish): TakenEvent {
+    return this.#outbox.take(event);
+  }
+
   /** Returns the step that adds an event to a commit. Call {@link Store.committed} after it. */
-  publication(event: EventToPublish, parent: Parent | undefined): KvStep {
+  publication(event: EventToPublish | TakenEvent, parent: Parent | undefined): KvStep {
     return this.#outbox.step(event, parent);
   }
 

@@ -17,7 +17,7 @@ import { checkEventId } from "../../runtime/model/event.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { AnyResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
@@ -43,6 +43,8 @@ import {
   type EventToPublish,
   type OutboxPublishOptions,
   servicesOf,
+  takeEvent,
+  type TakenEvent,
   topicOf,
   withWriter,
   WRITER_HEADER,
@@ -327,10 +329,12 @@ class Events {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
-    const validations = events.map(({ topic, event }) => {
+    const taken = events.map((event) => takeEvent(event, this.#parts.codecs));
+    const validations = taken.map(({ topic, passed }) => {
       checkTopicName(topic?.name);
-      const validation = validate(topic.schema, event, `event for ${topic.name}`);
-      if (!isPromise(validation)) return undefined;
+      const validation = passed.check();
+      passed.keep();
+      if (validation === undefined) return undefined;
       // Nobody awaits the validation if this method throws first.
       validation.catch(() => {});
       if (!isSynchronous) return validation;
@@ -339,7 +343,7 @@ class Events {
       );
     });
     const add = (): string[] | Promise<string[]> => {
-      const encoded = events.map((event) => this.#encode(event));
+      const encoded = taken.map((event) => this.#encode(event));
       const ids = encoded.map(({ id }) => id);
       const added = this.store.writerIn(transaction).add(withoutReplaced(encoded));
       return isPromise(added) ? added.then(() => ids) : ids;
@@ -375,7 +379,7 @@ class Events {
     return this.store.writerIn(transaction);
   }
 
-  #encode(event: EventToPublish): NewEvent {
+  #encode(event: TakenEvent): NewEvent {
     const how = { ...this.#parts, parent: this.#call };
     const waiting = withWriter(encodeWaiting(event, how), how);
     const service = how.withLanes.find((name) => name === waiting.header[WRITER_HEADER]);

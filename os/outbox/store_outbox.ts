@@ -17,7 +17,14 @@ import { sleep } from "../../runtime/system/clock.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import { Relay } from "./relay/relay.ts";
-import { encodeWaiting, type EventToPublish, servicesOf, withWriter } from "./waiting_event.ts";
+import {
+  encodeWaiting,
+  type EventToPublish,
+  servicesOf,
+  takeEvent,
+  type TakenEvent,
+  withWriter,
+} from "./waiting_event.ts";
 import { weaknessOf } from "../store/abilities.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
@@ -75,10 +82,17 @@ export class StoreOutbox implements AsyncDisposable {
     if (!this.leavesEvents && !kv.can.relays && !this.#isServed) void this.#adopt(kv);
   }
 
+  /** Takes an event over from the caller of a write. */
+  take(event: EventToPublish): TakenEvent {
+    return takeEvent(event, this.#codecs ??= createCodecs([], LIMITS));
+  }
+
   /** Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after it. */
-  step(event: EventToPublish, parent: Parent | undefined): KvStep {
-    const codecs = this.#codecs ??= createCodecs([], LIMITS);
-    const waiting = encodeWaiting(event, { context: this.#context, codecs, parent });
+  step(event: EventToPublish | TakenEvent, parent: Parent | undefined): KvStep {
+    const waiting = encodeWaiting("passed" in event ? event : this.take(event), {
+      context: this.#context,
+      parent,
+    });
     if (this.#isServed || this.#direct !== undefined) return stepOf(waiting);
     // In a store without transactions, services have no events, and do not look for any.
     if (!this.leavesEvents || !this.#hasTransactions) this.#publish();

@@ -12,9 +12,10 @@ import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
 import { checkSingleTopic } from "../../runtime/model/definition.ts";
 import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
+import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
-import { encodeEvent } from "../../runtime/events/event_codec.ts";
+import { PassedEvent } from "../../runtime/events/passed_event.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -80,6 +81,21 @@ export function event<S extends StandardSchemaV1>(
   return { topic: topicOf(topic), event, options };
 }
 
+/** An event that a write has taken over from its caller. */
+export interface TakenEvent extends Omit<EventToPublish, "event"> {
+  /** The event. Call its `keep` before waiting. */
+  readonly passed: PassedEvent;
+}
+
+/** Takes an event and its options over. Mistakes in them are found later, by {@link encodeWaiting}. */
+export function takeEvent({ topic, event, options }: EventToPublish, codecs: Codecs): TakenEvent {
+  const passed = new PassedEvent(event, { topic, codecs });
+  const copy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(options);
+  if (copy !== options && copy.metadata !== undefined) copy.metadata = takeOptions(copy.metadata);
+  if (copy !== options && copy.at instanceof Date) copy.at = new Date(copy.at);
+  return { topic, passed, options: copy };
+}
+
 /** The schema of a topic that is known only by its name. */
 const ANY: StandardSchemaV1 = {
   "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value }) },
@@ -98,10 +114,9 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
  * @throws {RefusedMessage} If the broker is known to refuse an event of this size.
  */
 export function encodeWaiting(
-  { topic, event, options }: EventToPublish,
+  { topic, passed, options }: TakenEvent,
   how: {
     readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
-    readonly codecs: Codecs;
     readonly parent: Parent | undefined;
   },
 ): WaitingEvent {
@@ -117,7 +132,7 @@ export function encodeWaiting(
   const { metadata, account } = hasCredentials(given)
     ? use(eventCredentials).sealNow(given, how.parent?.invocation)
     : { metadata: given, account: inheritedAccount(how.parent?.invocation) };
-  const { header, body } = encodeEvent(event, how.codecs, topic);
+  const { header, body } = passed.encoded();
   const waiting: WaitingEvent = {
     id,
     topic: topic.name,

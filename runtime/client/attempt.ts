@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { Marshal } from "../codec/codec.ts";
 import { isDebug } from "../model/definition.ts";
 import { MuonError, ofCall } from "../model/errors.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -20,14 +19,15 @@ import type {
   ReplySink,
   RequestHeader,
 } from "../transport/transport.ts";
-import { isPromise, isStream, untilAborted } from "../util/async.ts";
+import { isPromise, untilAborted } from "../util/async.ts";
 import { decodeAnswers, unreadable } from "./answers.ts";
-import { encodingOf } from "./call_encoding.ts";
+import { type CallEncoding, encodingOf } from "./call_encoding.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
 import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
 import { type CalledMethod, isCrowded } from "./extra_connections.ts";
-import { encodeInput, pump } from "./inputs.ts";
+import { pump } from "./inputs.ts";
+import type { PassedInput } from "./passed_input.ts";
 import type { Answers } from "./pending_call.ts";
 import { knowsAnother } from "./pick_node.ts";
 import { type Route, whereOf } from "./target.ts";
@@ -36,7 +36,7 @@ import { countUnanswered } from "./unanswered_calls.ts";
 /** The call that an {@link Attempt} belongs to. */
 export interface AttemptedCall {
   /** The input. Interceptors can replace it before it is sent. */
-  readonly input: unknown;
+  readonly passed: PassedInput;
   /** The metadata. The attempt adds the trace. */
   metadata: Metadata;
   /** Ids of the nodes on which the call has failed. */
@@ -91,7 +91,7 @@ export class Attempt implements ReplySink, CalledMethod {
   readonly #began: number;
   /** Learns the outcome, once. */
   #pick: Pick | undefined;
-  #marshal: Marshal | undefined = undefined;
+  #encoding: CallEncoding | undefined = undefined;
   /** Not part of the call's metadata, so that a retry does not send them to another node. */
   #credentials: Metadata | undefined = undefined;
   #handle: CallHandle | undefined = undefined;
@@ -132,7 +132,7 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   get streams(): boolean {
-    return (this.route.kind ?? "unary") !== "unary" || isStream(this.#call.input);
+    return (this.route.kind ?? "unary") !== "unary" || this.#call.passed.isStream;
   }
 
   /** The connection for the call, unless one has to be opened. */
@@ -174,7 +174,12 @@ export class Attempt implements ReplySink, CalledMethod {
     }
     if (call.ended !== undefined) throw call.ended;
     const timeout = call.deadline === undefined ? Infinity : Math.ceil(call.deadline - this.#now());
-    if (isStream(call.input)) return await this.#exchange(connection, { input: call.input, timeout });
+    if (call.passed.isStream) {
+      return await this.#exchange(connection, {
+        input: call.passed.current() as AsyncIterable<unknown>,
+        timeout,
+      });
+    }
     this.#response = Promise.withResolvers();
     this.send(connection, timeout);
     return await this.#response.promise;
@@ -187,7 +192,7 @@ export class Attempt implements ReplySink, CalledMethod {
    */
   send(connection: Connection, timeout: number): void {
     const head = this.#head(connection, timeout);
-    const input = encodeInput(this.#marshal!, this.#call.input, this.#plan.target.endpoint);
+    const input = this.#call.passed.bytesFor(this.#encoding!);
     this.#uncount?.();
     this.#uncount = isCrowded(connection)
       ? countUnanswered(connection, this, this.#plan.client.system.clock)
@@ -208,7 +213,7 @@ export class Attempt implements ReplySink, CalledMethod {
     this.trailer = trailer;
     let output: unknown;
     try {
-      output = stream === undefined ? this.#marshal!.decode(body!) : this.#read(stream);
+      output = stream === undefined ? this.#encoding!.marshal.decode(body!) : this.#read(stream);
     } catch (error) {
       return this.#failed(unreadable(error));
     }
@@ -321,11 +326,10 @@ export class Attempt implements ReplySink, CalledMethod {
       });
     }
     this.#leaveIfSilent(connection);
-    const { contentType, marshal } = encodingOf(this.#plan, connection);
-    this.#marshal = marshal;
+    const { contentType } = this.#encoding = encodingOf(this.#plan, connection);
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
     // Without the trace in its metadata, calls of different traces can share one request header.
-    const beside = connection.derivesTrace === true && !isStream(call.input);
+    const beside = connection.derivesTrace === true && !call.passed.isStream;
     const metadata = beside ? call.metadata.bare : call.metadata;
     return target.head(this.route, {
       contentType,
@@ -347,7 +351,7 @@ export class Attempt implements ReplySink, CalledMethod {
     let broken: MuonError | undefined;
     void pump(input, {
       exchange,
-      marshal: this.#marshal!,
+      marshal: this.#encoding!.marshal,
       endpoint: this.#plan.target.endpoint,
       failed: (error) => {
         broken = MuonError.from(error, { status: "canceled", id: "muon.client" });
@@ -375,7 +379,7 @@ export class Attempt implements ReplySink, CalledMethod {
     const { client: { callers, calls }, target, site } = this.#plan;
     if (calls.verbose) this.#keepTrace(exchange);
     const where = whereOf(target, this.node);
-    const reading = { marshal: this.#marshal!, signal: this.#plan.options?.signal };
+    const reading = { marshal: this.#encoding!.marshal, signal: this.#plan.options?.signal };
     return this.answers = decodeAnswers(exchange, reading, (thrown, job) => {
       const error = errorForCaller(thrown, { where, callers, site });
       if (callers === "await") addAwaiting(error, job);

@@ -22,6 +22,38 @@ export interface CallEncoding {
  * @throws {MuonError} If there is no codec for the content type.
  */
 export function encodingOf(plan: CallPlan, connection: Connection): CallEncoding {
+  const encoding = choose(plan, connection);
+  if (plan.options?.contentType === undefined) plan.target.lastEncoding = encoding;
+  return encoding;
+}
+
+/** Returns the encoding that a call will probably have, before its connection is known. */
+export function expectedEncoding(plan: CallPlan): CallEncoding {
+  return (plan.options?.contentType === undefined ? plan.target.lastEncoding : undefined) ?? choose(plan, {});
+}
+
+/** Whether an attempt can send an input that was encoded in another way. Plain CBOR is also valid as packed CBOR. */
+export function carries({ contentType }: CallEncoding, { contentType: written }: CallEncoding): boolean {
+  return contentType === written || isPacked(contentType) && (written === CBOR || isPacked(written));
+}
+
+/** Returns a marshal that decodes the inputs of an encoding. Its own marshal decodes outputs. */
+export function inputReaderOf(
+  { client: { codecs }, target }: CallPlan,
+  { contentType }: CallEncoding,
+): Marshal {
+  if (!isPacked(contentType)) return codecs.find(contentType, target.input)!;
+  return codecs.packer!.marshal(codecs.find(CBOR, target.input)!, {
+    maxSent: Infinity,
+    maxReceived: Infinity,
+  });
+}
+
+function isPacked(contentType: string): boolean {
+  return contentType === PACKED_CBOR || contentType === PACKED_CBOR_FOR_JSON;
+}
+
+function choose(plan: CallPlan, connection: Pick<Connection, "contentType" | "packing">): CallEncoding {
   const { client, options, target } = plan;
   const contentType = options?.contentType ?? client.contentType ?? target.contentType ??
     connection.contentType ?? CBOR;

@@ -10,7 +10,8 @@ import type { CallOptions } from "../model/call.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Candidate, PickContext } from "../model/selection.ts";
-import { intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
+import type { Interceptor, Invocation } from "../model/interceptor.ts";
+import { interceptPassed, type PassedValue, takeOptions } from "../model/passed_value.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { RunInContext, System } from "../system/platform.ts";
 import { fixedPolicy, type PolicyProvider } from "../model/policy_provider.ts";
@@ -122,10 +123,13 @@ export class RpcClient implements AsyncDisposable {
       wheel: new TimerWheel(clockInContext(system)),
       aroundCall: interceptors.length === 0
         ? undefined
-        : intercept(interceptors, (invocation) => (invocation as ClientCall).run()),
+        : interceptPassed(interceptors, (invocation) => (invocation as ClientCall).run(), { passedOf }),
       aroundAttempt: attemptInterceptors.length === 0
         ? undefined
-        : intercept(attemptInterceptors, (invocation) => (invocation as ClientCall).send()),
+        : interceptPassed(attemptInterceptors, (invocation) => (invocation as ClientCall).send(), {
+          passedOf,
+          first: interceptors.length,
+        }),
     };
   }
 
@@ -144,7 +148,7 @@ export class RpcClient implements AsyncDisposable {
     const core = context.plain
       ? { ...this.#core, aroundCall: undefined, aroundAttempt: undefined }
       : this.#core;
-    const given = context.options ? checkOptions(context.options) : undefined;
+    const given = context.options ? checkOptions(takeOptions(context.options)) : undefined;
     const { recorder } = this.#options;
     const span = recorder === undefined ? undefined : spanOf(recorder, { target, options: given, parent });
     const options = span === undefined ? given : span.options;
@@ -222,6 +226,10 @@ export class RpcClient implements AsyncDisposable {
       if (!call.observed) this.#run(this.#options.onUnobservedError, error, traceIdOf(call.traceparent));
     });
   };
+}
+
+function passedOf(invocation: Invocation): PassedValue {
+  return (invocation as ClientCall).passed;
 }
 
 function noResources(): never {

@@ -13,7 +13,7 @@
 
 import { Values } from "../model/context.ts";
 import type { Kind } from "../model/definition.ts";
-import { isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
+import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import { Metadata } from "../model/metadata.ts";
 import { backoff } from "../model/policy.ts";
@@ -32,6 +32,7 @@ import { errorForCaller } from "./callers.ts";
 import type { CallPlan } from "./client_core.ts";
 import { whileSending } from "./inputs.ts";
 import type { MadeCall } from "./made_calls.ts";
+import { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
 import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
 import { FailedAttempts, mayRetry } from "./retries.ts";
@@ -41,12 +42,12 @@ import { choosesNode, type Route, whereOf } from "./target.ts";
 export class ClientCall implements Invocation, CallHandle, AttemptedCall, EndableCall {
   readonly side = "client";
   readonly context: undefined = undefined;
-  input: unknown;
   metadata: Metadata = Metadata.EMPTY;
   attempt = 0;
   filters: Invocation["filters"] = undefined;
   weights: Invocation["weights"] = undefined;
   readonly #plan: CallPlan;
+  readonly #passed: PassedInput;
   readonly #life: CallLifetime;
   #values: Values | undefined = undefined;
   /** The current attempt, once its node is picked. */
@@ -64,7 +65,20 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   constructor(plan: CallPlan) {
     this.#plan = plan;
     this.#life = new CallLifetime(this, plan);
-    this.input = plan.input;
+    this.#passed = new PassedInput(plan);
+  }
+
+  /** For interceptors. The client itself uses `passed`. */
+  get input(): unknown {
+    return this.#passed.lend();
+  }
+
+  set input(input: unknown) {
+    this.#passed.replace(input);
+  }
+
+  get passed(): PassedInput {
+    return this.#passed;
   }
 
   get service(): string {
@@ -185,12 +199,13 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     if (this.#current === undefined) this.#limit(this.endpoint);
     this.#life.watch();
     this.#settle(this.#try().catch((error) => this.#retry(error)));
+    this.#passed.keep();
   }
 
   /** Whether the call has a single input, and no code of the user picks its nodes or runs around its attempts. */
   #isPlain(): boolean {
     const { client: { aroundAttempt, near, choosers }, options } = this.#plan;
-    return aroundAttempt === undefined && near === undefined && !choosers && !isStream(this.input) &&
+    return aroundAttempt === undefined && near === undefined && !choosers && !this.#passed.isStream &&
       (options === undefined ||
         (options.address === undefined && options.credentials === undefined && !choosesNode(options)));
   }
@@ -292,8 +307,12 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
 
   /** Waits until the call may be repeated. Throws the call's error if it may not. */
   async #beforeRetry(error: MuonError): Promise<void> {
-    const { client: { calls, policy, system }, options, target } = this.#plan;
+    const { client: { aroundAttempt, calls, policy, system }, options, target } = this.#plan;
     const attempt = this.#current;
+    // An attempt's interceptor may have changed the input for the next attempt.
+    if (aroundAttempt !== undefined) this.#passed.takeBack();
+    // The attempt may have failed before it has encoded the input.
+    if (givenReason(error) !== "unencodable") this.#passed.keep();
     const moves = isRenewal(error);
     // The selector holds nothing against a node whose call was canceled.
     attempt?.end(moves ? canceled() : error);
@@ -348,6 +367,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
 
   /** The attempts have succeeded. The call's interceptors get the output first. */
   #resolve(output: unknown): void {
+    this.#passed.forget();
     const outcome = this.#outcome;
     this.#outcome = undefined;
     if (outcome === undefined) this.#deliver(output);

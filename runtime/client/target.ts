@@ -66,6 +66,8 @@ export class Target {
   readonly versions: EndpointCompatibility | undefined;
   /** Content type that the endpoint's types prefer, if they have their own codec. */
   readonly contentType: string | undefined;
+  /** The encoding of the last call that has not chosen its own. */
+  lastEncoding: { readonly contentType: string; readonly marshal: Marshal } | undefined = undefined;
   readonly #defined: Endpoint | undefined;
   readonly #hasContract: boolean;
   readonly #package: string | undefined;
@@ -115,6 +117,11 @@ export class Target {
     // In protobuf, field numbers decide what is compatible. JSON Schemas do not have them.
     this.versions = isProtobuf ? undefined : what.compatibility?.endpoint(this.endpoint);
     this.#pick = { service: this.service, endpoint: this.endpoint, filters: [], tried: [] };
+  }
+
+  /** Schema of the input, if the caller has a definition. */
+  get input(): Endpoint["input"] | undefined {
+    return this.#defined?.input;
   }
 
   /** Returns what the definition says about the endpoint, or, without a definition, the record of the picked node. */

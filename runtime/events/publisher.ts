@@ -25,12 +25,12 @@ import { uuid } from "../system/entropy.ts";
 import { endedContext } from "../model/ended_context.ts";
 import { MuonError, ofCall, valueText } from "../model/errors.ts";
 import { untilAborted } from "../util/async.ts";
-import { intercept, type Interceptor, type Invocation } from "../model/interceptor.ts";
-import { isJsonValue } from "../util/json.ts";
+import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
+import { interceptPassed, takeOptions } from "../model/passed_value.ts";
 import { FENCE, Metadata } from "../model/metadata.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
-import { checkNames, LIMITS } from "../model/policy.ts";
+import { checkNames } from "../model/policy.ts";
 import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.ts";
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
@@ -39,14 +39,7 @@ import { warnOfNames } from "../util/unknown_options.ts";
 import { withoutNull } from "../util/without_null.ts";
 import type { Parent } from "../server/server_call.ts";
 import { StatsTable } from "../model/stats_table.ts";
-import {
-  decodeEvent,
-  encodeAs,
-  encodeEvent,
-  isReservedHeader,
-  metadataOf,
-  readEvent,
-} from "./event_codec.ts";
+import { decodeEvent, isReservedHeader, metadataOf, readEvent } from "./event_codec.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
@@ -55,6 +48,7 @@ import {
   VOUCHED,
   type Vouched,
 } from "./event_credentials.ts";
+import { PassedEvent } from "./passed_event.ts";
 
 /** Options of {@link Publisher}. */
 export interface PublisherOptions {
@@ -157,8 +151,8 @@ export class Publisher {
     event: unknown,
     given?: PublishOptions & { readonly parent?: Parent | undefined },
   ): Promise<Receipt> {
-    const { system, interceptors, recorder } = this.#options;
-    const options = given === undefined || given === null ? NO_OPTIONS : withoutNull(given);
+    const { system, codecs, interceptors, recorder } = this.#options;
+    const options = given === undefined || given === null ? NO_OPTIONS : withoutNull(takeOptions(given));
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
     const problem = typeof topic === "string" ? undefined : schemaProblem(topic, "schema");
@@ -211,10 +205,17 @@ export class Publisher {
     const id = options.id ?? uuid(system.entropy);
     const vouched = (given as { readonly [VOUCHED]?: Vouched } | undefined)?.[VOUCHED];
     const occurrence = at === undefined ? vouched?.occurrence : occurrenceOf(at, uuid(system.entropy));
-    const handle = intercept(
-      interceptors,
-      (final) => this.#send(final, { id, topic, options, signal, vouched, at, occurrence }),
-    );
+    const schema = typeof topic === "string" ? undefined : topic.schema;
+    const passed = new PassedEvent(event, {
+      topic: { name, schema },
+      codecs,
+      contentType: options.contentType,
+    });
+    const send: Handler = (final) =>
+      this.#send(final, { id, schema, passed, options, signal, vouched, at, occurrence });
+    const handle = interceptors.length === 0
+      ? send
+      : interceptEvent(interceptors, send, { invocation, passed });
     // Schemas, interceptors and brokers may ignore the signal, so `untilAborted` ends the wait for them.
     try {
       // If an interceptor enters a value in an `AsyncLocalStorage`, it is valid for this event only, not for the code
@@ -369,9 +370,10 @@ export class Publisher {
 
   async #send(
     invocation: Invocation,
-    { id, topic, options, signal, vouched, at, occurrence }: {
+    { id, schema, passed, options, signal, vouched, at, occurrence }: {
       readonly id: string;
-      readonly topic: string | Topic;
+      readonly schema: AnySchema | undefined;
+      readonly passed: PassedEvent;
       readonly options: PublishOptions;
       readonly signal: AbortSignal | undefined;
       readonly vouched: Vouched | undefined;
@@ -381,25 +383,25 @@ export class Publisher {
   ): Promise<Receipt> {
     const { broker, codecs } = this.#options;
     const name = invocation.endpoint;
-    const schema = typeof topic === "string" ? undefined : topic.schema;
     // The original event is sent, not the result of the validation: each subscriber parses it with its own schema,
     // which may add defaults and brands.
-    if (schema !== undefined) await validate(schema, invocation.input, `event for ${name}`);
+    const checking = passed.check();
+    const isPlain = schema !== undefined && passed.isJson;
+    if (schema !== undefined || hasCredentials(invocation.metadata)) passed.keep();
+    if (schema !== undefined) await checking;
     const sealed = hasCredentials(invocation.metadata) && vouched?.keep !== true
       ? await invocation.use(eventCredentials).seal(invocation.metadata, invocation.parent)
       : { metadata: invocation.metadata, account: inheritedAccount(invocation.parent) };
     const account = vouched?.account ?? sealed.account;
     const metadata = sealed.metadata.traced(this.#traces).toJSON();
     for (const key of Object.keys(metadata)) if (isReservedHeader(key)) throw clash(key);
-    const { header, body } = options.contentType === undefined
-      ? encodeEvent(invocation.input, codecs, { name, schema })
-      : encodeAs(options.contentType, invocation.input, codecs, { name, schema });
+    const { header, body } = passed.encoded();
     const message: Message = { id, header: Object.assign(metadata, header), body, key: options.key };
     metadata["Micro-Topic"] = name;
     metadata["Micro-Id"] = id;
     if (occurrence !== undefined) metadata[OCCURRENCE_HEADER] = occurrence;
     if (account !== undefined) metadata[ACCOUNT_HEADER] = account;
-    if (schema !== undefined && !isJsonValue(invocation.input, LIMITS.maxDepth)) {
+    if (schema !== undefined && !isPlain) {
       // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,
       // every subscriber would refuse it, so fail here.
       await validate(
@@ -427,6 +429,25 @@ export class Publisher {
     }
     return receipt;
   }
+}
+
+/** Wraps interceptors around a publication, and connects the `input` of its invocation to the passed event. */
+function interceptEvent(
+  interceptors: readonly Interceptor[],
+  send: Handler,
+  { invocation, passed }: { readonly invocation: Invocation; readonly passed: PassedEvent },
+): Handler {
+  Object.defineProperty(invocation, "input", {
+    get: () => passed.lend(),
+    set: (event) => passed.replace(event),
+  });
+  return interceptPassed(interceptors, send, {
+    passedOf(given) {
+      // An interceptor may pass a copy of the invocation on.
+      if (given !== invocation) passed.replace(given.input);
+      return passed;
+    },
+  });
 }
 
 /** `undefined` on older releases of workerd, which refuse an `AbortController` in global scope. */

@@ -57,6 +57,7 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
           call(client, {
             ...own,
             own,
+            metadata: { ...own?.metadata },
             input,
             url: `${base}/${service}/${member}`,
             timeoutUrl: `${base}${TIMEOUT_PATH}?${new URLSearchParams({ service, method: member })}`,

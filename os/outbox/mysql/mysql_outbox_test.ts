@@ -32,6 +32,7 @@ const inMysql: Transact = (caller, work) => {
     await work({
       insert: (id) => open.query("INSERT INTO orders VALUES (?)", [id]),
       publish: (id, options) => outbox.publish(open, orderPlaced, { id }, options),
+      publishOrder: (order, options) => outbox.publish(open, orderPlaced, order, options),
       first: (eventId) => outbox.first(open, eventId),
     });
   });

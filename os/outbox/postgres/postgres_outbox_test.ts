@@ -35,6 +35,7 @@ const inPostgres: Transact = async (caller, work) => {
     await work({
       insert: (id) => transaction`INSERT INTO orders VALUES (${id})`,
       publish: (id, options) => outbox.publish(transaction, orderPlaced, { id }, options),
+      publishOrder: (order, options) => outbox.publish(transaction, orderPlaced, order, options),
       first: (eventId) => outbox.first(transaction, eventId),
     });
   });

@@ -15,6 +15,7 @@ export type Transact = (caller: Pick<Mesh, "use">, work: (step: Step) => unknown
 interface Step {
   insert(id: string): unknown;
   publish(id: string, options?: { readonly key: string }): unknown;
+  publishOrder(order: { readonly id: string }, options: { readonly id: string }): unknown;
   first(eventId: string | undefined): boolean | Promise<boolean>;
 }
 
@@ -27,6 +28,7 @@ export const inSqlite: Transact = async (caller, work) => {
     await work({
       insert: (id) => database.prepare("INSERT INTO orders VALUES (?)").run(id),
       publish: (id, options) => outbox.publish(database, orderPlaced, { id }, options),
+      publishOrder: (order, options) => outbox.publish(database, orderPlaced, order, options),
       first: (eventId) => outbox.first(database, eventId),
     });
     database.exec("COMMIT");
@@ -88,6 +90,19 @@ export function outboxTests(
       await publish("2");
     });
     assert.deepEqual(await orders.until(2), ["1", "2"]);
+  });
+
+  test("an event and its options are taken when they are passed", async () => {
+    await using mesh = await connect(memory());
+    await using orders = await listener(memory());
+    const [order, options] = [{ id: "" }, { id: "", key: "customer" }];
+    await transact(mesh, ({ publishOrder }) =>
+      Promise.all(["1", "2"].map((id) => {
+        order.id = options.id = id;
+        return publishOrder(order, options);
+      })));
+    await orders.until(2);
+    assert.deepEqual(orders.heard, [{ id: "1", eventId: "1" }, { id: "2", eventId: "2" }]);
   });
 
   test("events with the same key are published in the order of their commits", async () => {

@@ -1,0 +1,75 @@
+/**
+ * An event, from the moment when it is passed until it is encoded for the broker or an outbox.
+ *
+ * @module
+ */
+
+import type { Codecs } from "../codec/codecs.ts";
+import { PassedValue } from "../model/passed_value.ts";
+import { LIMITS } from "../model/policy.ts";
+import { validate } from "../model/schema/schema.ts";
+import { isPromise } from "../util/async.ts";
+import { isJsonValue } from "../util/json.ts";
+import { decodeEvent, encodeAs, type EncodedEvent, encodeEvent, type EventTopic } from "./event_codec.ts";
+
+/** How an event is encoded. */
+export interface EventEncoding {
+  /** Its topic. */
+  readonly topic: EventTopic;
+  /** The codecs. */
+  readonly codecs: Codecs;
+  /** @default {as `encodeEvent` chooses} */
+  readonly contentType?: string | undefined;
+}
+
+/** Checks and encodes an event as it was passed. */
+export class PassedEvent extends PassedValue<EncodedEvent> {
+  readonly #how: EventEncoding;
+
+  constructor(event: unknown, how: EventEncoding) {
+    super(event);
+    this.#how = how;
+  }
+
+  /** Whether JSON carries the event unchanged. */
+  get isJson(): boolean {
+    return isJsonValue(this.value, LIMITS.maxDepth);
+  }
+
+  /**
+   * Checks the event against the schema of its topic. Returns a promise only if the schema is asynchronous.
+   *
+   * @throws {MuonError} `invalid_argument`, if it does not fit.
+   */
+  check(): Promise<unknown> | undefined {
+    const { name, schema } = this.#how.topic;
+    if (schema === undefined) return undefined;
+    const event = this.current();
+    const checking = validate(schema, event, `event for ${name}`);
+    if (!isPromise(checking)) return undefined;
+    this.keep();
+    // If the caller has changed the object meanwhile, the verdict may be about another value.
+    const checkCopy = (otherwise: () => unknown): unknown => {
+      const taken = this.current();
+      return taken === event ? otherwise() : validate(schema, taken, `event for ${name}`);
+    };
+    return checking.then(() => checkCopy(() => {}), () => checkCopy(() => checking));
+  }
+
+  /** @throws {MuonError} `invalid_argument`, if the event cannot be encoded. */
+  encoded(): EncodedEvent {
+    return this.kept ??= this.encode();
+  }
+
+  protected encode(): EncodedEvent {
+    const { topic, codecs, contentType } = this.#how;
+    return contentType === undefined
+      ? encodeEvent(this.value, codecs, topic)
+      : encodeAs(contentType, this.value, codecs, topic);
+  }
+
+  protected decode({ header, body }: EncodedEvent): unknown {
+    const { topic, codecs } = this.#how;
+    return decodeEvent({ id: "", header, body: body.slice() }, codecs, topic.schema);
+  }
+}
