@@ -146,7 +146,9 @@ const ROWS = {
   "a call over WebSocket": [take, {}, { transport: "ws" }],
   "a call over HTTP": [take, {}, { transport: "http" }],
   "a call in JSON": [take, { contentType: "application/json" }],
-  "a call with credentials": [({ taker }, value) => taker.take(value, { credentials: async () => ({}) })],
+  "a call with credentials": [
+    ({ taker }, value) => taker.take(value, { credentials: () => Promise.resolve({}) }),
+  ],
   "a call behind an interceptor that waits": [take, { callInterceptors: [reads, waits, reads] }],
   "an attempt behind an interceptor that waits": [take, { attemptInterceptors: [reads, waits, reads] }],
   "a call that waits for a limit": [({ taker }, value) => taker.limited(value)],
@@ -234,7 +236,7 @@ describe("a caller may change its object right after", () => {
     const got = [];
     const client = createClient("taker", {
       url: "http://gateway.test",
-      token: async () => "token",
+      token: () => Promise.resolve("token"),
       timeout: 60_000,
       async fetch(request) {
         got.push({ ...await request.json(), n: Number(request.headers.get("n")) });
