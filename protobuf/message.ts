@@ -22,13 +22,15 @@ import { fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
 import { warnOfNames } from "../runtime/util/unknown_options.ts";
 import { binaryMarshal } from "./binary.ts";
+import { detailEncoder } from "./details.ts";
 import { fileOf, registryOf } from "./files.ts";
 import { jsonSchemaOf } from "./json_schema.ts";
 
 /** Options of {@link message}. */
 export interface MessageOptions {
   /**
-   * The types that a `google.protobuf.Any` may contain, from `createRegistry` of protobuf-es. Only JSON needs them.
+   * The types that a `google.protobuf.Any` may contain as JSON, and that the details of errors may have. It comes from
+   * `createRegistry` of protobuf-es.
    *
    * @default {the types of the same file and of its imports}
    */
@@ -79,6 +81,10 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
     "~codec": {
       name: desc.typeName,
       file: () => fileOf(desc.file),
+      detailEncoder(name) {
+        const found = (types ??= registryOf(desc.file)).getMessage(name);
+        return found && detailEncoder(found, types);
+      },
       marshal(contentType, plain) {
         if (contentType === PROTOBUF || contentType === "application/octet-stream") {
           return binary ??= binaryMarshal(desc);

@@ -86,6 +86,8 @@ export class Attempt implements ReplySink, CalledMethod {
   answered: number | undefined = undefined;
   /** Whether the attempt was given up at a silent connection. */
   isStranded = false;
+  /** Whether the attempt was sent over gRPC. */
+  isGrpc = false;
   readonly #plan: CallPlan;
   readonly #call: AttemptedCall;
   readonly #began: number;
@@ -327,6 +329,8 @@ export class Attempt implements ReplySink, CalledMethod {
     }
     this.#leaveIfSilent(connection);
     const { contentType } = this.#encoding = encodingOf(this.#plan, connection);
+    this.isGrpc = connection.isGrpc === true;
+    this.#plan.span?.sending(this.isGrpc, this.route.endpoint);
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
     // Without the trace in its metadata, calls of different traces can share one request header.
     const beside = connection.derivesTrace === true && !call.passed.isStream;

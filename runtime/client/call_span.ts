@@ -7,12 +7,21 @@
 import type { CallOptions } from "../model/call.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import { isDebug } from "../model/definition.ts";
+import { applies, type HasEdition } from "../model/edition.ts";
 import type { MuonError } from "../model/errors.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import type { Decision } from "../model/selection.ts";
-import { type OpenSpan, type SpanRecorder, type SpanStart, withinSpan } from "../model/span.ts";
+import {
+  type OpenSpan,
+  type OverGrpc,
+  type SpanRecorder,
+  type SpanStart,
+  withinSpan,
+} from "../model/span.ts";
 import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
+import { isHostPort } from "../system/host_port.ts";
 import type { CallParent } from "./client_core.ts";
+import { transportOfAddress, withoutScheme } from "./direct_address.ts";
 import type { Target } from "./target.ts";
 
 /** What {@link spanOf} needs to know about a call. */
@@ -23,6 +32,8 @@ export interface StartedCall {
   readonly options: CallOptions | undefined;
   /** The call whose handler makes this one. */
   readonly parent: CallParent | undefined;
+  /** The service that makes it. */
+  readonly caller: HasEdition | undefined;
 }
 
 /** Opens the span of a call. Returns `undefined` if its trace is not sampled. */
@@ -38,9 +49,12 @@ export class CallSpan {
   /** The options of the call, whose metadata carry the trace. */
   readonly options: CallOptions;
   readonly #span: OpenSpan;
+  readonly #call: StartedCall;
   #decision: Decision | undefined;
+  #grpc: OverGrpc["grpc"];
 
-  constructor(recorder: SpanRecorder, { target, options, parent }: StartedCall, own: string | undefined) {
+  constructor(recorder: SpanRecorder, call: StartedCall, own: string | undefined) {
+    const { target, options, parent } = this.#call = call;
     const { service, endpoint } = target;
     const begun: SpanStart = parent?.invocation === undefined
       ? { kind: "client", service, endpoint }
@@ -48,7 +62,10 @@ export class CallSpan {
     const above = own ?? validTraceparent(parent?.forwarded.get(TRACEPARENT));
     const metadata = Metadata.from(options?.metadata);
     const all = parent === undefined ? metadata : parent.forwarded.with(metadata);
-    this.#span = recorder.open(begun, above, all);
+    // A sampler sees only what is known now. With the registry, the protocol is known later.
+    const isGrpc = (options?.transport ?? transportOfAddress(options?.address)) === "grpc";
+    const grpc = isGrpc ? this.#grpcNames(endpoint) : undefined;
+    this.#span = recorder.open(grpc === undefined ? begun : { ...begun, grpc }, above, all);
     this.options = { ...options, metadata: withinSpan(metadata, this.#span) };
   }
 
@@ -58,10 +75,23 @@ export class CallSpan {
     this.options.explain?.(decision);
   };
 
+  /** Learns whether an attempt uses gRPC, and the endpoint's name on the wire. */
+  sending(isGrpc: boolean, endpoint: string): void {
+    this.#grpc = isGrpc ? this.#grpcNames(endpoint) : undefined;
+  }
+
+  #grpcNames(endpoint: string): OverGrpc["grpc"] {
+    const { target, options, caller } = this.#call;
+    if (!applies("grpcSpans", caller)) return undefined;
+    const address = withoutScheme(options?.address ?? "");
+    return { method: target.grpcMethod(endpoint), ...isHostPort(address) && { address } };
+  }
+
   /** Ends the span, with the error of a failed call. */
   end(error?: MuonError): void {
     const decision = this.#decision;
-    if (error === undefined && decision?.picked !== undefined) {
+    const grpc = this.#grpc;
+    if (error === undefined && decision?.picked !== undefined && grpc === undefined) {
       return this.#span.end({ node: decision.picked, decision });
     }
     const { node = decision?.picked, attempts } = error?.where ?? {};
@@ -74,6 +104,7 @@ export class CallSpan {
       ...(node === undefined ? {} : { node }),
       ...(attempts === undefined ? {} : { attempts }),
       ...(decision === undefined ? {} : { decision }),
+      ...(grpc === undefined ? {} : { grpc }),
     });
   }
 }

@@ -13,10 +13,12 @@
 
 import { Values } from "../model/context.ts";
 import type { Kind } from "../model/definition.ts";
+import { applies } from "../model/edition.ts";
 import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import { Metadata } from "../model/metadata.ts";
 import { backoff } from "../model/policy.ts";
+import { hasDefaultTimeout } from "../model/policy_provider.ts";
 import type { Node } from "../model/record/record.ts";
 import { IDEMPOTENCY_KEY } from "../model/idempotency.ts";
 import { isRenewal } from "../model/renewal.ts";
@@ -35,7 +37,7 @@ import type { MadeCall } from "./made_calls.ts";
 import { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
 import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
-import { FailedAttempts, mayRetry } from "./retries.ts";
+import { FailedAttempts, isUnavailableInGrpc, mayRetry } from "./retries.ts";
 import { choosesNode, type Route, whereOf } from "./target.ts";
 
 /** One call of a client, with all its attempts. Interceptors get it as their {@link Invocation}. */
@@ -262,10 +264,16 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
 
   /** Sets the timeout: that of the call's options, else that of the endpoint's definition, else that of the policy. */
   #limit(endpoint: string, defined?: number): void {
-    const { client: { policy }, options } = this.#plan;
-    this.#life.limit(
-      options?.totalTimeout ?? options?.timeout ?? defined ?? policy.call(this.service, endpoint).timeout,
-    );
+    const { options } = this.#plan;
+    this.#life.limit(options?.totalTimeout ?? options?.timeout ?? defined ?? this.#policyTimeout(endpoint));
+  }
+
+  /** With the edition, the deadline of the method that makes this call replaces muon's default. */
+  #policyTimeout(endpoint: string): number {
+    const { client: { policy }, parent } = this.#plan;
+    const inherits = parent?.deadline !== undefined && parent.invocation?.kind !== "event" &&
+      applies("inheritedDeadline", parent) && hasDefaultTimeout(policy);
+    return inherits ? Infinity : policy.call(this.service, endpoint).timeout;
   }
 
   /** Sends the input to the picked node and returns the response. The attempt's interceptors run around this. */
@@ -318,7 +326,9 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     attempt?.end(moves ? canceled() : error);
     if (error.status === "unauthenticated") await options?.credentials?.refused?.();
     const direct = hasOneNode(this.#plan);
-    const harmless = mayRetry(error, this.#route?.idempotent === true);
+    const idempotent = this.#route?.idempotent === true;
+    const harmless = mayRetry(error, idempotent) ||
+      (idempotent && attempt?.isGrpc === true && isUnavailableInGrpc(error));
     const keyed = this.#route?.keyed === true && this.metadata.has(IDEMPOTENCY_KEY);
     if (
       // Without a node, a retry does not help, unless an earlier attempt had one: its replacement may still register.

@@ -102,6 +102,8 @@ export interface CallParent {
   readonly span?: OpenSpan | undefined;
   /** The call as the interceptors of its service see it. */
   readonly invocation?: Invocation;
+  /** The edition of the handler's service. */
+  readonly edition?: number | undefined;
 }
 
 /** What a call needs to start. */
@@ -121,7 +123,11 @@ export interface CallPlan {
   /** The object that the caller received. */
   readonly pending: PendingCall;
   /** Records the call; `undefined`: its trace is not sampled. */
-  readonly span: { readonly explain: (decision: Decision) => void } | undefined;
+  readonly span: {
+    readonly explain: (decision: Decision) => void;
+    /** Learns whether an attempt uses gRPC, and the endpoint's name on the wire. */
+    sending(isGrpc: boolean, endpoint: string): void;
+  } | undefined;
   /** The code that made the call, if the platform records it. */
   readonly site: Site | undefined;
 }

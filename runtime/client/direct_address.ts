@@ -50,6 +50,11 @@ export function transportOfAddress(address: string | undefined): string | undefi
   return scheme === undefined ? undefined : SCHEMES[scheme]?.transport ?? scheme;
 }
 
+/** Returns an address without its scheme. */
+export function withoutScheme(address: string): string {
+  return schemeOf(address) === undefined ? address : address.slice(address.indexOf("://") + 3);
+}
+
 /**
  * Returns a pick for an address that the caller passed, without the registry. The node is assumed to support the
  * transport that the caller or the scheme names, or else muon.v1.
@@ -67,7 +72,7 @@ export function transportOfAddress(address: string | undefined): string | undefi
 export function pickOfAddress(given: string, transport?: string, authority?: string): Pick {
   const scheme = schemeOf(given);
   const known = scheme === undefined ? undefined : SCHEMES[scheme];
-  let address = scheme === undefined ? given : given.slice(given.indexOf("://") + 3);
+  let address = withoutScheme(given);
   if (known !== undefined) {
     address = address.replace(/\/$/, "");
     if (!/:\d+$/.test(address)) address += `:${known.port}`;

@@ -26,6 +26,14 @@ export function mayRetry(error: MuonError, idempotent: boolean): boolean {
 }
 
 /**
+ * Whether the error of a call over gRPC is an UNAVAILABLE that no handler of muon has thrown. Proxies and other libraries'
+ * servers report a lost connection or a stop in this way, and gRPC's clients retry it.
+ */
+export function isUnavailableInGrpc({ status, id }: MuonError): boolean {
+  return status === "unavailable" && id === "muon.grpc";
+}
+
+/**
  * Whether a retry after an error counts against the {@link RetryBudget}. It counts if a node may have run the call, or
  * refused it because of overload. It does not count if the call reached no node, or a node that is stopping: such a
  * retry adds no load.

@@ -8,7 +8,7 @@ import { type Marshal, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { readingNativeTypes } from "../codec/native_types.ts";
 import type { Endpoint } from "../model/endpoint.ts";
-import { packageOf } from "../model/proto_file.ts";
+import { grpcMethodOf, packageOf } from "../model/proto_file.ts";
 import type { CallOptions } from "../model/call.ts";
 import { endpointOf, isDebug, type Kind, type ServiceDefinition } from "../model/definition.ts";
 import { valueText, type Where } from "../model/errors.ts";
@@ -216,6 +216,11 @@ export class Target {
       compression,
       namespaces,
     };
+  }
+
+  /** Returns gRPC's name of the method, for the endpoint's name on the wire. */
+  grpcMethod(endpoint: string): string {
+    return grpcMethodOf(this.#package ?? packageOf({ name: this.service }), endpoint);
   }
 
   /** A definition has all options, but the node may run a version that ignores keys. A contract says nothing of keys. */

@@ -101,6 +101,8 @@ export interface TypeInfo {
    * @param plain The codec of that content type for values without a type.
    */
   marshal(contentType: string, plain: Marshal): Marshal;
+  /** Returns the encoder of another message, for a detail of an error; `undefined` if no message has that name. @default {none} */
+  detailEncoder?(name: string): ((value: unknown) => Uint8Array) | undefined;
 }
 
 /** Returns the type of a schema that has its own codec; `undefined` for other schemas. */

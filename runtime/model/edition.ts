@@ -99,6 +99,27 @@ export const ROWS = {
     what: "Only the routes are public. Other calls need a service binding or MUON_EDGE_SECRET.",
     write: 'To let anybody call all methods, write public: "all".',
   },
+  grpcReadiness: {
+    since: 2027,
+    asks: false,
+    what:
+      "gRPC's health check reports readiness for the names of the service. It also does for the empty name, if all classes " +
+      "of the process have the edition.",
+    write: 'In a liveness probe, write service: "liveness". Otherwise a failing check restarts the process.',
+  },
+  grpcSpans: {
+    since: 2027,
+    asks: false,
+    what: 'Spans of calls over gRPC have names such as shop.Cart/AddItem, and the system "grpc".',
+    write: "Change the queries and alerts that use the names of these spans.",
+  },
+  inheritedDeadline: {
+    since: 2027,
+    asks: false,
+    what:
+      "A call that a method makes gets all the time that its own caller has left, also if that is more than 5 s.",
+    write: "To keep the limit, write policy: { timeout: 5_000 } in the options of the process.",
+  },
   knownOptions: {
     since: 2027,
     asks: true,
@@ -169,6 +190,12 @@ export interface LeavesRows {
 /** Whether a row holds for a service. */
 export function applies(row: RowName, service: HasEdition | undefined): boolean {
   return (service?.edition ?? 0) >= ROWS[row].since;
+}
+
+/** Returns the edition that all services of a process have, for what belongs to none of them. */
+export function commonEdition(services: readonly HasEdition[]): HasEdition {
+  const editions = services.map(({ edition = 0 }) => edition);
+  return { edition: editions.length === 0 ? undefined : Math.min(...editions) || undefined };
 }
 
 /** Returns the edition of the service that has an endpoint, from the endpoint's record. */

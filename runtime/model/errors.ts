@@ -16,7 +16,7 @@ export { codeOf, type Status, STATUSES, statusOf } from "./status.ts";
 export interface ErrorDetail {
   /** Name of the type, such as `google.rpc.RetryInfo` or a name of your own. */
   readonly type: string;
-  /** Any JSON value, or the bytes of a protobuf message. */
+  /** Any JSON value, a generated protobuf message, or the bytes of one. */
   readonly value: unknown;
 }
 

@@ -24,6 +24,13 @@ export function isProvider(policy: unknown): policy is PolicyProvider {
     typeof policy === "object";
 }
 
+const WITH_DEFAULT_TIMEOUT = new WeakSet<PolicyProvider>();
+
+/** Whether the timeout of a provider is muon's default, because neither an option nor a flag has set it. */
+export function hasDefaultTimeout(provider: PolicyProvider): boolean {
+  return WITH_DEFAULT_TIMEOUT.has(provider);
+}
+
 /**
  * Returns a provider with the same policy for every call.
  *
@@ -36,7 +43,9 @@ export function isProvider(policy: unknown): policy is PolicyProvider {
  */
 export function fixedPolicy(overrides: Partial<CallPolicy> = {}): PolicyProvider {
   const policy = callPolicyOf(overrides);
-  return { call: () => policy };
+  const provider = { call: () => policy };
+  if ((overrides?.timeout ?? undefined) === undefined) WITH_DEFAULT_TIMEOUT.add(provider);
+  return provider;
 }
 
 /**
@@ -46,6 +55,7 @@ export function fixedPolicy(overrides: Partial<CallPolicy> = {}): PolicyProvider
  * @returns A provider whose `call` throws `failed_precondition` if a value is out of range.
  */
 export function checkedPolicy(provider: PolicyProvider, mesh?: Pick<Caller, "use">): PolicyProvider {
+  if (hasDefaultTimeout(provider)) return provider;
   return {
     call(service, endpoint) {
       const given = provider.call(service, endpoint, mesh);

@@ -30,6 +30,18 @@ export function packageOf(
   return name.split(".").map(identifierOf).join(".");
 }
 
+/**
+ * Returns gRPC's name of an endpoint in a protobuf package.
+ *
+ * @example
+ * ```ts
+ * grpcMethodOf("acme.shop.v1", "Shop.GetItem"); // "acme.shop.v1.Shop/GetItem"
+ * ```
+ */
+export function grpcMethodOf(packageName: string, endpoint: string): string {
+  return (packageName === "" ? "" : `${packageName}.`) + endpoint.replace(/\.(?=[^.]*$)/, "/");
+}
+
 /** Converts a name to a protobuf identifier: ASCII letters, digits and `_`, with no digit at the start. */
 export function identifierOf(name: string): string {
   return name.replace(/\W/g, "_").replace(/^(?=\d|$)/, "_");

@@ -83,11 +83,17 @@ export interface PayloadRecorder {
   add(span: OpenSpan, side: "input" | "output", value: unknown): void;
 }
 
+/** What only OpenTelemetry gets of a span. */
+export interface OverGrpc {
+  /** Set for a call over gRPC, with the edition: gRPC's name of the method, and the `host:port` that the caller has named. */
+  readonly grpc?: { readonly method: string; readonly address?: string };
+}
+
 /** What is known of a span when it begins. */
-export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer" | "store">;
+export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer" | "store"> & OverGrpc;
 
 /** What is known of a span when it ends. */
-export type SpanEnd = Partial<Pick<Span, "status" | "detail" | "node" | "attempts" | "decision">>;
+export type SpanEnd = Partial<Pick<Span, "status" | "detail" | "node" | "attempts" | "decision">> & OverGrpc;
 
 /** A span that has not ended. */
 export interface OpenSpan {

@@ -5,6 +5,7 @@
  */
 
 import type { Context } from "../model/context.ts";
+import { applies, commonEdition, type HasEdition } from "../model/edition.ts";
 import { valueText } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import { type Clock, sleep } from "../system/clock.ts";
@@ -18,8 +19,10 @@ export interface HealthOptions {
   readonly clock: Clock;
   /** Returns the status of `Debug.Health`: `ok` while the process accepts calls. */
   health(): string;
-  /** Names of the services that callers may ask about. */
-  readonly services: readonly string[];
+  /** Resolves to whether the readiness checks pass. */
+  isReady(): Promise<boolean>;
+  /** The services that callers may ask about, by their names. */
+  readonly services: ReadonlyMap<string, HasEdition>;
 }
 
 /** How often `Watch` checks for a change, in ms. It reports a stop immediately. */
@@ -56,20 +59,29 @@ const definition = standardDefinition(
 
 type Request = { readonly service?: string } | undefined;
 
-/** Creates `grpc.health.v1.Health`. The empty name stands for the whole process. */
-export function healthService({ clock, health, services }: HealthOptions): StandardService {
-  const statusOf = (request: Request) => {
-    if (request?.service && !services.includes(request.service)) return "SERVICE_UNKNOWN";
-    return health() === "ok" ? "SERVING" : "NOT_SERVING";
+/**
+ * Creates `grpc.health.v1.Health`. The empty name stands for the whole process. The names `liveness` and `readiness` respond
+ * as `/healthz` and `/readyz` do, unless a service has that name.
+ */
+export function healthService({ clock, health, isReady, services }: HealthOptions): StandardService {
+  const process = commonEdition([...services.values()]);
+  const statusOf = async (request: Request): Promise<string> => {
+    const name = request?.service ?? "";
+    const service = name === "" ? process : services.get(name);
+    if (service === undefined && name !== "readiness") {
+      return name === "liveness" ? "SERVING" : "SERVICE_UNKNOWN";
+    }
+    const needsChecks = service === undefined || applies("grpcReadiness", service);
+    return health() === "ok" && (!needsChecks || await isReady()) ? "SERVING" : "NOT_SERVING";
   };
   const implementation = {
-    Check(request: Request) {
-      const status = statusOf(request);
+    async Check(request: Request) {
+      const status = await statusOf(request);
       if (status !== "SERVICE_UNKNOWN") return { status };
       throw ownError(
         "not_found",
         `This node does not serve ${valueText(request?.service).slice(0, 200)}; it serves ${
-          services.join(", ")
+          [...services.keys()].join(", ")
         }`,
       );
     },
@@ -79,7 +91,7 @@ export function healthService({ clock, health, services }: HealthOptions): Stand
       let sent: string | undefined;
       while (true) {
         const isLast = signal.aborted;
-        const status = statusOf(request);
+        const status = await statusOf(request);
         if (status !== sent) yield { status };
         if (isLast) return;
         sent = status;

@@ -24,7 +24,10 @@ export class ProtobufServices {
   #index: ReflectionIndex | undefined;
 
   constructor(definitions: readonly ServiceDefinition[], options: Omit<HealthOptions, "services">) {
-    const services = [...new Set([...definitions.map(({ name }) => name), ...fullNames(definitions)])];
+    const services = new Map([
+      ...definitions.map((one) => [one.name, one] as const),
+      ...definitions.flatMap((one) => fullNames([one]).map((name) => [name, one] as const)),
+    ]);
     const index = () => this.#index ??= this.#createIndex();
     this.standard = [
       healthService({ ...options, services }),

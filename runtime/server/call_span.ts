@@ -4,7 +4,9 @@
  * @module
  */
 
-import type { OpenSpan, SpanRecorder } from "../model/span.ts";
+import { applies } from "../model/edition.ts";
+import { grpcMethodOf, packageOf } from "../model/proto_file.ts";
+import type { OpenSpan, SpanRecorder, SpanStart } from "../model/span.ts";
 import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { ServerCall } from "./server_call.ts";
@@ -19,8 +21,11 @@ export function spanOf(
   const given = metadata.size === 0 ? undefined : validTraceparent(metadata.get(TRACEPARENT));
   if (!recorder.samples(given === undefined ? call.sampled : isSampled(given))) return undefined;
   const { service, definition: { name: endpoint } } = entry;
+  const begun: SpanStart = { kind: "server", service: service.name, endpoint, peer: call.peer.address };
   return recorder.open(
-    { kind: "server", service: service.name, endpoint, peer: call.peer.address },
+    call.isGrpc && applies("grpcSpans", service)
+      ? { ...begun, grpc: { method: grpcMethodOf(packageOf(service), endpoint) } }
+      : begun,
     given ?? call.traceparent,
     metadata,
   );

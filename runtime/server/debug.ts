@@ -47,6 +47,8 @@ export interface DebugInfo {
   failing?(): Promise<Readonly<Record<string, string>>>;
   /** Returns the checks that keep the node from being ready, without running them. @default {it is ready} */
   unready?(): Health["unready"];
+  /** Resolves to whether the node is ready, by a recent run of its checks. @default {{@link DebugInfo.failing} decides} */
+  isReady?(): Promise<boolean>;
   /** Returns the keys of the queues and jobs of a service that the node takes as a ready node. @default {none} */
   work?(service: string): readonly string[];
   /** Returns why subscriptions cannot receive events, by their names. @default {all can} */

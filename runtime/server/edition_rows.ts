@@ -8,6 +8,7 @@
 import type { ServiceDefinition } from "../model/definition.ts";
 import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
 import type { Guard } from "../model/interceptor.ts";
+import { CALL_POLICY } from "../model/policy.ts";
 import type { Logger } from "../system/log.ts";
 import { warnOfAllNames } from "../util/unknown_options.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
@@ -27,6 +28,8 @@ export interface ProcessOptions extends Intercepted, LeavesRows {
   readonly uses?: readonly object[] | undefined;
   /** The settings in code. */
   readonly settings?: Readonly<Record<string, string>> | undefined;
+  /** Whether it serves gRPC. */
+  readonly grpc?: boolean | undefined;
 }
 
 /**
@@ -85,6 +88,7 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
   for (const endpoint of endpoints) {
     const at = `member "${endpoint.member}"`;
     for (const interceptor of interceptorsOf(endpoint)) add(at, rowsOf(interceptor));
+    if ((endpoint.timeout ?? 0) > CALL_POLICY.timeout) add(at, ["inheritedDeadline"]);
     const isStream = (endpoint.kind ?? "unary") !== "unary";
     const takesTokens = endpoint.http !== undefined || [process, definition, endpoint].some(hasGuard);
     if (isStream && takesTokens && process.settings?.auth_expired_streams === undefined) {
@@ -98,6 +102,9 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
   }
   for (const { member, workflow } of jobs) add(`member "${member}"`, rowsOf(workflow));
   for (const resource of new Set([...uses, ...process.uses ?? []])) add("outbox", rowsOf(resource));
+  if (process.grpc ?? definition.file !== undefined) {
+    add("gRPC", ["grpcReadiness", "grpcSpans", "inheritedDeadline"]);
+  }
   if (endpoints.length > 0) add("edge", process.editionRows);
   return concerns;
 }

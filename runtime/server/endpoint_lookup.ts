@@ -102,6 +102,8 @@ export class EndpointLookup {
     this.#protobuf = new ProtobufServices(this.#definitions, {
       clock: this.#clock,
       health: () => this.#debug.health(),
+      isReady: async () =>
+        await this.#debug.isReady?.() ?? Object.keys(await this.#debug.failing?.() ?? {}).length === 0,
     });
     for (const { definition, implementation } of this.#protobuf.standard) {
       // The program may implement a standard service itself.
@@ -214,10 +216,19 @@ export class EndpointLookup {
     return ownError(
       "unimplemented",
       `Service "${service}" has no endpoint "${endpoint}"; it has ${names.join(", ") || "none"}` +
-        (didYouMean(endpoint, names) ||
-          ". A public method is an endpoint once it is decorated with @Method"),
+        (this.#protoAdvice(service, endpoint) ?? (didYouMean(endpoint, names) ||
+          ". A public method is an endpoint once it is decorated with @Method")),
       { id: service, code: 404, notProcessed: true },
     );
+  }
+
+  /** Returns what to check if a service from a `.proto` file lacks an endpoint; `undefined` for other services. */
+  #protoAdvice(service: string, endpoint: string): string | undefined {
+    const parts = this.#definitions.filter((one) => one.name === service || packageOf(one) === service);
+    if (parts.some(({ file }) => file === undefined)) return undefined;
+    return parts.some(({ handler }) => endpoint.startsWith(`${handler}.`))
+      ? ". Check that the caller and this node have the same .proto file"
+      : `. Check the address: this node serves only ${parts.map(({ type }) => type).join(", ")}`;
   }
 }
 

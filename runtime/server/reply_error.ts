@@ -5,8 +5,10 @@
  */
 
 import { RefusedMessage } from "../broker/broker.ts";
+import { typeOf } from "../codec/codec.ts";
 import { DECLARED, type DeclaredDetail, declaredOf } from "../model/declared_detail.ts";
 import { declaredWithoutData, shortDetails } from "../model/declared_without_data.ts";
+import { setDetailType } from "../model/detail_types.ts";
 import { errorReason, givenReason, isError, isOfCall, MuonError, withReason } from "../model/errors.ts";
 import { hasUnknownOutcome, ownError, standingFor } from "../model/own_errors.ts";
 import { declaredError, WITHOUT_METHOD } from "./declared_error.ts";
@@ -80,6 +82,15 @@ export function asReply(
     ...(error.details === undefined ? {} : { details: error.details }),
   });
   return withReason(reply, givenReason(error));
+}
+
+/** Lets transports send the details of an error as the messages that the endpoint's `.proto` files declare. */
+export function typeDetails({ details = [] }: MuonError, { input, output }: Served["definition"]): void {
+  for (const detail of details) {
+    const encoder = typeOf(input)?.detailEncoder?.(detail?.type) ??
+      typeOf(output)?.detailEncoder?.(detail?.type);
+    if (encoder !== undefined) setDetailType(detail, encoder);
+  }
 }
 
 /** Returns the reply if the method declares the error, or its service passes the status on. */

@@ -73,6 +73,14 @@ export function servedBy(
       : { ...definition, version },
     implementation,
   }));
+  for (const one of handled) {
+    // Handlers in a plain object have no class that could name an edition.
+    const hasClass =
+      Object.getPrototypeOf(Object.getPrototypeOf(one.implementation) ?? Object.prototype) !== null;
+    if (options.edition !== undefined && one.definition.edition === undefined && !hasClass) {
+      one.definition = { ...one.definition, edition: options.edition };
+    }
+  }
   if (named !== undefined && handled.length > 0) {
     if (handled.some(({ definition }) => definition.name !== handled[0]!.definition.name)) {
       throw options.origins.wrong(

@@ -28,7 +28,7 @@ import { reportHandlerStart } from "./handler_start.ts";
 import { asksForOptions, replyWithOptions } from "./method_options.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
-import { asReply, isOfInnerCall } from "./reply_error.ts";
+import { asReply, isOfInnerCall, typeDetails } from "./reply_error.ts";
 import { type Carrier, type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
@@ -322,6 +322,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     outcomes.failed(call, entry, { error, started, context, failure, errorId });
     context?.sendHeader(call);
     try {
+      typeDetails(reply, entry.definition);
       call.fail(reply, context?.trailer);
     } catch (cause) {
       // The error's details throw when they are read: send the error without them.

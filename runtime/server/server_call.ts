@@ -51,6 +51,8 @@ export interface Parent {
   readonly span?: OpenSpan | undefined;
   /** The call as the interceptors of its service see it. */
   readonly invocation?: Invocation;
+  /** The edition of its service. */
+  readonly edition?: number | undefined;
 }
 
 /** Makes calls and publishes events for a handler. */
@@ -247,6 +249,10 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
 
   get invocation(): Invocation {
     return this;
+  }
+
+  get edition(): number | undefined {
+    return this.#service.edition;
   }
 
   /** When the call arrived, in ms on the steady clock; `undefined`: unknown. */

@@ -119,6 +119,13 @@ export class Readiness {
     if (this.#isIdle) await this.check();
   }
 
+  /** Resolves to whether the node is ready, for a probe. The probe counts as work, so the result is recent. */
+  async probe(): Promise<boolean> {
+    this.noteWork();
+    if (this.#failing === undefined) await this.#round;
+    return this.#failing === undefined;
+  }
+
   /** Ends the checks. */
   stop(): void {
     this.#stopped = true;

@@ -147,6 +147,7 @@ export class ServiceRuntime {
         // Any caller may ask, so it shows no more than `/readyz`.
         failing: () => unready(options.ops === false ? { ...this.#ops, checks: {} } : this.#ops),
         unready: () => this.readiness.failing,
+        isReady: async () => await this.readiness.probe() && this.#deafness.length === 0,
         work: (service) => this.#workOf(service),
         routes: () => this.#ports.appRoutes,
         editionRows: (service) => openRowsOf(service, handled, options),
@@ -442,20 +443,24 @@ export class ServiceRuntime {
     return scrape(this.#ops);
   }
 
-  get #ops(): OpsOptions {
-    const { server, mesh } = this;
-    const { system: { clock }, options, handled, routes } = this.#how;
-    const subscriptions = this.#subscriptions;
+  /** The subscriptions that keep the node from being ready, each with its problem. */
+  get #deafness(): [name: string, problem: string][] {
+    const { handled, routes } = this.#how;
     // A broker that is away makes all nodes deaf at once. They must go on serving calls.
     const onlySubscribes = routes.length === 0 &&
       handled.every(({ definition }) => definition.endpoints.length === 0);
-    const deaf = Object.entries(onlySubscribes ? subscriptions.deaf : {});
+    return Object.entries(onlySubscribes ? this.#subscriptions.deaf : {});
+  }
+
+  get #ops(): OpsOptions {
+    const { server, mesh } = this;
+    const { system: { clock }, options } = this.#how;
     return {
       clock,
       debug: server.debug,
       checks: {
         ...Object.fromEntries(
-          deaf.map(([name, problem]) => [name, () => Promise.reject(new Error(problem))]),
+          this.#deafness.map(([name, problem]) => [name, () => Promise.reject(new Error(problem))]),
         ),
         ...mesh.resources.checks(this.#uses),
         ...options.checks,

@@ -45,6 +45,7 @@ interface SpanIds {
 
 interface ApiSpan {
   spanContext(): SpanIds;
+  updateName(name: string): unknown;
   setAttributes(attributes: Attributes): unknown;
   setStatus(status: { readonly code: number; readonly message?: string }): unknown;
   recordException(exception: { readonly name: string; readonly message: string }): unknown;
@@ -155,7 +156,13 @@ export class OpenTelemetry {
       extracted,
       within: (work) => context.with(inner, work),
       end: (how) => {
-        const { attributes, error } = this.#conventions.end(begun, how);
+        const known = how.grpc === undefined ? begun : { ...begun, grpc: how.grpc };
+        if (known.grpc?.method !== begun.grpc?.method) {
+          const renamed = this.#conventions.begin(known);
+          span.updateName(renamed.name);
+          span.setAttributes(renamed.attributes);
+        }
+        const { attributes, error } = this.#conventions.end(known, how);
         span.setAttributes(attributes);
         if (error !== undefined) {
           span.setStatus({ code: ERROR, message: `${error.name}: ${error.message}` });

@@ -188,7 +188,7 @@ export class Recorder implements SpanRecorder {
   }
 
   keep(
-    { ms, ...call }: SpanStart & SpanEnd & { readonly ms: number },
+    { ms, grpc: _, ...call }: SpanStart & SpanEnd & { readonly ms: number },
     traceparent: string | undefined,
   ): void {
     this.#rings.calls.add({
@@ -298,7 +298,16 @@ function complete(span: Span | EndedSpan): Span {
   if (!("begun" in span)) return span;
   const { begun, traceparent, parent, start, ms, how } = span;
   const ids = { trace: traceparent.slice(3, 35), id: traceparent.slice(36, 52) };
-  return { ...begun, ...ids, ...(parent === undefined ? {} : { parent }), start, ms, status: "ok", ...how };
+  const { grpc: _, ...whole } = {
+    ...begun,
+    ...ids,
+    ...(parent === undefined ? {} : { parent }),
+    start,
+    ms,
+    status: "ok" as const,
+    ...how,
+  };
+  return whole;
 }
 
 function clean<T extends SpanEnd>(how: T): T {

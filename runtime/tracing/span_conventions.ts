@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { Status } from "../model/errors.ts";
+import { type Status, STATUSES } from "../model/errors.ts";
 import type { SpanEnd, SpanStart } from "../model/span.ts";
 
 /** Attributes of a span. */
@@ -39,7 +39,7 @@ export class SpanConventions {
 
   /** Returns what is known when a span starts. */
   begin(
-    { kind, service, endpoint, store, peer }: SpanStart,
+    { kind, service, endpoint, store, peer, grpc }: SpanStart,
   ): { readonly name: string; readonly attributes: Attributes } {
     if (store) {
       return { name: endpoint, attributes: { "db.system.name": service, "db.query.summary": endpoint } };
@@ -56,28 +56,35 @@ export class SpanConventions {
         },
       };
     }
-    const name = `${service}/${endpoint}`;
+    const name = grpc?.method ?? `${service}/${endpoint}`;
+    const system = grpc === undefined ? "muon" : "grpc";
+    const slash = grpc === undefined ? service.length : name.lastIndexOf("/");
     const attributes: Record<string, string | number> = {
-      "rpc.system.name": "muon",
-      "rpc.method": this.#qualified ? name : endpoint,
+      "rpc.system.name": system,
+      "rpc.method": this.#qualified ? name : name.slice(slash + 1),
       // The name of a service is the address of all its nodes.
       "server.address": service,
     };
+    const server = grpc?.address === undefined ? null : HOST_AND_PORT.exec(grpc.address);
+    if (server !== null) {
+      attributes["server.address"] = server[1]!;
+      attributes["server.port"] = Number(server[2]);
+    }
     const address = peer === undefined ? null : HOST_AND_PORT.exec(peer);
     if (address !== null) {
       attributes["network.peer.address"] = address[1]!;
       attributes["network.peer.port"] = Number(address[2]);
     }
     if (this.#former) {
-      attributes["rpc.system"] = "muon";
-      attributes["rpc.service"] = service;
+      attributes["rpc.system"] = system;
+      attributes["rpc.service"] = name.slice(0, slash);
     }
     return { name, attributes };
   }
 
   /** Returns what is known when it ends. `error` is set if the span has failed. */
   end(
-    { kind, store }: SpanStart,
+    { kind, store, grpc }: SpanStart,
     { status = "ok", detail = "" }: SpanEnd,
   ): {
     readonly attributes: Attributes;
@@ -85,7 +92,10 @@ export class SpanConventions {
   } {
     const code = status === "canceled" ? "CANCELLED" : status.toUpperCase();
     const isCall = !store && (kind === "client" || kind === "server");
-    const attributes: Attributes = isCall ? { "rpc.response.status_code": code } : {};
+    const attributes: Record<string, string | number> = isCall ? { "rpc.response.status_code": code } : {};
+    if (grpc !== undefined && this.#former) {
+      attributes["rpc.grpc.status_code"] = status === "ok" ? 0 : STATUSES.indexOf(status) + 1;
+    }
     if (status === "ok" || (kind === "server" && !FAULTS.has(status))) return { attributes };
     return { attributes: { ...attributes, "error.type": code }, error: { name: status, message: detail } };
   }

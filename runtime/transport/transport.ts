@@ -178,6 +178,8 @@ export interface IncomingCall {
   readonly messages: AsyncIterable<Uint8Array>;
   /** Whether to hide the text of errors that are not a `MuonError`, because anyone may call. @default {false} */
   readonly hidesUnknownErrors?: boolean;
+  /** Whether it has arrived over gRPC. @default {false} */
+  readonly isGrpc?: boolean;
   /** Whether it came to a method's route, whose callers learn nothing of stores and brokers. @default {false} */
   readonly isPublic?: boolean | undefined;
   /** Reads the input and writes the output. @default {the codec of the content type} */
@@ -254,6 +256,8 @@ export interface Connection extends AsyncDisposable {
   readonly derivesTrace?: boolean;
   /** Whether the other side has said that it runs muon, so that it may be asked about its methods. @default {false} */
   readonly isMuon?: boolean;
+  /** Whether its protocol is gRPC. @default {false} */
+  readonly isGrpc?: boolean;
   /** Whether all calls reach the same process, even through a proxy. @default {false} */
   readonly reachesOneProcess?: boolean;
   /** How many calls of this side are not over. */

@@ -17,6 +17,21 @@ export function bytesField(key: number, value: Uint8Array): Uint8Array {
 }
 
 /**
+ * Returns a field that is a varint. The key is `number << 3`, for numbers up to 15.
+ *
+ * @throws {RangeError} If the value is not a whole number from 0.
+ */
+export function varintField(key: number, value: number): Uint8Array {
+  if (!Number.isSafeInteger(value) || value < 0) {
+    throw new RangeError(`A varint must be a whole number from 0: current value is ${value}`);
+  }
+  const bytes = [key];
+  let rest = value;
+  for (; rest > 0x7f; rest = Math.floor(rest / 128)) bytes.push(rest % 128 | 0x80);
+  return Uint8Array.from([...bytes, rest]);
+}
+
+/**
  * Yields the key (`number << 3 | wire type`) and the bytes of each field. Skips fields that are varints.
  *
  * @param name What the message is, for errors.

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { definitionOf, Method, Service, Subscribe } from "../../mod.ts";
 import { allow } from "../../os/mod.ts";
 import { openRowsOf } from "../../runtime/server/edition_rows.ts";
+import { ProtoShop } from "../fixtures/proto_shop.ts";
 
 function rowsOf(name, classes, process = {}) {
   const served = classes.map((one) => ({ definition: definitionOf(one), implementation: {} }));
@@ -44,4 +45,23 @@ test("the row of the edge concerns only a service with methods", () => {
   const process = { editionRows: ["closedEdge"] };
   assert.deepEqual(rowsOf("mailer", [Mailer], process), []);
   assert.equal(rowsOf("feed", [Feed], process).at(-1), "closedEdge: edge");
+});
+
+test("the rows of gRPC concern a service from a .proto file, and a process that asks for gRPC", () => {
+  const rows = ["grpcReadiness: gRPC", "grpcSpans: gRPC", "inheritedDeadline: gRPC"];
+  assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop]), rows);
+  assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop], { grpc: false }), []);
+  assert.deepEqual(rowsOf("mailer", [Mailer], { grpc: true }), rows);
+});
+
+test("the deadline concerns a method that gives its callers more than the default time", () => {
+  @Service("reports")
+  class Reports {
+    @Method({ timeout: 5_001 })
+    build() {}
+
+    @Method({ timeout: 5_000 })
+    list() {}
+  }
+  assert.deepEqual(rowsOf("reports", [Reports]), ['inheritedDeadline: member "build"']);
 });

@@ -35,6 +35,7 @@ const EXPECTED = {
     without: "serves its route, and another method responds with 200",
     with: "serves its route, and another method responds with 403",
   },
+  inheritedDeadline: { without: "gives its call 5 s", with: "passes its deadline on" },
   knownOptions: {
     without: "ignores the option",
     with: asks("knownOptions", 'option "inptu" of @Method at member "observe" (did you mean "input"?)'),
@@ -48,6 +49,9 @@ const EXPECTED = {
     with: /^TypeError: With an edition, a key of first needs a scope/,
   },
 };
+
+/** These rows need a port with gRPC. `runtime/protobuf/health_test.ts` and `open_telemetry_test.ts` test them. */
+const OF_GRPC = ["grpcReadiness", "grpcSpans"];
 
 async function observe(reach, row, column) {
   const name = nameOf(row, column);
@@ -67,7 +71,7 @@ async function observe(reach, row, column) {
 }
 
 test("the table of this test has each row of the edition", () => {
-  assert.deepEqual(Object.keys(EXPECTED).sort(), Object.keys(ROWS).sort());
+  assert.deepEqual([...Object.keys(EXPECTED), ...OF_GRPC].sort(), Object.keys(ROWS).sort());
 });
 
 const stack = new AsyncDisposableStack();

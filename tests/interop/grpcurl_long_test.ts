@@ -8,11 +8,12 @@ import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
 import { freePort } from "../../bench/peers/peer.ts";
-import { createService, SILENT } from "../../mod.ts";
+import { createService, MuonError, SILENT } from "../../mod.ts";
 import { without } from "../../tools/programs.ts";
 import { binaryOf, currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { Ledger } from "../fixtures/ledger.ts";
 import { MirrorService } from "../fixtures/proto/fields_muon.ts";
+import { CartService } from "../fixtures/proto/shop_muon.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";
 import { spawnOn } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
@@ -20,6 +21,20 @@ import { blocksOf } from "../support/snippets.ts";
 import { buildGo } from "./go.ts";
 
 const exec = promisify(execFile);
+
+const localizedMessage = { locale: "de", message: "Nicht da" };
+const STANDARD_DETAILS = {
+  ErrorInfo: { reason: "SOLD_OUT", domain: "acme", metadata: { item: "7" } },
+  RetryInfo: { retryDelay: "1.500s" },
+  DebugInfo: { stackEntries: ["a", "b"], detail: "c" },
+  QuotaFailure: { violations: [{ subject: "a", description: "b" }] },
+  PreconditionFailure: { violations: [{ type: "a", subject: "b", description: "c" }] },
+  BadRequest: { fieldViolations: [{ field: "a", description: "b", reason: "c", localizedMessage }] },
+  RequestInfo: { requestId: "a", servingData: "b" },
+  ResourceInfo: { resourceType: "a", resourceName: "b", owner: "c", description: "d" },
+  Help: { links: [{ description: "a", url: "b" }] },
+  LocalizedMessage: localizedMessage,
+};
 
 describe("grpcurl", { skip: without("go") }, () => {
   const service = createService({ registry: "memory", log: SILENT })
@@ -92,13 +107,32 @@ describe("grpcurl", { skip: without("go") }, () => {
 
   test("grpc-go's health client, which Kubernetes' probe uses, gets the status", async () => {
     const probe = buildGo("tests/interop/grpcurl");
-    for (const name of ["", "acme.shop.v1.Shop"]) {
+    for (const name of ["", "acme.shop.v1.Shop", "readiness", "liveness"]) {
       assert.equal((await exec(probe, [service.address!, name])).stdout, "SERVING\n");
     }
     await assert.rejects(exec(probe, [service.address!, "other"]), /code = NotFound/);
   });
 
-  test("the guide leads from an empty folder to the output that it shows", async () => {
+  test("grpc-go and grpcurl parse the details of an error", async () => {
+    const details = [
+      { type: "acme.shop.v1.Offer", value: { euros: 2 } },
+      { type: "why", value: { day: [1, null] } },
+      ...Object.entries(STANDARD_DETAILS).map(([name, value]) => ({ type: `google.rpc.${name}`, value })),
+    ];
+    const getItem = () => Promise.reject(new MuonError("not_found", "no such item", { details }));
+    await using cart = createService({ registry: "memory", log: SILENT }).handle(CartService, { getItem });
+    await cart.start();
+    const method = "acme.shop.v1.CartService/GetItem";
+    const { stdout } = await exec(buildGo("tests/interop/grpcurl"), [cart.address!, "", `/${method}`]);
+    const [, why, ...standard] = stdout.trim().split("\n");
+    assert.deepEqual(JSON.parse(why), details[1]);
+    assert.deepEqual(standard.map((line) => JSON.parse(line)), Object.values(STANDARD_DETAILS));
+    const { stderr } = await exec(binary, ["-plaintext", cart.address!, method]).catch((error) => error);
+    assert.match(stderr, /acme\.shop\.v1\.Offer",\s+"euros": 2/);
+    assert.doesNotMatch(stderr, /Error parsing/);
+  });
+
+  test("the guides lead from an empty folder to the output that they show", async () => {
     const [home, cwd, bin] = [join(folder, "muon"), join(folder, "app"), join(folder, "bin")];
     for (const path of [home, cwd, bin]) await mkdir(path);
     await symlink(binary, join(bin, "grpcurl"));
@@ -116,11 +150,20 @@ describe("grpcurl", { skip: without("go") }, () => {
     const shell = (command: string) =>
       exec("sh", ["-c", command], { cwd, env: { ...process.env, ...env } })
         .then(({ stdout }) => stdout, ({ stdout, stderr }) => assert.fail(`${command}\n${stdout}${stderr}`));
-    let page = await readFile(join(ROOT, "docs", "guides", "protobuf.md"), "utf8");
-    for (const port of ["50051", "50052"]) page = page.replaceAll(port, String(await freePort()));
+    const read = async (name: string) => {
+      let text = await readFile(join(ROOT, "docs", "guides", name), "utf8");
+      for (const port of ["50051", "50052"]) text = text.replaceAll(port, String(await freePort()));
+      return text;
+    };
+    // The second guide needs the packages of the first, and none of its code.
+    const page = `${await read("protobuf.md")}\n\`\`\`sh\nnpx tsc\nrm -r proto *.ts\n\`\`\`\n${await read(
+      "join_grpc.md",
+    )}`;
 
     await using servers = new AsyncDisposableStack();
     const runLine = async (line: string) => {
+      const [, name, value] = /^export (\w+)=(.*)$/.exec(line) ?? [];
+      if (name !== undefined) return void (env[name] = value);
       // The services run on the runtime of this test.
       const [script, ...args] = /^npx tsx (.*) &$/.exec(line)?.[1]?.split(" ") ?? [];
       if (script === undefined) await shell(line);

@@ -345,3 +345,53 @@ test("muon api has a span for each request, also one that it refuses, and its ca
   );
   assert.doesNotMatch(JSON.stringify(spans.map(({ attributes }) => attributes)), /s3cret/);
 });
+
+test("with the edition, the spans of calls over gRPC have gRPC's names", async () => {
+  await using world = await traced();
+  const shops = [2027, undefined].map((edition) => {
+    @Service(`acme.shop-${edition ?? "old"}`, { edition, handler: "Shop" })
+    class Shop {
+      @Method()
+      async order({ transport, address }, ctx: Context) {
+        await ctx.call(ctx.service, "Shop.Find", {}, { transport, address }).catch(() => {});
+      }
+
+      @Method()
+      find() {
+        throw new MuonError("not_found", "no such thing");
+      }
+    }
+    return Shop;
+  });
+  await using service = createService({
+    registry: "memory",
+    broker: "memory",
+    transport: "grpc",
+    log: SILENT,
+  });
+  await service.handle(shops[0]).handle(shops[1]).start();
+  const spansOf = async (name, options) => {
+    await service.call(name, "Shop.Order", options);
+    const [server, client] = (await world.spans()).filter(({ name }) => name.endsWith("Find")).slice(-2)
+      .sort((a, b) => a.kind - b.kind);
+    assert.equal(server.name, client.name);
+    return client;
+  };
+  const direct = await spansOf("acme.shop-2027", { address: `grpc://${service.address}` });
+  assert.equal(direct.name, "acme.shop_2027.Shop/Find");
+  assert.deepEqual(direct.attributes, {
+    "rpc.system.name": "grpc",
+    "rpc.system": "grpc",
+    "rpc.service": "acme.shop_2027.Shop",
+    "rpc.method": "Find",
+    "rpc.response.status_code": "NOT_FOUND",
+    "rpc.grpc.status_code": 5,
+    "error.type": "NOT_FOUND",
+    "server.address": "127.0.0.1",
+    "server.port": Number(service.address.split(":")[1]),
+  });
+  const listed = await spansOf("acme.shop-2027", {});
+  assert.deepEqual([listed.name, listed.attributes["rpc.system"]], [direct.name, "grpc"]);
+  assert.equal((await spansOf("acme.shop-2027", { transport: "ws" })).name, "acme.shop-2027/Shop.Find");
+  assert.equal((await spansOf("acme.shop-old", {})).name, "acme.shop-old/Shop.Find");
+});

@@ -38,6 +38,7 @@ export class GrpcConnection implements Connection, CallCarrier {
   traceSeed: HeaderField | undefined;
   lastResponse: ResponseHead | undefined;
   inflight = 0;
+  readonly isGrpc = true;
   readonly #isMuon: boolean;
   readonly #socket: ByteSocket;
   readonly #http2: ClientConnection;

@@ -13,6 +13,7 @@ import type { HeaderField, HttpStream, HttpStreamEvents, Peer } from "../../syst
 import { rejected } from "../../util/lazy_promise.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import { writeError } from "../mucp/errors.ts";
+import { withProtobufDetails } from "../protobuf_details.ts";
 import type { CallHandler, CallWatcher, IncomingCall } from "../transport.ts";
 import { type GrpcContext, ID } from "./context.ts";
 import { appendPairs, GZIP, metadataRefusal, withFields } from "./headers.ts";
@@ -88,6 +89,10 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
       this.#handle(undefined);
     } else this.readable();
     if (!this.over && this.deadline !== undefined) context.wheel.set(this, this.deadline);
+  }
+
+  get isGrpc(): boolean {
+    return true;
   }
 
   get alwaysStream(): boolean {
@@ -204,7 +209,9 @@ export class InboundCall extends WheelTimer implements IncomingCall, HttpStreamE
     // Go Micro's client reads its own JSON from the message, and panics on details of other types.
     const status = client === "go-micro"
       ? statusFields(new MuonError(error.status, writeError(error)), 4 * MAX_ERROR)
-      : statusFields(error, MAX_ERROR, client === "muon" ? givenReason(error) : undefined);
+      : client === "muon"
+      ? statusFields(error, MAX_ERROR, givenReason(error))
+      : statusFields(this.head.mentionsMuon ? error : withProtobufDetails(error), MAX_ERROR);
     if (this.#header.size > 0) this.#sendHeaders(plain);
     const fields = appendPairs(this.#headersSent ? [] : [...plain], status);
     // A trailer that cannot be sent must not hide the error.

@@ -141,6 +141,11 @@ export class GrpcRequest implements RequestHeader {
       this.error = MuonError.from(error);
     }
   }
+
+  /** Whether the user agent names muon's client. A proxy may have added its own name. */
+  get mentionsMuon(): boolean {
+    return this.fields.some(({ name, value }) => name === "user-agent" && value.includes(USER_AGENT.value));
+  }
 }
 
 function checkedMetadata(pairs: readonly string[], limit: number): Metadata {

@@ -31,6 +31,7 @@ import {
 } from "../../model/errors.ts";
 import { readJson, readRawJson } from "../../util/json.ts";
 import { detailJson, MAX_ID, MUON_ERROR, readErrorFields, statusOfHttp } from "../error_fields.ts";
+import { asMessage } from "../protobuf_details.ts";
 
 /** Limits for reading the body of an error. */
 export const ERROR_BODY: Reading = { limit: 1_048_576, what: "output", id: "muon.http" };
@@ -122,10 +123,10 @@ export interface ErrorBody {
 }
 
 /** Converts an error to Connect's format. Leaves out details that are too large; the message then says so. */
-export function errorBody(error: MuonError): ErrorBody {
+export function errorBody(error: MuonError, writeDetail: typeof detailBody = detailBody): ErrorBody {
   const { status, detail } = error;
   let message = detail.length > MAX_TEXT ? `${detail.slice(0, MAX_TEXT)}…` : detail;
-  let details = error.details?.map(detailBody);
+  let details = error.details?.map(writeDetail);
   const size = details === undefined ? 0 : utf8(JSON.stringify(details)).length;
   if (size > MAX_DETAILS) {
     details = shortDetails(error)?.map(detailBody);
@@ -137,6 +138,11 @@ export function errorBody(error: MuonError): ErrorBody {
 /** Writes an error as Connect's JSON. */
 export function errorJson(error: MuonError): string {
   return JSON.stringify(errorBody(error));
+}
+
+/** As {@link errorJson}, for Connect's libraries: a detail that names a protobuf type has that message as its `value`. */
+export function errorJsonForConnect(error: MuonError): string {
+  return JSON.stringify(errorBody(error, messageBody));
 }
 
 /** As {@link errorJsonWithFields}, with the reason of the error. */
@@ -168,6 +174,14 @@ function detailBody({ type, value }: ErrorDetail): DetailBody {
   if (isBytes(value)) return { type, value: toUnpaddedBase64(value) };
   const json = detailJson(value);
   return { type, value: toUnpaddedBase64(utf8(json)), debug: readRawJson(json) };
+}
+
+function messageBody(detail: ErrorDetail): DetailBody {
+  const written = detailBody(detail);
+  const message = asMessage(detail);
+  if (message === undefined || message === detail) return written;
+  const { type, debug } = written;
+  return { ...detailBody(message), debug: message.type === type ? debug : { type, value: debug } };
 }
 
 /**

@@ -14,6 +14,7 @@ import { headersRefusal } from "../metadata_limit.ts";
 import { rejected } from "../../util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 import { decodeBase64, EnvelopeReader, EnvelopeWriter } from "./envelope.ts";
+import { withProtobufDetails } from "../protobuf_details.ts";
 import { errorJson, httpStatus } from "./errors.ts";
 import { envelopedType, type MediaType } from "./media_type.ts";
 import type { AnswerForm } from "./response_form.ts";
@@ -261,6 +262,10 @@ export class HttpCall implements IncomingCall {
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over) return;
     if (this.shown !== undefined) ({ error, trailer } = this.shown({ error, trailer }));
+    // gRPC-Web's libraries name themselves in this header. muon's clients do not, and read JSON.
+    if (this.#options.type.protocol === GRPC_WEB && this.head.metadata.has("x-user-agent")) {
+      error = withProtobufDetails(error);
+    }
     // A trailer that cannot be sent must not hide the error.
     if (this.#trailerError(trailer) !== undefined) trailer = Metadata.EMPTY;
     if (this.#writer !== undefined) return this.#close(error, trailer);

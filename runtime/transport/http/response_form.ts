@@ -5,7 +5,7 @@
  */
 
 import type { MuonError } from "../../model/errors.ts";
-import { errorJson, errorJsonForMuon, errorJsonWithFields } from "./errors.ts";
+import { errorJsonForConnect, errorJsonForMuon, errorJsonWithFields } from "./errors.ts";
 import { accepts, type CallHeaders } from "./headers.ts";
 import { envelopedType, type MediaType, mediaType, plainType } from "./media_type.ts";
 import { envelopeFormat, type StreamFormat } from "./stream_format.ts";
@@ -77,5 +77,5 @@ export function errorWriterFor(
   { version, accept }: CallHeaders,
 ): (error: MuonError) => string {
   if (version !== null && accept?.includes(", application/connect+")) return errorJsonForMuon;
-  return method === "GET" || version !== null ? errorJson : errorJsonWithFields;
+  return method === "GET" || version !== null ? errorJsonForConnect : errorJsonWithFields;
 }
