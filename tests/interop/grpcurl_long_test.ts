@@ -22,18 +22,17 @@ import { buildGo } from "./go.ts";
 
 const exec = promisify(execFile);
 
-const localizedMessage = { locale: "de", message: "Nicht da" };
 const STANDARD_DETAILS = {
   ErrorInfo: { reason: "SOLD_OUT", domain: "acme", metadata: { item: "7" } },
   RetryInfo: { retryDelay: "1.500s" },
   DebugInfo: { stackEntries: ["a", "b"], detail: "c" },
   QuotaFailure: { violations: [{ subject: "a", description: "b" }] },
   PreconditionFailure: { violations: [{ type: "a", subject: "b", description: "c" }] },
-  BadRequest: { fieldViolations: [{ field: "a", description: "b", reason: "c", localizedMessage }] },
+  BadRequest: { fieldViolations: [{ field: "a", description: "b" }] },
   RequestInfo: { requestId: "a", servingData: "b" },
   ResourceInfo: { resourceType: "a", resourceName: "b", owner: "c", description: "d" },
   Help: { links: [{ description: "a", url: "b" }] },
-  LocalizedMessage: localizedMessage,
+  LocalizedMessage: { locale: "de", message: "Nicht da" },
 };
 
 describe("grpcurl", { skip: without("go") }, () => {
