@@ -20,16 +20,14 @@ const STRUCT = "google.protobuf.Struct";
 
 /**
  * Returns a detail as the message that it names. If it names a protobuf type and cannot be written as one, returns a `Struct`.
- * Returns `undefined` for a name that is not known as a protobuf type.
+ * A name that is not known as a protobuf type is the program's own, or muon's: clients read its JSON, so the detail stays.
  */
-export function asMessage(detail: ErrorDetail): ErrorDetail | undefined {
+export function asMessage(detail: ErrorDetail): ErrorDetail {
   const { type, value } = detail;
   if (isBytes(value)) return detail;
   const encode = detailType(detail) ?? standardType(type);
   if (encode === undefined) {
-    return String(type).startsWith("google.") || Object(value).$typeName === type
-      ? asStruct(detail)
-      : undefined;
+    return String(type).startsWith("google.") || Object(value).$typeName === type ? asStruct(detail) : detail;
   }
   try {
     return { type, value: encode(value) };
@@ -38,15 +36,10 @@ export function asMessage(detail: ErrorDetail): ErrorDetail | undefined {
   }
 }
 
-/**
- * Returns an error whose details are protobuf messages. Those of muon's own types stay JSON: no protobuf type has their
- * names, and clients read them in that form.
- */
+/** Returns an error whose details are converted by {@link asMessage}. */
 export function withProtobufDetails(error: MuonError): MuonError {
   const { status, detail, id, code, notProcessed } = error;
-  const details = error.details?.map((one) =>
-    String(one.type).startsWith("muon.") ? one : asMessage(one) ?? asStruct(one)
-  );
+  const details = error.details?.map(asMessage);
   return details === undefined ? error : new MuonError(status, detail, { id, code, notProcessed, details });
 }
 

@@ -115,7 +115,7 @@ describe("grpcurl", { skip: without("go") }, () => {
   test("grpc-go and grpcurl parse the details of an error", async () => {
     const details = [
       { type: "acme.shop.v1.Offer", value: { euros: 2 } },
-      { type: "why", value: { day: [1, null] } },
+      { type: "acme.shop.v1.Offer", value: { day: [1, null] } },
       ...Object.entries(STANDARD_DETAILS).map(([name, value]) => ({ type: `google.rpc.${name}`, value })),
     ];
     const getItem = () => Promise.reject(new MuonError("not_found", "no such item", { details }));
@@ -123,8 +123,8 @@ describe("grpcurl", { skip: without("go") }, () => {
     await cart.start();
     const method = "acme.shop.v1.CartService/GetItem";
     const { stdout } = await exec(buildGo("tests/interop/grpcurl"), [cart.address!, "", `/${method}`]);
-    const [, why, ...standard] = stdout.trim().split("\n");
-    assert.deepEqual(JSON.parse(why), details[1]);
+    const [, misfit, ...standard] = stdout.trim().split("\n");
+    assert.deepEqual(JSON.parse(misfit), details[1]);
     assert.deepEqual(standard.map((line) => JSON.parse(line)), Object.values(STANDARD_DETAILS));
     const { stderr } = await exec(binary, ["-plaintext", cart.address!, method]).catch((error) => error);
     assert.match(stderr, /acme\.shop\.v1\.Offer",\s+"euros": 2/);

@@ -86,18 +86,20 @@ for (const [protocol, transport] of Object.entries(TRANSPORTS)) {
       { type: "google.rpc.ErrorInfo", value: { reason: 1 } },
       { type: "google.rpc.ErrorInfo", value: { cause: "x" } },
       { type: "google.rpc.RetryInfo", value: { retryDelay: "soon" } },
+      { type: "google.rpc.ErrorInfo", value: [] },
+      { type: "google.rpc.RetryInfo", value: { retryDelay: { seconds: -1 } } },
       { type: "google.type.Money", value: { units: 1 } },
       { type: "other.Thing", value: { $typeName: "other.Thing", size: 1 } },
     ];
     assert.deepEqual((await errorWith(...misfits)).details.map(structOf), misfits.map(inStruct));
   });
 
-  test(`${protocol}: muon's own types stay JSON, and other names do where the protocol has debug`, async () => {
-    const why = { type: "why", value: 1 };
-    const { details: [own, other] } = await errorWith({ type: "muon.Issues", value: [] }, why);
-    assert.deepEqual([own.type, text(own.value)], ["muon.Issues", "[]"]);
-    if (protocol === "Connect") assert.deepEqual([other.type, other.debug], ["why", 1]);
-    else assert.deepEqual(structOf(other), inStruct(why));
+  test(`${protocol}: a name that is no protobuf type keeps its JSON`, async () => {
+    const { details } = await errorWith({ type: "muon.Issues", value: [] }, { type: "why", value: 1 });
+    assert.deepEqual(details.map(({ type, value }) => [type, text(value)]), [["muon.Issues", "[]"], [
+      "why",
+      "1",
+    ]]);
   });
 }
 

@@ -179,7 +179,7 @@ function detailBody({ type, value }: ErrorDetail): DetailBody {
 function messageBody(detail: ErrorDetail): DetailBody {
   const written = detailBody(detail);
   const message = asMessage(detail);
-  if (message === undefined || message === detail) return written;
+  if (message === detail) return written;
   const { type, debug } = written;
   return { ...detailBody(message), debug: message.type === type ? debug : { type, value: debug } };
 }
