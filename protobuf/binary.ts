@@ -13,10 +13,11 @@ import {
   toBinary,
 } from "@bufbuild/protobuf";
 import { Edition, FeatureSet_FieldPresence as Presence, isWrapperDesc } from "@bufbuild/protobuf/wkt";
-import type { Marshal } from "../runtime/codec/codec.ts";
+import type { Marshal, OnDroppedKey } from "../runtime/codec/codec.ts";
 import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
 import { type Field, fieldsOf, MessageType } from "../runtime/protobuf/message_type.ts";
 import { type FieldType, SCALARS } from "../runtime/protobuf/scalars.ts";
+import { checkKeys, keyCheckOf } from "./dropped_keys.ts";
 
 const SCALARS_BY_ID = new Map(Object.values(SCALARS).map((type) => [type.id, type]));
 const types = new WeakMap<DescMessage, MessageType>();
@@ -24,11 +25,19 @@ const types = new WeakMap<DescMessage, MessageType>();
 /**
  * Returns the encoder and decoder of a message type. muon's own codec handles proto3. protobuf-es handles types that
  * contain proto2, editions, wrappers or a `Struct`, which have special rules.
+ *
+ * @param report Gets each key that is not written although the `.proto` file has that name.
  */
-export function binaryMarshal(desc: DescMessage): Marshal {
-  return isPlainProto3(desc) ? messageType(desc) : {
+export function binaryMarshal(desc: DescMessage, report?: OnDroppedKey): Marshal {
+  if (types.has(desc) || isPlainProto3(desc)) {
+    const type = messageType(desc);
+    if (report === undefined) return type;
+    return { encode: (value) => type.encode(value, report), decode: (bytes) => type.decode(bytes) };
+  }
+  return {
     encode(value = {}) {
       try {
+        checkKeys(desc, value, report);
         return toBinary(desc, create(desc, fieldsOf(value)));
       } catch (cause) {
         throw unwritable(desc.typeName, cause);
@@ -59,7 +68,7 @@ function isPlainProto3(root: DescMessage): boolean {
 function messageType(desc: DescMessage): MessageType {
   const known = types.get(desc);
   if (known !== undefined) return known;
-  const type = new MessageType(desc.typeName, { generated: true });
+  const type = new MessageType(desc.typeName, { generated: true, checkKeys: keyCheckOf(desc) });
   types.set(desc, type);
   return type.define(desc.fields.map(fieldOf));
 }

@@ -2,14 +2,7 @@
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";
-import {
-  create,
-  type DescField,
-  type DescMessage,
-  fromBinary,
-  ScalarType,
-  toBinary,
-} from "@bufbuild/protobuf";
+import { create, type DescMessage, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { EmptySchema } from "@bufbuild/protobuf/wkt";
 import { MuonError } from "../runtime/model/errors.ts";
 import { type Fields, MessageType } from "../runtime/protobuf/message_type.ts";
@@ -21,6 +14,7 @@ import {
   WithStructSchema,
   WithWrapperSchema,
 } from "../tests/fixtures/proto/fields_pb.ts";
+import { randomMessage } from "../tests/support/random_messages.ts";
 import { binaryMarshal } from "./binary.ts";
 
 /** Random messages for each test. */
@@ -28,57 +22,6 @@ const CASES = Number(process.env.PROTOBUF_CASES ?? 150);
 
 const ours = binaryMarshal(FieldsSchema);
 const encodeTheirs = (value: Fields, desc: DescMessage = FieldsSchema) => toBinary(desc, create(desc, value));
-
-function pick<T>(random: Random, choices: readonly T[]): T {
-  return choices[below(random, choices.length)]!;
-}
-
-/** Half of the integers are next to a power of two, where encodings change their length. */
-function randomInteger(random: Random): bigint {
-  const shift = BigInt(below(random, 65));
-  const any = BigInt(below(random, 2 ** 32)) << 32n | BigInt(below(random, 2 ** 32));
-  return pick(random, [1n, -1n]) * pick(random, [any >> shift, (1n << shift) - BigInt(below(random, 2))]);
-}
-
-function randomScalar(random: Random, type: ScalarType): unknown {
-  const name = ScalarType[type];
-  const length = random.next() < 0.02
-    ? 16_370 + below(random, 30)
-    : pick(random, [0, 1, 8, 24, 25, 127, 128]);
-  if (name === "BOOL") return random.next() < 0.5;
-  if (name === "BYTES") return new Uint8Array(length).map((_, at) => at * 7);
-  if (name === "STRING") {
-    return pick(random, ["a", "\0", "é", "\u0100", "\ufeff", "😀", "__proto__"]).repeat(length);
-  }
-  if (name === "DOUBLE" || name === "FLOAT") {
-    return pick(random, [0, -0, NaN, -Infinity, 1e-45, random.next() * 1e9]);
-  }
-  const cut = /^(UINT|FIXED)/.test(name) ? BigInt.asUintN : BigInt.asIntN;
-  return name.endsWith("32") ? Number(cut(32, randomInteger(random))) : cut(64, randomInteger(random));
-}
-
-function randomField(random: Random, field: DescField, share: number): unknown {
-  const one = () => {
-    if (field.message !== undefined) return randomMessage(random, share / 3);
-    const value = randomScalar(random, field.scalar ?? ScalarType.INT32);
-    return "longAsString" in field && field.longAsString ? String(value) : value;
-  };
-  const count = { length: below(random, field.message === undefined ? 20 : 3) };
-  if (field.fieldKind === "list") return Array.from(count, one);
-  if (field.fieldKind !== "map") return one();
-  return Object.fromEntries(Array.from(count, () => [String(randomScalar(random, field.mapKey)), one()]));
-}
-
-/** @param share Probability that a field is set. */
-function randomMessage(random: Random, share = 0.3): Fields {
-  const message: Fields = {};
-  for (const field of FieldsSchema.fields.filter(() => random.next() < share)) {
-    const value = randomField(random, field, share);
-    if (field.oneof === undefined) message[field.localName] = value;
-    else message[field.oneof.localName] = { case: field.localName, value };
-  }
-  return message;
-}
 
 /** Runs a check with one seed after another. */
 function forEachSeed(check: (random: Random) => void, cases = CASES): void {

@@ -7,24 +7,21 @@
 import {
   create,
   type DescMessage,
-  fromJson,
-  type JsonValue,
   type MessageInitShape,
   type MessageShape,
   type Registry,
-  toJson,
 } from "@bufbuild/protobuf";
 import { type Marshal, PROTOBUF, type TypeInfo } from "../runtime/codec/codec.ts";
 import { valueText } from "../runtime/model/errors.ts";
-import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
-import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
-import { fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
-import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
+import type { StandardResult, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
+import { type Fields, hasFields } from "../runtime/protobuf/message_type.ts";
 import { warnOfNames } from "../runtime/util/unknown_options.ts";
 import { binaryMarshal } from "./binary.ts";
 import { detailEncoder } from "./details.ts";
 import { fileOf, registryOf } from "./files.ts";
+import { jsonMarshal } from "./json_form.ts";
 import { jsonSchemaOf } from "./json_schema.ts";
+import { objectFormOf } from "./object_form.ts";
 
 /** Options of {@link message}. */
 export interface MessageOptions {
@@ -45,9 +42,9 @@ export interface MessageSchema<D extends DescMessage>
 }
 
 /**
- * Creates the schema of a generated message, for a topic. Values are sent as protobuf by default. With another content
- * type, they are sent in their {@link https://protobuf.dev/programming-guides/json/ | JSON form}. The fields of a value
- * are checked when it is encoded.
+ * Creates the schema of a generated message, for any place that takes a schema. It checks each field, and also accepts
+ * the {@link https://protobuf.dev/programming-guides/json/ | JSON form}. Calls and events are sent as protobuf by default, and
+ * in the JSON form with another content type.
  *
  * @throws {TypeError} If `desc` is not a generated message.
  *
@@ -67,69 +64,39 @@ export function message(desc: DescMessage, options: MessageOptions = {}): Messag
     );
   }
   let { types } = options;
-  let binary: Marshal | undefined;
+  const registry = (): Registry => types ??= registryOf(desc.file);
+  const binaries = new WeakMap<object, Marshal>();
+  const validate = (given: unknown = {}): StandardResult<MessageShape<DescMessage>> => {
+    const { value, issues } = objectFormOf(desc, given, registry);
+    return issues.length > 0 ? { issues } : { value: create(desc, value as Fields) };
+  };
   return {
     "~standard": {
       version: 1,
       vendor: "protobuf",
-      validate: (value = {}) =>
-        hasFields(value)
-          ? { value: create(desc, value) }
-          : { issues: [{ message: `expected a ${desc.typeName}` }] },
+      validate,
       jsonSchema: { input: () => jsonSchemaOf(desc, "input"), output: () => jsonSchemaOf(desc, "output") },
     },
     "~codec": {
       name: desc.typeName,
       file: () => fileOf(desc.file),
       detailEncoder(name) {
-        const found = (types ??= registryOf(desc.file)).getMessage(name);
-        return found && detailEncoder(found, types);
+        const found = registry().getMessage(name);
+        return found && detailEncoder(found, registry());
       },
-      marshal(contentType, plain) {
-        if (contentType === PROTOBUF || contentType === "application/octet-stream") {
-          return binary ??= binaryMarshal(desc);
+      marshal(contentType, plain, report) {
+        if (contentType !== PROTOBUF && contentType !== "application/octet-stream") {
+          return jsonMarshal(desc, { plain, registry: registry(), report });
         }
-        return jsonMarshal(desc, { plain, registry: types ??= registryOf(desc.file) });
+        // Each event asks for it.
+        const key = report ?? desc;
+        return binaries.get(key) ?? binaries.set(key, binaryMarshal(desc, report)).get(key)!;
+      },
+      objectForm: (given) => objectFormOf(desc, given, registry).value,
+      restore(given) {
+        const { value } = objectFormOf(desc, given, registry);
+        return hasFields(value) ? create(desc, value) : undefined;
       },
     },
   };
-}
-
-/** Sends the JSON form of messages with a codec that knows no types. */
-function jsonMarshal(
-  desc: DescMessage,
-  { plain, registry }: { readonly plain: Marshal; readonly registry: Registry },
-): Marshal {
-  const json = (value: unknown = {}): JsonValue => {
-    try {
-      return toJson(desc, create(desc, fieldsOf(value)), { registry });
-    } catch (cause) {
-      throw unwritable(desc.typeName, cause);
-    }
-  };
-  return {
-    encode: (value) => plain.encode(json(value)),
-    text: plain.text && ((value) => plain.text!(json(value))),
-    decode(bytes) {
-      const value = plain.decode(bytes);
-      if (value === undefined) return create(desc);
-      try {
-        // A newer caller may send fields that this side does not know yet.
-        return fromJson(desc, jsonOf(value), { registry, ignoreUnknownFields: true });
-      } catch (cause) {
-        throw unreadable(desc.typeName, cause);
-      }
-    },
-  };
-}
-
-/** Codecs also return bigints, bytes and dates. Converts them to their JSON form in protobuf. */
-function jsonOf(value: unknown): JsonValue {
-  if (typeof value === "bigint") return String(value);
-  if (typeof value !== "object" || value === null) return (value ?? null) as JsonValue;
-  if (Array.isArray(value) || value instanceof Set) return Array.from(value, jsonOf);
-  if (isBytes(value)) return toBase64(value);
-  if (value instanceof Date) return value.toISOString();
-  const entries = value instanceof Map ? [...value] : Object.entries(value);
-  return Object.fromEntries(entries.map(([key, inner]) => [key, jsonOf(inner)]));
 }

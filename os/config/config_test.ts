@@ -4,9 +4,11 @@ import * as v from "valibot";
 import { z } from "zod";
 import { type Context, Method, Service } from "../../mod.ts";
 import { system } from "../../preset.ts";
+import { message } from "../../protobuf/mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { testConfig } from "../../testing/conformance/config.ts";
 import { until } from "../../testing/conformance/real_time.ts";
+import { FieldsSchema } from "../../tests/fixtures/proto/fields_pb.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { config, type ConfigChange, configChanged, configStore, livePolicy } from "../mod.ts";
 import { remoteConfigStore, serveOs } from "../services.ts";
@@ -86,6 +88,18 @@ test("each source overrides the ones before it, and sources() names the winner",
   ]);
   assert.equal(mesh.use({ name: "id", open: ({ setting }) => setting("auth_id") }), "second");
   assert.equal((await (await world.mesh({ env, environment: false })).use(settings).get()).g, 5);
+});
+
+test("the layers of a protobuf message may use either name of a field", async () => {
+  await using world = new AuthWorld();
+  await write(world, "a.json", { shop: { oneInt32: 1, one_string: "a", oneLevel: 1 } });
+  await write(world, "b.json", { shop: { one_int32: 2 } });
+  const env = { MUON_CONFIG_FILE: "/etc/a.json,/etc/b.json", SHOP_ONE_STRING: "10", SHOP_ONE_INT64: "5" };
+  const settings = (await world.mesh({ env })).use(config("shop", message(FieldsSchema)));
+  const { oneInt32, oneString, oneLevel, oneInt64 } = await settings.get();
+  assert.deepEqual([oneInt32, oneString, oneLevel, oneInt64], [2, "10", 1, 5n]);
+  const { oneInt32: source, $typeName } = await settings.sources();
+  assert.deepEqual([source, $typeName], ["file /etc/b.json", undefined]);
 });
 
 test("variables find their setting, as JSON or as text; those of Kubernetes are ignored", async () => {

@@ -35,6 +35,8 @@ export const READINGS: readonly Reading[] = [
 
 /** Where a value is, and how to read it. */
 export interface Place {
+  /** Whether it is in a protobuf message. Its fields have two names, and layers are merged by one of them. */
+  readonly isMessage?: boolean | undefined;
   /** What was written for it: a text, or a tree of texts. */
   readonly texts: unknown;
   /** What the schema allows, as far as it says. */
@@ -46,18 +48,22 @@ export interface Place {
 }
 
 /** Returns a value in the chosen readings. Where the schema takes only text, it is the text that was written. */
-export function read(value: unknown, { texts, shape, chosen, path = "" }: Place): unknown {
+export function read(value: unknown, { texts, shape, chosen, isMessage, path = "" }: Place): unknown {
+  const nameOf = (key: string): string => isMessage && shape !== undefined ? shape.nameOf(key) : key;
   const inner = (key: string | number, part: unknown, shape: Shape | undefined) =>
     read(part, {
       texts: typeof texts === "object" && texts !== null ? Reflect.get(texts, key) : undefined,
       shape,
       chosen,
-      path: path === "" ? String(key) : `${path}.${key}`,
+      isMessage,
+      path: path === "" ? nameOf(String(key)) : `${path}.${nameOf(String(key))}`,
     });
   if (Array.isArray(value)) return value.map((item, at) => inner(at, item, shape?.item(at)));
   if (isPlainObject(value)) {
     return Object.fromEntries(
-      Object.entries(value).map(([key, part]) => [key, inner(key, part, shape?.field(key) ?? shape?.others)]),
+      Object.entries(value).map((
+        [key, part],
+      ) => [nameOf(key), inner(key, part, shape?.field(key) ?? shape?.others)]),
     );
   }
   // A schema that converts to text refuses nothing, and would turn 1.10 into "1.1".

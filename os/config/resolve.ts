@@ -4,6 +4,7 @@
  * @module
  */
 
+import { typeOf } from "../../runtime/codec/codec.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import {
   jsonSchema,
@@ -48,6 +49,7 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
   const described = jsonSchema(schema, "input").schema;
   const variables = variablesOf(declaration, merge(namesIn(described), mergeAll(layers)));
   const shape = Shape.of(described);
+  const isMessage = typeOf(schema) !== undefined;
   const chosen = new Map<string, Reading>();
   let tried: { readonly input: Tree; readonly result: StandardResult<unknown> } | undefined;
   const attempt = async (asText: readonly string[]) => {
@@ -61,7 +63,7 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
     ];
     const all = written.map((layer) => ({
       ...layer,
-      values: read(layer.values, { texts: layer.texts, shape, chosen }) as Tree,
+      values: read(layer.values, { texts: layer.texts, shape, chosen, isMessage }) as Tree,
     }));
     const input = mergeAll(all);
     if (tried === undefined || !isEqual(input, tried.input)) {
@@ -107,7 +109,7 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
       [`The config ${name} does not fit its schema: ${problems.join("; ")}`, ...advice].join(". "),
     );
   }
-  const paths = [...leaves(result.value).keys()];
+  const paths = [...leaves(result.value).keys()].filter((path) => !path.endsWith("$typeName"));
   const isIn = (list: readonly string[], path: string) =>
     list.some((other) => isWithin(path, other) || isWithin(other, path));
   const named = [...leaves(namesIn(described)).keys()];

@@ -45,8 +45,9 @@ export async function comparableRow(
 ): Promise<StoredValue> {
   if (typeof row.stored !== "object" || row.stored === null || Array.isArray(row.stored)) return row;
   const read: Fields = Object(row.read);
+  // With `$typeName`, earlier releases would take a protobuf message for complete.
   const defaults = Object.keys(read).filter((field) =>
-    !(field in Object(row.stored)) && fitsIndex(read[field])
+    field !== "$typeName" && !(field in Object(row.stored)) && fitsIndex(read[field])
   );
   const changed = [...new Set([...defaults, ...unique])].filter((field) => !isStoredAsRead(row, field));
   if (changed.length === 0) return row;

@@ -5,6 +5,7 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
+import { typeOf } from "../../runtime/codec/codec.ts";
 import { checkTopicName } from "../../runtime/model/definition.ts";
 import type { Topic } from "../../runtime/model/context.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
@@ -23,6 +24,7 @@ import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_
 import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, keyIn } from "../store/names.ts";
+import { jsonFor } from "./message_values.ts";
 import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
 import { type Store, type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
@@ -158,7 +160,7 @@ export class BucketCore implements Bucket<unknown> {
     try {
       if (options.publish === undefined) return start(takeOptions(options) as Write);
       const { ttl, keepTtl, revision, lease } = options;
-      const publish = this.#options.store.take(options.publish);
+      const publish = this.#options.store.take(options.publish, this.#call as Parent | undefined);
       const writing = start({ ttl, keepTtl, revision, lease, publish } as Write);
       publish.passed.keep();
       return writing;
@@ -213,7 +215,8 @@ export class BucketCore implements Bucket<unknown> {
     options: Write,
   ): Promise<Entry<unknown>> {
     const full = this.#key(key);
-    const json = JSON.stringify(value);
+    const writing = jsonFor(this.#options.schema, value);
+    const json = isPromise(writing) ? await writing : writing;
     if (json === undefined) {
       throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
     }
@@ -353,7 +356,10 @@ export class BucketCore implements Bucket<unknown> {
   /** Parses and checks an entry of the store. */
   decode({ key, value, revision }: KvEntry): Entry<unknown> | Promise<Entry<unknown>> {
     const { name, schema } = this.#options;
-    const parsed = validate(schema, parse(key, value), `value of ${key}`, "internal");
+    const stored = parse(key, value);
+    // Earlier releases have not checked the fields of a message.
+    const parsed = typeOf(schema)?.restore?.(stored) ??
+      validate(schema, stored, `value of ${key}`, "internal");
     const entry = (value: unknown) => ({ key: key.slice(name.length + 1), value, revision });
     return isPromise(parsed) ? parsed.then(entry) : entry(parsed);
   }

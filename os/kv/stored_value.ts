@@ -7,6 +7,7 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
+import { exactJson, isMessage, isSamePart } from "./message_values.ts";
 
 /** A value that is ready to be written. */
 export interface StoredValue {
@@ -48,7 +49,8 @@ async function changedValue(
 ): Promise<StoredValue> {
   for (const candidate of [read, withDefaults(stored, read)]) {
     try {
-      const result = JSON.stringify(candidate);
+      if (completesBeyondJson(stored, read)) break;
+      const result = JSON.stringify(withMessagesAsJson(candidate));
       const again = await validate(schema, JSON.parse(result), what);
       if (isSame(read, again)) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
@@ -58,6 +60,29 @@ async function changedValue(
     }
   }
   return { json, stored, read, isInput: true };
+}
+
+/**
+ * Whether the schema has completed a message with defaults that JSON lacks, such as `0n`. Such a message is stored as it was
+ * given, so that it needs no form that earlier releases cannot read.
+ */
+function completesBeyondJson(given: unknown, read: unknown): boolean {
+  if (isMessage(read) && !isMessage(given)) return !isKeptByJson(read);
+  return isContainer(read) &&
+    Object.keys(read).some((name) => completesBeyondJson(Object(given)[name], read[name]));
+}
+
+function isKeptByJson(value: unknown): boolean {
+  if (isContainer(value)) return Object.values(value).every(isKeptByJson);
+  return value === null || typeof value === "string" || typeof value === "boolean" || Number.isFinite(value);
+}
+
+/** Returns a value with its messages as they are stored. */
+function withMessagesAsJson(value: unknown): unknown {
+  if (isMessage(value)) return JSON.parse(exactJson(value));
+  if (!isContainer(value)) return value;
+  if (Array.isArray(value)) return value.map(withMessagesAsJson);
+  return Object.fromEntries(Object.entries(value).map(([name, part]) => [name, withMessagesAsJson(part)]));
 }
 
 /** Returns a value with the fields that its schema has added. */
@@ -84,7 +109,10 @@ export function checkReadsBack(
   key: string,
 ): void {
   if (json === written && isSame(stored, read)) return;
-  const asJson = JSON.stringify(read, (_, part) => typeof part === "bigint" ? String(part) : part);
+  const asJson = JSON.stringify(
+    withMessagesAsJson(read),
+    (_, part) => typeof part === "bigint" ? String(part) : part,
+  );
   const path = changedPath(JSON.parse(json), JSON.parse(asJson ?? "null"));
   if (path === undefined) return;
   throw new MuonError(
@@ -120,6 +148,7 @@ export function fold(text: string): string {
 /** Instances of classes other than `Date` count as different: their state may be hidden. */
 function isSame(a: unknown, b: unknown): boolean {
   if (a === b) return true;
+  if (isMessage(a) && isMessage(b)) return isSamePart(a, b);
   if (a instanceof Date && b instanceof Date) return a.getTime() === b.getTime();
   if (!isContainer(a) || !isContainer(b) || Array.isArray(a) !== Array.isArray(b)) return false;
   const names = Object.keys(a);

@@ -205,8 +205,8 @@ export class Store {
   }
 
   /** Takes an event over from the caller of a write, for {@link Store.publication}. */
-  take(event: EventToPublish): TakenEvent {
-    return this.#outbox.take(event);
+  take(event: EventToPublish, parent?: Parent): TakenEvent {
+    return this.#outbox.take(event, parent);
   }
 
   /** Returns the step that adds an event to a commit. Call {@link Store.committed} after it. */

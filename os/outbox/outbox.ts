@@ -6,6 +6,7 @@
  * @module
  */
 
+import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
 import { counted } from "../../runtime/client/detachment.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
@@ -329,7 +330,8 @@ class Events {
       throw new TypeError("publishAll needs an array of what event(topic, value, options) returns");
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
-    const taken = events.map((event) => takeEvent(event, this.#parts.codecs));
+    const report = onDroppedKey(this.#call, this.#parts.context.log);
+    const taken = events.map((event) => takeEvent(event, this.#parts.codecs, report));
     const validations = taken.map(({ topic, passed }) => {
       checkTopicName(topic?.name);
       const validation = passed.check();

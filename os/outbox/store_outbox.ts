@@ -4,6 +4,7 @@
  * @module
  */
 
+import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import { createCodecs } from "../../runtime/codec/default_codecs.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
@@ -83,13 +84,17 @@ export class StoreOutbox implements AsyncDisposable {
   }
 
   /** Takes an event over from the caller of a write. */
-  take(event: EventToPublish): TakenEvent {
-    return takeEvent(event, this.#codecs ??= createCodecs([], LIMITS));
+  take(event: EventToPublish, parent?: Parent): TakenEvent {
+    return takeEvent(
+      event,
+      this.#codecs ??= createCodecs([], LIMITS),
+      onDroppedKey(parent, this.#context.log),
+    );
   }
 
   /** Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after it. */
   step(event: EventToPublish | TakenEvent, parent: Parent | undefined): KvStep {
-    const waiting = encodeWaiting("passed" in event ? event : this.take(event), {
+    const waiting = encodeWaiting("passed" in event ? event : this.take(event, parent), {
       context: this.#context,
       parent,
     });

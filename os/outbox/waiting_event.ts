@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { OnDroppedKey } from "../../runtime/codec/codec.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/event_identity.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
@@ -88,8 +89,12 @@ export interface TakenEvent extends Omit<EventToPublish, "event"> {
 }
 
 /** Takes an event and its options over. Mistakes in them are found later, by {@link encodeWaiting}. */
-export function takeEvent({ topic, event, options }: EventToPublish, codecs: Codecs): TakenEvent {
-  const passed = new PassedEvent(event, { topic, codecs });
+export function takeEvent(
+  { topic, event, options }: EventToPublish,
+  codecs: Codecs,
+  report?: OnDroppedKey,
+): TakenEvent {
+  const passed = new PassedEvent(event, { topic, codecs, report });
   const copy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(options);
   if (copy !== options && copy.metadata !== undefined) copy.metadata = takeOptions(copy.metadata);
   if (copy !== options && copy.at instanceof Date) copy.at = new Date(copy.at);

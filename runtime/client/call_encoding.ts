@@ -5,6 +5,7 @@
  */
 
 import { CBOR, type Marshal, PACKED_CBOR, PACKED_CBOR_FOR_JSON, TAKES_JSON } from "../codec/codec.ts";
+import { onDroppedKey } from "../codec/dropped_keys.ts";
 import type { Connection } from "../transport/transport.ts";
 import type { CallPlan } from "./client_core.ts";
 
@@ -29,7 +30,11 @@ export function encodingOf(plan: CallPlan, connection: Connection): CallEncoding
 
 /** Returns the encoding that a call will probably have, before its connection is known. */
 export function expectedEncoding(plan: CallPlan): CallEncoding {
-  return (plan.options?.contentType === undefined ? plan.target.lastEncoding : undefined) ?? choose(plan, {});
+  const last = plan.options?.contentType === undefined ? plan.target.lastEncoding : undefined;
+  if (last === undefined) return choose(plan, {});
+  if (!plan.target.takesMessages) return last;
+  // The encoder of a message depends on the edition of the caller.
+  return choose(plan, { contentType: isPacked(last.contentType) ? CBOR : last.contentType });
 }
 
 /** Whether an attempt can send an input that was encoded in another way. Plain CBOR is also valid as packed CBOR. */
@@ -57,7 +62,8 @@ function choose(plan: CallPlan, connection: Pick<Connection, "contentType" | "pa
   const { client, options, target } = plan;
   const contentType = options?.contentType ?? client.contentType ?? target.contentType ??
     connection.contentType ?? CBOR;
-  const marshal = target.marshal(contentType, client.codecs);
+  const report = target.takesMessages ? onDroppedKey(plan.parent, client.log) : undefined;
+  const marshal = target.marshal(contentType, client.codecs, report);
   const { packer } = client.codecs;
   const limits = contentType === CBOR ? connection.packing : undefined;
   if (packer === undefined || limits === undefined) return { contentType, marshal };

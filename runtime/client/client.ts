@@ -113,6 +113,7 @@ export class RpcClient implements AsyncDisposable {
       own: options.own,
       methods: new DeclaredMethods(system.clock, { shared: options.declared, namespacesFor }),
       codecs: options.codecs,
+      log: options.log ?? SILENT,
       contentType: options.contentType,
       policy: options.policy,
       choosers: options.choosers ?? false,

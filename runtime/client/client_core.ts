@@ -17,6 +17,7 @@ import type { Connection } from "../transport/transport.ts";
 import type { OpenSpan } from "../model/span.ts";
 import type { Traced } from "../model/trace.ts";
 import type { BalancedAddresses } from "./balanced_addresses.ts";
+import type { Logger } from "../system/log.ts";
 import type { Site } from "./callers.ts";
 import type { MadeCalls } from "./made_calls.ts";
 import type { ConnectionPool } from "./connection_pool.ts";
@@ -68,6 +69,8 @@ export interface ClientCore {
   readonly methods: DeclaredMethods;
   /** Codecs for inputs and responses, by content type. */
   readonly codecs: Codecs;
+  /** The log of the process. */
+  readonly log: Logger;
   /** Content type of inputs, if the call does not set one. */
   readonly contentType: string | undefined;
   /** Timeouts and retries. */

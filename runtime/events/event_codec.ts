@@ -6,7 +6,7 @@
 
 import { type Message, TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { OCCURRENCE_HEADER } from "../broker/event_identity.ts";
-import { PROTOBUF, typeOf } from "../codec/codec.ts";
+import { type OnDroppedKey, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { InvalidJson } from "../codec/json.ts";
 import type { Topic } from "../model/context.ts";
@@ -36,7 +36,10 @@ const FORMAT = "Muon-Event-Format";
 const JSON_SUFFIX = /^[^;]+\+json(?=\s*(;|$))/i;
 
 /** The topic of an event, with its schema if it has one. */
-export type EventTopic = Pick<Topic, "name"> & Partial<Pick<Topic, "schema">>;
+export type EventTopic = Pick<Topic, "name"> & Partial<Pick<Topic, "schema">> & {
+  /** Gets the keys that the encoder of a protobuf message drops. @default {none} */
+  readonly report?: OnDroppedKey | undefined;
+};
 
 /** An encoded event: the body, and the headers that say how to decode it. */
 export type EncodedEvent = Pick<Message, "header" | "body">;
@@ -77,7 +80,7 @@ export function encodeAs(
   codecs: Codecs,
   topic: EventTopic,
 ): EncodedEvent {
-  const marshal = codecs.find(contentType, topic.schema);
+  const marshal = codecs.find(contentType, topic.schema, topic.report);
   if (marshal === undefined) throw codecs.unknown(contentType);
   return { header: { "Content-Type": contentType }, body: encode(() => marshal.encode(event), topic) };
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { type OnDroppedKey, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { PassedValue } from "../model/passed_value.ts";
 import { LIMITS } from "../model/policy.ts";
@@ -20,6 +21,8 @@ export interface EventEncoding {
   readonly codecs: Codecs;
   /** @default {as `encodeEvent` chooses} */
   readonly contentType?: string | undefined;
+  /** Gets the keys that the encoder of a protobuf message drops. @default {none} */
+  readonly report?: OnDroppedKey | undefined;
 }
 
 /** Checks and encodes an event as it was passed. */
@@ -45,6 +48,8 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
     const { name, schema } = this.#how.topic;
     if (schema === undefined) return undefined;
     const event = this.current();
+    // The encoder checks the fields of a message. Its schema would also check keys that are not sent.
+    if (typeOf(schema) !== undefined && typeof event === "object" && event !== null) return undefined;
     const checking = validate(schema, event, `event for ${name}`);
     if (!isPromise(checking)) return undefined;
     this.keep();
@@ -62,7 +67,8 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   protected encode(): EncodedEvent {
-    const { topic, codecs, contentType } = this.#how;
+    const { topic: { name, schema }, codecs, contentType, report } = this.#how;
+    const topic = { name, schema, report };
     return contentType === undefined
       ? encodeEvent(this.value, codecs, topic)
       : encodeAs(contentType, this.value, codecs, topic);

@@ -8,7 +8,9 @@ import { type Broker, type Message, RefusedMessage, type StoredMessage } from ".
 import type { PublishOptions, Receipt } from "../model/call.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { canceled } from "../client/pending_call.ts";
+import { typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
+import { onDroppedKey } from "../codec/dropped_keys.ts";
 import { type Topic, Values } from "../model/context.ts";
 import { checkSingleTopic, checkTopicName, deliveryProblem } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
@@ -210,6 +212,7 @@ export class Publisher {
       topic: { name, schema },
       codecs,
       contentType: options.contentType,
+      report: typeOf(schema) && onDroppedKey(parent, this.#options.log),
     });
     const send: Handler = (final) =>
       this.#send(final, { id, schema, passed, options, signal, vouched, at, occurrence });
@@ -401,7 +404,7 @@ export class Publisher {
     metadata["Micro-Id"] = id;
     if (occurrence !== undefined) metadata[OCCURRENCE_HEADER] = occurrence;
     if (account !== undefined) metadata[ACCOUNT_HEADER] = account;
-    if (schema !== undefined && !isPlain) {
+    if (schema !== undefined && !isPlain && typeOf(schema) === undefined) {
       // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,
       // every subscriber would refuse it, so fail here.
       await validate(

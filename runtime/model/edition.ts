@@ -170,6 +170,15 @@ export const ROWS = {
       'where that throws, first(tx, { key: ctx.uniqueEventId!, scope: "NAME" }) with another scope in each method. These ' +
       "forms find the existing records. Neither rename nor reorder the methods for 30 days, and then remove adopt.",
   },
+  droppedKeys: {
+    since: 2027,
+    asks: false,
+    refusesCall: true,
+    what:
+      "A protobuf message is refused if a key is spelled as in the .proto file, or the member of a oneof is a plain " +
+      "field. Without the edition, that field is not sent, and the log has a warning.",
+    write: 'Write the names of the generated code: currencyCode, and price: { case: "euros", value }.',
+  },
 } as const satisfies Record<string, Row>;
 
 /** The name of a row. */

@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { Marshal } from "../codec/codec.ts";
+import type { Marshal, OnDroppedKey } from "../codec/codec.ts";
 import { messageOf } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, isBytes } from "../util/bytes.ts";
@@ -50,7 +50,12 @@ export interface MessageShape {
   readonly unwrap?: (fields: Fields) => unknown;
   /** Whether `null` is a value of this type. */
   readonly nullable?: boolean;
+  /** Looks at a message that lacks a field, or has a `oneof`. */
+  readonly checkKeys?: KeyCheck | undefined;
 }
+
+/** Reports the keys of one message that are other names of its fields. */
+export type KeyCheck = (message: Fields, report: OnDroppedKey) => void;
 
 /** Reads and writes one field. */
 interface FieldCodec {
@@ -100,16 +105,18 @@ export class MessageType implements FieldType, Marshal {
   readonly #shape: MessageShape;
   readonly #codecs: FieldCodec[] = [];
   readonly #byTag = new Map<number, FieldCodec>();
+  #hasOneof = false;
 
-  constructor(name: string, { generated = false, wrap, unwrap, nullable }: MessageShape = {}) {
+  constructor(name: string, { generated = false, wrap, unwrap, nullable, checkKeys }: MessageShape = {}) {
     this.name = name;
     this.zero = nullable ? null : undefined;
-    this.#shape = { generated, wrap, unwrap };
+    this.#shape = { generated, wrap, unwrap, checkKeys };
   }
 
   /** Sets the fields. Call it once. It is separate from the constructor so that a message can contain itself. */
   define(fields: readonly Field[]): this {
     this.fields = fields;
+    this.#hasOneof = fields.some(({ oneof }) => oneof !== undefined);
     for (const field of fields.toSorted((a, b) => a.number - b.number)) {
       const codec = codecOf(field, this.#shape);
       this.#codecs.push(codec);
@@ -120,10 +127,12 @@ export class MessageType implements FieldType, Marshal {
     return this;
   }
 
-  encode(value: unknown): Uint8Array {
+  /** @param report Gets what {@link MessageShape.checkKeys} finds, also in nested messages. */
+  encode(value: unknown, report?: OnDroppedKey): Uint8Array {
     if (value === undefined) return EMPTY;
     const writer = idleWriter ?? new Writer();
     idleWriter = undefined;
+    writer.report = report;
     try {
       this.#writeFields(writer, value);
     } catch (cause) {
@@ -159,18 +168,21 @@ export class MessageType implements FieldType, Marshal {
   }
 
   #writeFields(writer: Writer, value: unknown): void {
-    const { wrap, generated } = this.#shape;
+    const { wrap, generated, checkKeys } = this.#shape;
     const message = wrap === undefined ? fieldsOf(value) : wrap(value);
+    let mayHaveOtherKeys = this.#hasOneof;
     for (const codec of this.#codecs) {
       const field = valueIn(message, codec.property);
       try {
         if (field !== undefined) codec.write(writer, field);
+        else mayHaveOtherKeys = true;
       } catch (cause) {
         // The fields of a wrapper are not the user's, so the enclosing field is named.
         if (cause instanceof FieldError || wrap !== undefined) throw cause;
         throw new FieldError(`field "${codec.key}": ${messageOf(cause)}`);
       }
     }
+    if (mayHaveOtherKeys && writer.report !== undefined) checkKeys?.(message, writer.report);
     if (!generated || message.$unknown === undefined || message.$typeName !== this.name) return;
     for (const { no, wireType, data } of message.$unknown as UnknownField[]) {
       writer.varint(no * 8 + wireType);
@@ -226,7 +238,7 @@ export function fieldsOf(value: unknown): Fields {
 }
 
 /** Reads a property. Ignores the methods that every object has: a field may be named `constructor`. */
-function valueIn(message: Fields, property: string): unknown {
+export function valueIn(message: Fields, property: string): unknown {
   const value = message[property];
   return typeof value === "function" && property in Object.prototype ? undefined : value;
 }
@@ -352,7 +364,7 @@ function mapCodec(field: Field, keyType: FieldType): FieldCodec {
 }
 
 /** Converts the name of a property to a key of a map. An invalid name stays a string, which the type then refuses. */
-function parseKey(name: string, type: FieldType): unknown {
+export function parseKey(name: string, type: FieldType): unknown {
   if (type === SCALARS.bool && (name === "true" || name === "false")) return name === "true";
   return type.zero === 0 && /^-?\d+$/.test(name) ? Number(name) : name;
 }

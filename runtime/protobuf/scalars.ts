@@ -39,18 +39,24 @@ export const ENUM_ID = 14;
 
 /** Throws the `TypeError` for a value that is not what a field needs. */
 export function expected(what: string, value: unknown): never {
-  throw new TypeError(`expected ${what}, current value is ${valueText(value)}`);
+  const found = value instanceof Date
+    ? "a Date. For a Timestamp, write timestampFromDate(date), from @bufbuild/protobuf/wkt"
+    : valueText(value);
+  throw new TypeError(`expected ${what}, current value is ${found}`);
 }
 
 const MAX_FLOAT = 3.4028234663852886e38;
 
-const int32 = (value: unknown) =>
+/** Returns a 32-bit integer, and throws for any other value. */
+export const int32 = (value: unknown): number =>
   typeof value === "number" && (value | 0) === value ? value : expected("a 32-bit integer", value);
-const uint32 = (value: unknown) =>
+/** Returns an unsigned 32-bit integer, and throws for any other value. */
+export const uint32 = (value: unknown): number =>
   typeof value === "number" && value >>> 0 === value ? value : expected("an unsigned 32-bit integer", value);
 const double = (value: unknown) => typeof value === "number" ? value : expected("a number", value);
 
-function float(value: unknown): number {
+/** Returns a number in the range of a 32-bit float, and throws for any other value. */
+export function float(value: unknown): number {
   const number = double(value);
   return Number.isFinite(number) && Math.abs(number) > MAX_FLOAT ? expected("a 32-bit float", value) : number;
 }
@@ -63,12 +69,14 @@ function bigintOf(value: unknown): bigint {
     : expected("an integer", value);
 }
 
-function int64(value: unknown): bigint {
+/** Returns a 64-bit integer from a bigint, a number or digits, and throws for any other value. */
+export function int64(value: unknown): bigint {
   const big = bigintOf(value);
   return BigInt.asIntN(64, big) === big ? big : expected("a 64-bit integer", value);
 }
 
-function uint64(value: unknown): bigint {
+/** As {@link int64}, without a sign. */
+export function uint64(value: unknown): bigint {
   const big = bigintOf(value);
   return BigInt.asUintN(64, big) === big ? big : expected("an unsigned 64-bit integer", value);
 }

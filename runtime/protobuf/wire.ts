@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { OnDroppedKey } from "../codec/codec.ts";
 import { text, utf8, utf8Into } from "../util/bytes.ts";
 
 /** Wire types: how a reader finds the end of a value. */
@@ -31,6 +32,8 @@ const scratch = new DataView(scratchBytes.buffer);
 
 /** Writes one message after another. */
 export class Writer {
+  /** Gets the keys of the present message that are not written. */
+  report: OnDroppedKey | undefined = undefined;
   /** How deep the current message is nested. */
   depth = 0;
   #bytes = new Uint8Array(0);

@@ -120,10 +120,18 @@ function bodyValue(body: RequestBody, how: Reading): unknown {
   const value = body.contentType !== null && isJson(body.contentType) ? jsonIn(body, how) : undefined;
   const type = value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
   const fits = file !== undefined && isObject(value)
-    ? file.data in value
+    ? file.data in value || isMessage(how.shape, file.data)
     : type === "string" || types.has(type) ||
       types.has("integer") && (type === "number" || type === "bigint");
   return fits ? value : bodyField(body, how);
+}
+
+/** The JSON form of a protobuf message leaves out empty bytes. Its schema requires no field, and gives bytes no format. */
+function isMessage(shape: Shape, bytesField: string): boolean {
+  return shape.members.every(({ required }) => required === undefined) &&
+    shape.field(bytesField)!.members.every((one) =>
+      one.contentEncoding === "base64" && one.format === undefined
+    );
 }
 
 /** Returns the value of a body; `undefined` if the body is not JSON. */

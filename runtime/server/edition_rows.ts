@@ -5,6 +5,7 @@
  * @module
  */
 
+import { typeOf } from "../codec/codec.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
 import type { Guard } from "../model/interceptor.ts";
@@ -94,6 +95,9 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
     if (isStream && takesTokens && process.settings?.auth_expired_streams === undefined) {
       add(at, ["expiringStream"]);
     }
+  }
+  if (endpoints.some(({ input, output }) => typeOf(input) ?? typeOf(output))) {
+    add("protobuf messages", ["droppedKeys"]);
   }
   for (const { topic, queue, everyNode = false, durable } of subscriptions) {
     const at = `subscription to "${topic}"`;

@@ -8,6 +8,7 @@ import { honoursKeys } from "../model/idempotency.ts";
 import { CBOR, joinMarshals, type Marshal, PACKED_CBOR_FOR_JSON, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { readingNativeTypes } from "../codec/native_types.ts";
+import { onDroppedKey } from "../codec/dropped_keys.ts";
 import { isDebug, type ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
@@ -15,6 +16,7 @@ import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts"
 import { packageOf } from "../model/proto_file.ts";
 import type { ProtobufServices } from "../protobuf/protobuf.ts";
 import type { Clock } from "../system/clock.ts";
+import type { Logger } from "../system/log.ts";
 import type { IncomingCall, RequestHeader } from "../transport/transport.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
@@ -55,15 +57,22 @@ export class EndpointLookup {
   /** The last result: connections pass the same header object for calls with equal headers. */
   #last: FoundEndpoint | undefined;
   #protobuf: ProtobufServices | undefined;
+  readonly #log: Logger;
   readonly #loadProtobuf: LoadProtobuf;
 
   constructor(
-    { codecs, clock, debug }: { readonly codecs: Codecs; readonly clock: Clock; readonly debug: DebugInfo },
+    { codecs, clock, debug, log }: {
+      readonly log: Logger;
+      readonly codecs: Codecs;
+      readonly clock: Clock;
+      readonly debug: DebugInfo;
+    },
     loadProtobuf: LoadProtobuf,
   ) {
     this.#loadProtobuf = loadProtobuf;
     this.#codecs = codecs;
     this.#clock = clock;
+    this.#log = log;
     this.#debug = debug;
   }
 
@@ -174,7 +183,8 @@ export class EndpointLookup {
     const last = this.#marshals.get(entry);
     if (last?.contentType === contentType) return last.marshal;
     const { input, output } = entry.definition;
-    let marshal = this.#codecs.between(contentType, { reads: input, writes: output });
+    const report = onDroppedKey(entry.service, this.#log);
+    let marshal = this.#codecs.between(contentType, { reads: input, writes: output, report });
     if (marshal === undefined) throw this.#codecs.unknown(contentType);
     const isProtobuf = this.#codecs.find(contentType) === this.#codecs.find(PROTOBUF);
     if (

@@ -48,6 +48,7 @@ const EXPECTED = {
     without: "records the key",
     with: /^TypeError: With an edition, a key of first needs a scope/,
   },
+  droppedKeys: { without: "responds with {}", with: "fails with internal" },
 };
 
 /** These rows need a port with gRPC. `runtime/protobuf/health_test.ts` and `open_telemetry_test.ts` test them. */

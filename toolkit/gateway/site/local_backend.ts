@@ -5,6 +5,7 @@
  */
 
 import { joinMarshals, type Marshal, typeOf } from "../../../runtime/codec/codec.ts";
+import { onDroppedKey } from "../../../runtime/codec/dropped_keys.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../../../runtime/model/definition.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { type AnySchema, jsonSchema } from "../../../runtime/model/schema/schema.ts";
@@ -48,8 +49,8 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
   const endpointOf = ({ record, endpoint }: ExposedMethod): EndpointDefinition =>
     definitions.get(record)!.endpoints.find(({ name }) => name === endpoint)!;
   const tagged = taggedJson(limits);
-  const taggedFor = (schema: AnySchema | undefined): Marshal =>
-    typeOf(schema)?.marshal(JSON_TYPE, tagged) ?? tagged;
+  const taggedFor = (schema: AnySchema | undefined, { record }: ExposedMethod): Marshal =>
+    typeOf(schema)?.marshal(JSON_TYPE, tagged, onDroppedKey(definitions.get(record), log)) ?? tagged;
   // Only for methods that are used: an isolate would otherwise convert every schema for its first request.
   const prepared = new Map<ExposedMethod["method"], ExposedMethod>();
   return {
@@ -70,7 +71,7 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
       call.shown = shownFor(call, target);
       if (target.tagged) {
         const { input, output } = endpointOf(target);
-        call.marshal = joinMarshals(taggedFor(input), taggedFor(output));
+        call.marshal = joinMarshals(taggedFor(input, target), taggedFor(output, target));
       }
       accept(call);
     },

@@ -1,0 +1,97 @@
+/**
+ * How a bucket keeps protobuf messages. They are stored as JSON in the form of their generated types. JSON lacks three kinds
+ * of their values: a 64-bit integer is a number if that is exact and otherwise its digits, bytes are base64, and a number that
+ * is not finite is its name. The schema of a message reads all of these.
+ *
+ * @module
+ */
+
+import { typeOf } from "../../runtime/codec/codec.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { isBytes, toBase64 } from "../../runtime/util/bytes.ts";
+import { isJsonValue } from "../../runtime/util/json.ts";
+
+type Parts = Readonly<Record<string, unknown>>;
+type Path = readonly string[];
+
+/** Whether a value is a complete message of protobuf-es. */
+export function isMessage(value: unknown): value is Parts {
+  return typeof value === "object" && typeof (value as Parts | null)?.$typeName === "string";
+}
+
+/** Whether two messages, or two parts of messages, have the same values. A field that is `undefined` is not set. */
+export function isSamePart(a: unknown, b: unknown): boolean {
+  if (typeof a !== "object" || typeof b !== "object" || a === null || b === null) return Object.is(a, b);
+  if (isBytes(a) || isBytes(b)) return isBytes(a) && isBytes(b) && toBase64(a) === toBase64(b);
+  return Array.isArray(a) === Array.isArray(b) &&
+    Object.keys({ ...a, ...b }).every((key) => isSamePart((a as Parts)[key], (b as Parts)[key]));
+}
+
+/** Returns the JSON of a value for a bucket with a schema; `undefined` as `JSON.stringify` does. */
+export function jsonFor(schema: StandardSchemaV1, value: unknown): string | Promise<string> {
+  const convert = typeOf(schema)?.objectForm;
+  if (convert !== undefined) {
+    const json = exactJson(value);
+    // Queries then find a message that has come in protobuf's JSON form.
+    return json && exactJson(convert(JSON.parse(json)));
+  }
+  const paths = isJsonValue(value, LIMITS.maxDepth) ? [] : lackingPaths(value, []);
+  return paths.length === 0 ? JSON.stringify(value) : jsonWithMessages(schema, value, paths);
+}
+
+/** Another schema may contain that of a message. Only its result shows that, and where. */
+async function jsonWithMessages(
+  schema: StandardSchemaV1,
+  value: unknown,
+  paths: readonly Path[],
+): Promise<string> {
+  // Both texts are made now, because the caller may change the value while the schema runs.
+  const plain = new Promise<string>((resolve) => resolve(JSON.stringify(value)));
+  plain.catch(() => {});
+  try {
+    const json = exactJson(value);
+    const result = await schema["~standard"].validate(JSON.parse(json));
+    if (result.issues === undefined && paths.every((path) => isRestored(result.value, path))) return json;
+  } catch {
+    // A transform may throw for a form that it does not know.
+  }
+  return await plain;
+}
+
+/** As `JSON.stringify`, with the forms for the values that JSON lacks. */
+export function exactJson(value: unknown): string {
+  return JSON.stringify(value, function (this: Parts, key: string, part: unknown): unknown {
+    // `toJSON` of a `Buffer` has already run.
+    const original = this[key];
+    if (isBytes(original)) return toBase64(original);
+    if (typeof part === "bigint") return Number.isSafeInteger(Number(part)) ? Number(part) : String(part);
+    return typeof part === "number" && !Number.isFinite(part) ? String(part) : part;
+  });
+}
+
+function isLacking(value: unknown): boolean {
+  return typeof value === "bigint" || isBytes(value) || typeof value === "number" && !Number.isFinite(value);
+}
+
+/** Returns where a value has parts that JSON lacks. `outer` has the objects around it, as it may contain itself. */
+function lackingPaths(value: unknown, outer: readonly unknown[]): Path[] {
+  if (isLacking(value)) return [[]];
+  if (typeof value !== "object" || value === null || outer.includes(value)) return [];
+  // `toJSON` decides what is stored of such an object.
+  if (typeof (value as Parts).toJSON === "function") return [];
+  const within = [...outer, value];
+  return Object.entries(value).flatMap(([key, part]) =>
+    lackingPaths(part, within).map((path) => [key, ...path])
+  );
+}
+
+/** Whether the schema has restored the part at a path, within a message. */
+function isRestored(read: unknown, path: Path): boolean {
+  let isInMessage = false;
+  for (const key of path) {
+    isInMessage ||= isMessage(read);
+    read = Object(read)[key];
+  }
+  return isInMessage && isLacking(read);
+}

@@ -1,0 +1,95 @@
+/**
+ * The two forms of a message. In the object form, which is that of the generated types, a field has its name in camel case, and
+ * a `oneof` is `{ case, value }`. In {@link https://protobuf.dev/programming-guides/json/ | the JSON form}, a field may also
+ * have its name from the `.proto` file, and the member of a `oneof` is a plain field.
+ *
+ * @module
+ */
+
+import type { DescField, DescMessage, DescOneof, JsonValue } from "@bufbuild/protobuf";
+import { isWrapperDesc } from "@bufbuild/protobuf/wkt";
+import { type Fields, hasFields, valueIn } from "../runtime/protobuf/message_type.ts";
+import { isBytes, toBase64 } from "../runtime/util/bytes.ts";
+
+const otherNames = new WeakMap<DescMessage, ReadonlyMap<string, DescField>>();
+
+/** Returns the fields by those of their names that are no keys of the object form. */
+export function fieldsByOtherName(desc: DescMessage): ReadonlyMap<string, DescField> {
+  let fields = otherNames.get(desc);
+  if (fields === undefined) {
+    const keys = new Set(desc.members.map(({ localName }) => localName));
+    fields = new Map(
+      desc.fields.flatMap((field) =>
+        [field.name, field.jsonName, field.localName].filter((name) => !keys.has(name))
+          .map((name) => [name, field] as const)
+      ),
+    );
+    otherNames.set(desc, fields);
+  }
+  return fields;
+}
+
+/** Returns the `{ case, value }` of a `oneof`, if a message has it. */
+export function oneofIn(message: Fields, { localName }: DescOneof): Fields | undefined {
+  const oneof = message[localName];
+  return hasFields(oneof) ? oneof : undefined;
+}
+
+/** Returns the value of a field in the object form. */
+export function memberOf(message: Fields, field: DescField): unknown {
+  if (field.oneof === undefined) return valueIn(message, field.localName);
+  const oneof = oneofIn(message, field.oneof);
+  return oneof?.case === field.localName ? oneof.value : undefined;
+}
+
+/** Whether the object form has a bare value in place of the field's message: for a wrapper, and for a `Struct`. */
+export function isBare({ message, fieldKind, oneof, parent }: DescField): boolean {
+  if (message?.typeName === "google.protobuf.Struct") return parent.typeName !== "google.protobuf.Value";
+  return fieldKind === "message" && oneof === undefined && isWrapperDesc(message);
+}
+
+/** For the types with a JSON form of their own: whether an object without `$typeName` is in that form. */
+const OWN_JSON_FORMS: ReadonlyMap<string, (object: Fields) => boolean> = new Map<
+  string,
+  (object: Fields) => boolean
+>([
+  ["google.protobuf.Timestamp", () => false],
+  ["google.protobuf.Duration", () => false],
+  ["google.protobuf.FieldMask", () => false],
+  ["google.protobuf.ListValue", () => false],
+  ["google.protobuf.Any", (object) => "@type" in object],
+  ["google.protobuf.Value", (object) => !isValueMessage(object)],
+  [
+    "google.protobuf.Struct",
+    ({ fields = {}, ...others }) =>
+      Object.values(others).some((other) => other !== undefined) || !hasFields(fields) ||
+      !Object.values(fields).every(isValueMessage),
+  ],
+]);
+
+function isValueMessage(value: unknown): boolean {
+  return hasFields(value) && hasFields(value.kind) && /^(null|number|string|bool|struct|list)Value$/
+    .test(String(value.kind.case));
+}
+
+/** Whether the JSON form of a type is not an object with its fields. */
+export function hasOwnJsonForm(desc: DescMessage): boolean {
+  return OWN_JSON_FORMS.has(desc.typeName) || isWrapperDesc(desc);
+}
+
+/** Whether a value of a type that {@link hasOwnJsonForm} is in that form. */
+export function isOwnJsonForm(desc: DescMessage, value: unknown): boolean {
+  if (!hasFields(value)) return true;
+  return value.$typeName !== desc.typeName && OWN_JSON_FORMS.get(desc.typeName)?.(value) === true;
+}
+
+/** Codecs also return bigints, bytes and dates. Converts them to their JSON form in protobuf. */
+export function jsonOf(value: unknown): JsonValue {
+  if (typeof value === "bigint") return String(value);
+  if (typeof value !== "object" || value === null) return (value ?? null) as JsonValue;
+  if (Array.isArray(value) || value instanceof Set) return Array.from(value, jsonOf);
+  if (isBytes(value)) return toBase64(value);
+  if (value instanceof Date) return value.toISOString();
+  const entries = value instanceof Map ? [...value] : Object.entries(value);
+  return Object.fromEntries(entries.map(([key, inner]) => [key, jsonOf(inner)]));
+}

@@ -1,0 +1,83 @@
+/**
+ * Reads a scalar in the object form, in the JSON form, or as `JSON.stringify` has left it.
+ *
+ * @module
+ */
+
+import { type DescEnum, ScalarType } from "@bufbuild/protobuf";
+import { hasFields } from "../runtime/protobuf/message_type.ts";
+import { expected, float, int32, int64, uint32, uint64 } from "../runtime/protobuf/scalars.ts";
+import { fromBase64Url, isBytes } from "../runtime/util/bytes.ts";
+
+const NUMBER = /^(?:NaN|-?Infinity|-?\d+(?:\.\d+)?(?:[eE][+-]?\d+)?)$/;
+
+/**
+ * Returns a scalar in the object form.
+ *
+ * @throws {TypeError} If the value is not of the type.
+ */
+export function scalarOf(type: ScalarType, value: unknown): unknown {
+  switch (type) {
+    case ScalarType.STRING:
+      return typeof value === "string" ? value : expected("a string", value);
+    case ScalarType.BOOL:
+      return typeof value === "boolean" ? value : expected("a boolean", value);
+    case ScalarType.BYTES:
+      return bytesOf(value);
+    case ScalarType.DOUBLE:
+    case ScalarType.FLOAT: {
+      // In a list, `JSON.stringify` leaves `null` for a number that is not finite.
+      const number = value === null ? NaN : numberOf(value);
+      if (typeof number !== "number") return expected("a number", value);
+      return type === ScalarType.FLOAT ? float(number) : number;
+    }
+    case ScalarType.INT32:
+    case ScalarType.SINT32:
+    case ScalarType.SFIXED32:
+      return int32(numberOf(value));
+    case ScalarType.UINT32:
+    case ScalarType.FIXED32:
+      return uint32(numberOf(value));
+    case ScalarType.UINT64:
+    case ScalarType.FIXED64:
+      return uint64(value);
+    default:
+      return int64(value);
+  }
+}
+
+/**
+ * Returns the number of an enum's value. A number may be one that a newer `.proto` file has added.
+ *
+ * @throws {TypeError} If the value is neither a name of the enum nor a number.
+ */
+export function enumOf({ typeName, values }: DescEnum, value: unknown): number {
+  if (typeof numberOf(value) === "number") return int32(numberOf(value));
+  if (value === null && typeName === "google.protobuf.NullValue") return 0;
+  return values.find(({ name }) => name === value)?.number ?? expected(`a ${typeName}`, value);
+}
+
+/** The JSON codec reads a long whole number as a bigint. */
+function numberOf(value: unknown): unknown {
+  return typeof value === "bigint" || typeof value === "string" && NUMBER.test(value) ? Number(value) : value;
+}
+
+function bytesOf(value: unknown): Uint8Array {
+  if (isBytes(value)) return value;
+  const items = hasFields(value) ? itemsOf(value) : value;
+  if (Array.isArray(items) && items.every((item) => item === (Number(item) & 255))) {
+    return Uint8Array.from(items);
+  }
+  try {
+    if (typeof value === "string") return fromBase64Url(value);
+  } catch {
+    // The error below names the right forms.
+  }
+  return expected("a Uint8Array or base64", value);
+}
+
+/** `JSON.stringify` writes a `Uint8Array` as `{ "0": 1 }`, and a `Buffer` as `{ type: "Buffer", data: [1] }`. */
+function itemsOf(object: Readonly<Record<string, unknown>>): unknown {
+  if (object.type === "Buffer") return object.data;
+  return Object.keys(object).every((key, at) => key === String(at)) ? Object.values(object) : undefined;
+}
