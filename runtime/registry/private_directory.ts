@@ -12,7 +12,8 @@ import { withCure } from "../system/system_error.ts";
 const MOVE_DEFAULT = "move the default directory with TMPDIR (TEMP on Windows)";
 
 /** Says how to choose another place for a registry's files. */
-export const MOVE_REGISTRY = `choose another place with --registry_address, or ${MOVE_DEFAULT}`;
+export const MOVE_REGISTRY = `choose another place with --registry_address, or ${MOVE_DEFAULT}. ` +
+  "If all calls go to fixed addresses, use --registry memory";
 
 /** Options of {@link PrivateDirectory}. */
 export interface PrivateDirectoryOptions {

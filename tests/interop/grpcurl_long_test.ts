@@ -151,7 +151,7 @@ describe("grpcurl", { skip: without("go") }, () => {
         .then(({ stdout }) => stdout, ({ stdout, stderr }) => assert.fail(`${command}\n${stdout}${stderr}`));
     const read = async (name: string) => {
       let text = await readFile(join(ROOT, "docs", "guides", name), "utf8");
-      for (const port of ["50051", "50052"]) text = text.replaceAll(port, String(await freePort()));
+      for (const port of ["50051", "50052", "50053"]) text = text.replaceAll(port, String(await freePort()));
       return text;
     };
     // The second guide needs the packages of the first, and none of its code.

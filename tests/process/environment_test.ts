@@ -199,3 +199,19 @@ test("a store whose directory cannot be created names the variable and the flag 
     /--kv sqlite:PATH, or .* XDG_STATE_HOME/,
   );
 });
+
+test("a registry on a read-only file system says how to do without one", async () => {
+  const real = await system();
+  const denied = Object.assign(new Error("read-only file system"), { code: "EROFS" });
+  const files = { ...real.platform.files, makeDirectory: () => Promise.reject(denied) };
+  const platform = { ...real.platform, files, runtimeDirectory: join(directory, "read-only") };
+  await using mesh = await connect({ broker: "memory", log: SILENT, system: { ...real, platform } });
+  const record = {
+    name: "a",
+    version: "1",
+    metadata: {},
+    endpoints: [],
+    nodes: [{ id: "a", address: "127.0.0.1:1", metadata: {} }],
+  };
+  await assert.rejects(mesh.registry.register(record, { ttl: 60_000 }), /--registry memory/);
+});
