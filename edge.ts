@@ -250,3 +250,6 @@ function createEdge(
 export function system(): System {
   return createSystem({}, dialWebSocket);
 }
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./decorators/inferred.ts";

@@ -137,3 +137,6 @@ export type { CallPolicy, Limits } from "./runtime/model/policy.ts";
 export type { PolicyProvider } from "./runtime/model/policy_provider.ts";
 export type { AnySchema, StandardSchemaV1 } from "./runtime/model/schema/schema.ts";
 export type { ResourceFact, ResourceReport } from "./runtime/model/resource.ts";
+
+// Declaration files need these names for inferred types.
+export type { DriverBase } from "./runtime/broker/driver.ts";

@@ -63,3 +63,6 @@ export { type Random, seeded } from "./runtime/system/random.ts";
 export { type BreakingChange, breakingChanges } from "./runtime/model/schema/breaking_changes.ts";
 export { type DataChange, type DataChanges, dataChanges } from "./runtime/model/schema/data_changes.ts";
 export type { Description } from "./runtime/server/debug.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./testing/inferred.ts";

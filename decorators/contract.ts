@@ -91,3 +91,6 @@ export function contract(
   checkEndpointNames(endpoints, problems, RENAMING);
   return contractOf({ name, handler, endpoints, methods, workflows: options.workflows }, problems);
 }
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./contract_inferred.ts";

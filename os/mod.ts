@@ -155,3 +155,6 @@ export type {
 export { race } from "./workflow/flow.ts";
 export type { WorkflowLimit, WorkflowOperation, WorkflowOptions } from "./workflow/options.ts";
 export { Workflow, type WorkflowDecorator } from "./workflow/workflow.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./inferred.ts";

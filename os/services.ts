@@ -67,3 +67,6 @@ export { authDefinition, type AuthMethods } from "./auth/service.ts";
 export { serveDiscoveryReader } from "./discovery/reader.ts";
 export { type RingOptions, serveRing } from "./ring/service.ts";
 export { configDefinition, type ConfigMethods, remoteConfigStore } from "./config/service.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./inferred.ts";

@@ -25,3 +25,6 @@ export {
   type ProtoOptions,
   type ProtoService,
 } from "./proto.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./inferred.ts";

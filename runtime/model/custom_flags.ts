@@ -23,14 +23,14 @@ export interface OwnFlag {
 /** Flags by name: lower case, with `_`. */
 export type OwnFlags = Readonly<Record<string, OwnFlag>>;
 
-interface Types {
+type Types = {
   readonly boolean: boolean;
   readonly string: string;
   readonly number: number;
   readonly duration: number;
   readonly period: number;
   readonly pairs: Readonly<Record<string, string>>;
-}
+};
 
 type Absent<F extends OwnFlag> = F["type"] extends "boolean" ? never
   : F extends { readonly default: NonNullable<OwnFlag["default"]> } ? never

@@ -118,3 +118,9 @@ export function testAuth({ name, create }: AuthSuite): void {
     });
   });
 }
+
+// Declaration files need these names for inferred types.
+export type { Account, IssueOptions, NewAccount } from "../../os/auth/auth.ts";
+export type { Auth } from "../../os/auth/authenticator.ts";
+export type { Called, Rule } from "../../os/auth/rules.ts";
+export type { AuthorOptions } from "../../os/changes.ts";

@@ -143,3 +143,13 @@ export function testConfig({ name: title, create, skip = false }: ConfigSuite): 
     });
   });
 }
+
+// Declaration files need these names for inferred types.
+export type {
+  AuditEntry,
+  ChangeOptions,
+  ConfigChange,
+  ConfigStore,
+  StoredConfig,
+} from "../../os/config/store.ts";
+export type { Tree } from "../../os/config/tree.ts";

@@ -219,3 +219,12 @@ function isTextRange(condition: unknown): boolean {
 function keysOf(table: Table<Fields>, query: AnyQuery): Promise<string[]> {
   return Array.fromAsync(table.find(query), ({ key }) => key);
 }
+
+// Declaration files need these names for inferred types.
+export type {
+  KvListOptions,
+  KvMigrateOptions,
+  KvOptions,
+  KvStep,
+  KvWatchOptions,
+} from "../../os/store/kv.ts";

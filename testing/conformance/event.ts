@@ -135,3 +135,13 @@ export function testEventHistory(suite: PartSuite<EventHistory>): void {
     }
   });
 }
+
+// Declaration files need these names for inferred types.
+export type {
+  EventFilter,
+  EventKey,
+  EventQuery,
+  EventSetFilter,
+  EventSetQuery,
+  NewEvent,
+} from "../../os/event/event.ts";

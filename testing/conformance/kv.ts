@@ -452,3 +452,18 @@ function said(change: KvChange | undefined): string {
   if (change.type === "sync") return `sync ${change.entries.map(entry).join()}`;
   return change.type === "set" ? `set ${entry(change.entry)}` : `delete ${change.key}`;
 }
+
+// Declaration files need these names for inferred types.
+export type {
+  Kv,
+  KvAbilities,
+  KvChange,
+  KvDumped,
+  KvEntry,
+  KvListOptions,
+  KvMigrateOptions,
+  KvMigration,
+  KvOptions,
+  KvStep,
+  KvWatchOptions,
+} from "../../os/store/kv.ts";

@@ -169,3 +169,12 @@ export function testLock({ name, create, ttl: shortest = 0, skip = false }: KvSu
     });
   });
 }
+
+// Declaration files need these names for inferred types.
+export type {
+  KvListOptions,
+  KvMigrateOptions,
+  KvOptions,
+  KvStep,
+  KvWatchOptions,
+} from "../../os/store/kv.ts";

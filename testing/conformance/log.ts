@@ -77,3 +77,7 @@ export function testLogs(suite: PartSuite<Logs>): void {
     assert.deepEqual(messagesOf(batches.items), ["old", "new", "other node"]);
   });
 }
+
+// Declaration files need these names for inferred types.
+export type { LogQuery } from "../../os/log/log.ts";
+export type { RecordedLine } from "../../runtime/model/span.ts";

@@ -106,3 +106,6 @@ export function testRouter(suite: PartSuite<Router>): void {
     },
   );
 }
+
+// Declaration files need these names for inferred types.
+export type { NewRoute, Route, RouteKey, SelectRequest } from "../../os/router/router.ts";

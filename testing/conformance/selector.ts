@@ -527,3 +527,6 @@ function refused(pick: () => unknown): MuonError {
   }
   assert.fail("a node was picked where none should be");
 }
+
+// Declaration files need these names for inferred types.
+export type { VirtualClock } from "../virtual_clock.ts";

@@ -90,3 +90,6 @@ export function testTraces(suite: PartSuite<Traces>): void {
     await assert.rejects(part.search({ servise: "shop" } as never), /servise: is unknown/);
   });
 }
+
+// Declaration files need these names for inferred types.
+export type { TraceQuery } from "../../os/trace/trace.ts";

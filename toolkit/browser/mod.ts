@@ -242,3 +242,6 @@ function requestOf(
   if (lost) throw new TypeError(`${lost[0]} cannot be a key of metadata`);
   return request;
 }
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./inferred.ts";

@@ -81,3 +81,6 @@ function single(output: unknown, member: string): unknown {
   (output as Stream<unknown>).cancel?.();
   throw new TypeError(`${member} returns a stream: read it with the client itself`);
 }
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./inferred.ts";

@@ -26,3 +26,6 @@ export { seedApi } from "./handlers/seed_api.ts";
 export { seedPaths } from "./handlers/seed_paths.ts";
 export { staticFiles, type StaticFilesOptions } from "./handlers/static_files.ts";
 export type { Exposure } from "../inspect/exposure.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "./inferred.ts";

@@ -2,6 +2,7 @@
 // test: installs
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { existsSync } from "node:fs";
 import { cp, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
@@ -37,6 +38,52 @@ await mesh[Symbol.asyncDispose]();
 await service.stop();
 console.log(Object.values(conformance).every((suite) => typeof suite === "function"));
 `;
+
+/** Programs that export values without writing their types. Each loads only the entries that it imports. */
+const INFERRING = {
+  "service.ts": `
+import { type Context, type Input, Method, Service, type Throws } from "@muon/muon";
+import { z } from "zod";
+
+const Settings = z.object({ theme: z.string().default("light") });
+const errors = { Gone: { status: "not_found" } } as const;
+
+@Service("users")
+export class Users {
+  @Method({ input: Settings, output: Settings, errors })
+  save(settings: Input<typeof Settings>, _: Context & Throws<typeof errors>) {
+    return settings;
+  }
+}
+export const save = (ctx: Context) => ctx.client<Users>("users").save({});
+`,
+  "page.ts": `
+import { createClient } from "@muon/muon/browser";
+import { createQueries } from "@muon/muon/query";
+
+const users = createQueries("users", createClient<{ get(id: string): string }>("users", { url: "/" }));
+export const query = (id: string) => users.get.queryOptions(id);
+export const mutation = () => users.get.mutationOptions();
+`,
+  "contract.ts": `
+import { contract } from "@muon/muon/contract";
+import { z } from "zod";
+
+export const Users = contract("users", { get: { input: z.string(), output: z.date() } });
+export const { endpoints } = Users;
+`,
+  "edge.ts": `
+import type { Context } from "@muon/muon/edge";
+import { kv } from "@muon/muon/os";
+import etcd from "@muon/muon/registry/etcd";
+import { z } from "zod";
+
+export const names = kv("names", z.string());
+export const { open } = names;
+export const registry = etcd;
+export const entry = (ctx: Context) => ctx.use(names).entry("1");
+`,
+};
 
 /** Prints the errors that are created and the modules of Node that are looked up while muon loads. */
 const LOAD = `
@@ -131,6 +178,36 @@ describe("the built package", () => {
     await writeFile(join(folder, "load.js"), LOAD);
     const { stdout } = await exec(binaryOf("deno"), ["run", "-A", "--quiet", "load.js"], { cwd: folder });
     assert.deepEqual(JSON.parse(stdout), { errors: [], modules: [] });
+  });
+
+  test("lets programs and the examples emit declarations", async () => {
+    const programs = Object.keys(INFERRING).map((name) => [name]);
+    for (const [name, source] of Object.entries(INFERRING)) await writeFile(join(folder, name), source);
+    await symlink(join(ROOT, "node_modules", "@types"), join(folder, "node_modules", "@types"), "junction");
+    // The other examples have a tsconfig.json of their own.
+    const examples = (await readdir(join(ROOT, "examples")))
+      .filter((name) => !existsSync(join(ROOT, "examples", name, "tsconfig.json")));
+    for (const name of examples) {
+      await cp(join(ROOT, "examples", name), join(folder, "examples", name), { recursive: true });
+    }
+    const sources = (await readdir(join(folder, "examples"), { recursive: true }))
+      .filter((file) => /(?<!_test)\.ts$/.test(file)).map((file) => join("examples", file));
+    for (const files of [...programs, sources]) {
+      const compiled = await exec(binaryOf("node"), [
+        join(ROOT, "node_modules", "typescript", "bin", "tsc"),
+        ...[
+          "--ignoreConfig",
+          "--declaration",
+          "--emitDeclarationOnly",
+          "--outDir",
+          "declarations",
+          "--strict",
+        ],
+        ...["--skipLibCheck", "--allowImportingTsExtensions", "--module", "nodenext", "--target", "es2023"],
+        ...["--lib", "esnext,dom", "--types", files === sources ? "node" : "", "--pretty", "false", ...files],
+      ], { cwd: folder }).catch((error) => error as { stdout: string });
+      assert.equal(compiled.stdout, "");
+    }
   });
 
   test("is typed and runs on this runtime", async () => {

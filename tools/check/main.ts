@@ -1,6 +1,6 @@
 /**
  * Checks the types with Deno's compiler and with tsc, which knows only what the oldest supported Node has. Also checks
- * the package's exports. A folder with its own `tsconfig.json` is checked with that.
+ * the package's exports, and that they include each type that a signature yields. A folder with its own `tsconfig.json` is checked with that.
  *
  * Test files are left out, except those that test types: they have a comment that expects an error of the compiler.
  *
@@ -11,7 +11,7 @@ import { mkdir, readFile, writeFile } from "node:fs/promises";
 import { basename, dirname, join, relative } from "node:path";
 import process from "node:process";
 import { filesIn } from "../files.ts";
-import { ROOT } from "../runtimes.ts";
+import { binaryOf, ROOT } from "../runtimes.ts";
 import { deno, step, tsc } from "./steps.ts";
 
 // The checkout lacks the packages of these examples. `tests/billing/` and `tests/conduit/` check their types.
@@ -35,6 +35,12 @@ for (const config of files.filter((file) => basename(file) === "tsconfig.json"))
 good =
   await step("exports", deno("run", "-A", "--no-check", join(ROOT, "tools", "check", "check_exports.ts"))) &&
   good;
+good = await step("inferred types", [
+  binaryOf("node"),
+  "--import",
+  "tsx",
+  join(ROOT, "tools", "api", "inferred", "main.ts"),
+]) && good;
 process.exit(await denoCheck && good ? 0 : 1);
 
 /** Writes a configuration that narrows the given one, which editors also use for tests. Returns its path. */

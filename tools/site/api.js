@@ -73,7 +73,9 @@ process.exit(app.logger.hasErrors() ? 1 : 0);
  */
 function entryPoints() {
   const read = (file) => ts.readConfigFile(join(root, file), ts.sys.readFile).config;
-  const { name, exports } = read("deno.json");
+  const { name, exports: all } = read("deno.json");
+  // Only the compiler imports these.
+  const exports = Object.fromEntries(Object.entries(all).filter(([path]) => !path.startsWith("./inferred")));
   const { options } = ts.convertCompilerOptionsFromJson(read("tsconfig.json").compilerOptions, root);
   const host = {
     ...ts.createCompilerHost(options),

@@ -278,3 +278,6 @@ export default definePlugin({
       stays: () => advertised.address() !== undefined,
     }),
 });
+
+// Declaration files need these names for inferred types.
+export type { EtcdOptions } from "../client/etcd.ts";

@@ -168,3 +168,6 @@ export default definePlugin({
       log,
     }),
 });
+
+// Declaration files need these names for inferred types.
+export type { Nats } from "../client/nats.ts";

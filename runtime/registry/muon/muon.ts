@@ -137,3 +137,6 @@ export default definePlugin({
     });
   },
 });
+
+// Declaration files need these names for inferred types.
+export type { ServerOptions } from "./servers.ts";

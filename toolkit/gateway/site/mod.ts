@@ -19,3 +19,6 @@ export { openApiDocument, openApiHandler, type OpenApiOptions } from "../handler
 export { staticFiles, type StaticFilesOptions } from "../handlers/static_files.ts";
 export { defineWeb } from "./define.ts";
 export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "../inferred.ts";

@@ -33,6 +33,8 @@ export interface Use {
   readonly used: Declaration;
   /** Whether the place is in a parameter. A parameter of a parameter is an output again. */
   readonly isInput: boolean;
+  /** Whether the place is in a constructor. */
+  readonly isInConstructor: boolean;
 }
 
 /** The declarations of a package. */
@@ -80,7 +82,13 @@ export function readGraph(
     );
     for (const [at, symbol] of checker.getSymbolAtLocation(references).entries()) {
       const used = symbol && declarationOf(symbol);
-      if (used !== undefined) declaration.uses.push({ used, isInput: isInput(references[at]!) });
+      if (used !== undefined) {
+        declaration.uses.push({
+          used,
+          isInput: isInput(references[at]!),
+          isInConstructor: isInConstructor(references[at]!),
+        });
+      }
     }
     return declaration;
   }
@@ -101,6 +109,10 @@ export function readGraph(
 function isInput({ parent }: Node): boolean {
   if (parent.kind === SyntaxKind.SourceFile) return false;
   return isInput(parent) !== (parent.kind === SyntaxKind.Parameter);
+}
+
+function isInConstructor({ kind, parent }: Node): boolean {
+  return kind === SyntaxKind.Constructor || kind !== SyntaxKind.SourceFile && isInConstructor(parent);
 }
 
 /** Returns a node and all nodes within it, in the order of the text. */

@@ -309,3 +309,7 @@ export default definePlugin({
       replicas: options.jetstream_replicas || undefined,
     }),
 });
+
+// Declaration files need these names for inferred types.
+export type { Nats } from "../../client/nats.ts";
+export type { BrokerContext } from "../../../../runtime/broker/create_broker.ts";

@@ -1,0 +1,17 @@
+/**
+ * Types that the signatures of `os` yield. The compiler names them in your declaration files, so you need not import them.
+ *
+ * @module
+ */
+
+export type { WorkflowCalls } from "../decorators/contract_types.ts";
+export type { ClientRequest } from "./auth/accounts.ts";
+export type { Rule } from "./auth/rules.ts";
+export type { AuditEntry, ConfigChange, ConfigStore, StoredConfig } from "./config/store.ts";
+export type { Tree } from "./config/tree.ts";
+export type { StoreMethods } from "./kv/service_methods.ts";
+export type { MysqlQueries, PostgresQueries } from "./outbox/orm/layer_types.ts";
+export type { By } from "./responses/shortcut.ts";
+export type { FieldValue } from "./store/query.ts";
+export type { OutputOf, Received, Signals, TaskType } from "./workflow/flow.ts";
+export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/model/span.ts";

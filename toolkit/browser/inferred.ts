@@ -1,0 +1,26 @@
+/**
+ * Types that the signatures of `browser` and `query` yield. The compiler names them in your declaration files, so you need not import them.
+ *
+ * @module
+ */
+
+export type {
+  Declared,
+  DeclaredBy,
+  ErrorsOf,
+  MayFailWith,
+  SafeResult,
+} from "../../runtime/model/declared_errors.ts";
+export type { Returned } from "../../runtime/model/schema/input.ts";
+export type { Status } from "../../runtime/model/status.ts";
+export type {
+  DeclaredIn,
+  FailsWith,
+  MutationOptions,
+  Paging,
+  QueryData,
+  QueryKey,
+  QueryOptions,
+} from "./query_types.ts";
+export type { CallError, CallErrorOptions } from "./response.ts";
+export type { Remote, Result } from "./types.ts";
