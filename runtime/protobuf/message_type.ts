@@ -50,7 +50,7 @@ export interface MessageShape {
   readonly unwrap?: (fields: Fields) => unknown;
   /** Whether `null` is a value of this type. */
   readonly nullable?: boolean;
-  /** Looks at a message that lacks a field, or has a `oneof`. */
+  /** Looks at a message that has keys from which nothing was written. */
   readonly checkKeys?: KeyCheck | undefined;
 }
 
@@ -105,7 +105,6 @@ export class MessageType implements FieldType, Marshal {
   readonly #shape: MessageShape;
   readonly #codecs: FieldCodec[] = [];
   readonly #byTag = new Map<number, FieldCodec>();
-  #hasOneof = false;
 
   constructor(name: string, { generated = false, wrap, unwrap, nullable, checkKeys }: MessageShape = {}) {
     this.name = name;
@@ -116,7 +115,6 @@ export class MessageType implements FieldType, Marshal {
   /** Sets the fields. Call it once. It is separate from the constructor so that a message can contain itself. */
   define(fields: readonly Field[]): this {
     this.fields = fields;
-    this.#hasOneof = fields.some(({ oneof }) => oneof !== undefined);
     for (const field of fields.toSorted((a, b) => a.number - b.number)) {
       const codec = codecOf(field, this.#shape);
       this.#codecs.push(codec);
@@ -170,19 +168,25 @@ export class MessageType implements FieldType, Marshal {
   #writeFields(writer: Writer, value: unknown): void {
     const { wrap, generated, checkKeys } = this.#shape;
     const message = wrap === undefined ? fieldsOf(value) : wrap(value);
-    let mayHaveOtherKeys = this.#hasOneof;
+    let usedKeys = 0;
     for (const codec of this.#codecs) {
       const field = valueIn(message, codec.property);
+      if (field === undefined) continue;
+      // The members of a `oneof` share one property.
+      const chosen = codec.key === codec.property ? codec.key : (field as Fields | null)?.case;
+      if (chosen === codec.key) usedKeys++;
+      else if (chosen !== undefined) continue;
       try {
-        if (field !== undefined) codec.write(writer, field);
-        else mayHaveOtherKeys = true;
+        codec.write(writer, field);
       } catch (cause) {
         // The fields of a wrapper are not the user's, so the enclosing field is named.
         if (cause instanceof FieldError || wrap !== undefined) throw cause;
         throw new FieldError(`field "${codec.key}": ${messageOf(cause)}`);
       }
     }
-    if (mayHaveOtherKeys && writer.report !== undefined) checkKeys?.(message, writer.report);
+    if (checkKeys !== undefined && writer.report !== undefined && countKeys(message) !== usedKeys) {
+      checkKeys(message, writer.report);
+    }
     if (!generated || message.$unknown === undefined || message.$typeName !== this.name) return;
     for (const { no, wireType, data } of message.$unknown as UnknownField[]) {
       writer.varint(no * 8 + wireType);
@@ -241,6 +245,13 @@ export function fieldsOf(value: unknown): Fields {
 export function valueIn(message: Fields, property: string): unknown {
   const value = message[property];
   return typeof value === "function" && property in Object.prototype ? undefined : value;
+}
+
+/** Counting is much faster than looking each key up. */
+function countKeys(message: Fields): number {
+  let count = 0;
+  for (const key in message) if (key !== "$typeName") count++;
+  return count;
 }
 
 function tagOf({ number, type }: Field, wire: number = type.wire): number {
