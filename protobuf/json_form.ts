@@ -77,6 +77,13 @@ function jsonFormOf(desc: DescMessage, json: JsonValue, registry: Registry): Jso
     );
     if (field !== undefined && !isSet) message[field.jsonName] = value as JsonValue;
   }
+  for (const { localName, jsonName, name } of desc.fields) {
+    // They differ for a field with the option `json_name`, or with a name that JavaScript reserves.
+    if (localName === jsonName || localName === name || !Object.hasOwn(message, localName)) continue;
+    const isTaken = desc.fields.some((other) => other.name === localName || other.jsonName === localName);
+    if (isTaken || Object.hasOwn(message, jsonName) || Object.hasOwn(message, name)) continue;
+    message[jsonName] = message[localName]!;
+  }
   for (const key of Object.keys(message)) {
     const value = message[key]!;
     if (typeof value === "number" ? Number.isFinite(value) : typeof value !== "object" || value === null) {

@@ -278,6 +278,12 @@ for (const [where, { forms = ["object", "json"], send, finite, searchable }] of 
   });
 }
 
+test("a caller without the definition may send a field whose key is not its name in JSON", async () => {
+  const { send } = fields["a call without the definition"];
+  assert.equal((await send({ constructor$: "a" })).constructor$, "a");
+  assert.equal((await send({ constructor$: "a", constructor: "b" })).constructor$, "b");
+});
+
 test("the schema reads the JSON form as protobuf-es does", () => {
   const samples = [
     [WithWrapperSchema, { count: "5" }],

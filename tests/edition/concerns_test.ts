@@ -49,8 +49,9 @@ test("the row of the edge concerns only a service with methods", () => {
 
 test("the rows of gRPC concern a service from a .proto file, and a process that asks for gRPC", () => {
   const rows = ["grpcReadiness: gRPC", "grpcSpans: gRPC", "inheritedDeadline: gRPC"];
-  assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop]), rows);
-  assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop], { grpc: false }), []);
+  const ofMessages = "droppedKeys: protobuf messages";
+  assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop]), [ofMessages, ...rows]);
+  assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop], { grpc: false }), [ofMessages]);
   assert.deepEqual(rowsOf("mailer", [Mailer], { grpc: true }), rows);
 });
 
