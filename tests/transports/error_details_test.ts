@@ -88,6 +88,7 @@ for (const [protocol, transport] of Object.entries(TRANSPORTS)) {
       { type: "google.rpc.RetryInfo", value: { retryDelay: "soon" } },
       { type: "google.rpc.ErrorInfo", value: [] },
       { type: "google.rpc.RetryInfo", value: { retryDelay: { seconds: -1 } } },
+      { type: "google.rpc.ErrorInfo", value: 5 },
       { type: "google.type.Money", value: { units: 1 } },
       { type: "other.Thing", value: { $typeName: "other.Thing", size: 1 } },
     ];
