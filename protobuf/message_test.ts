@@ -5,7 +5,14 @@ import { Buffer } from "node:buffer";
 import process from "node:process";
 import { after, describe, test } from "node:test";
 import { create, type DescMessage, fromBinary, fromJson, toBinary, toJson } from "@bufbuild/protobuf";
-import { anyPack, DurationSchema, StructSchema, timestampFromMs, ValueSchema } from "@bufbuild/protobuf/wkt";
+import {
+  anyPack,
+  BoolValueSchema,
+  DurationSchema,
+  StructSchema,
+  timestampFromMs,
+  ValueSchema,
+} from "@bufbuild/protobuf/wkt";
 import * as v from "valibot";
 import { z } from "zod";
 import { connect, createService, definitionOf, Method, Service, SILENT, Subscribe, topic } from "../mod.ts";
@@ -353,6 +360,7 @@ test("the schema names each wrong field, and accepts what the encoder accepts", 
   }
   const wanted = create(ItemSchema, { id: 5n, color: 77, name: "tea", price: { case: "euros", value: 1 } });
   assert.deepEqual(check(ItemSchema, new Row()), { value: wanted });
+  assert.equal(check(ItemSchema, { price: { case: undefined }, euros: 2 }).value.price.value, 2);
 });
 
 describe("a bucket", () => {
@@ -370,6 +378,7 @@ describe("a bucket", () => {
   test("has a form of its own only for the values that JSON lacks", async () => {
     const forms = [
       [OfferSchema, {}, `${OFFER}0}`],
+      [BoolValueSchema, {}, '{"$typeName":"google.protobuf.BoolValue","value":false}'],
       [OfferSchema, create(OfferSchema, { euros: -Infinity }), `${OFFER}"-Infinity"}`],
       [
         ItemSchema,
@@ -384,6 +393,16 @@ describe("a bucket", () => {
       await bucket.set("1", value);
       assert.equal(await stored(), json);
     }
+  });
+
+  test("stores the defaults of an envelope, unless it would have to complete a message for that", async () => {
+    const { bucket, stored } = await open(
+      z.object({ item: inZod(message(ItemSchema)), note: z.string().default("a") }),
+    );
+    await bucket.set("1", { item: { name: "tea" } });
+    assert.equal(await stored(), '{"item":{"name":"tea"}}');
+    await bucket.set("1", { item: ITEM });
+    assert.equal(JSON.parse(await stored()).note, "a");
   });
 
   test("opens what was stored without a check, or with an older type", async () => {
