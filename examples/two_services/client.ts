@@ -1,5 +1,5 @@
 import { connect } from "@muon/muon";
-import type { Users } from "./users.ts";
+import { Users } from "./contracts.ts";
 
 await using mesh = await connect();
-console.log((await mesh.client<Users>("users").summary({ id: "7" })).text);
+console.log((await mesh.client(Users).summary({ id: "7" })).text);

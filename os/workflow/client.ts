@@ -155,11 +155,11 @@ const clockOfCaller: Resource<Clock> = { name: "clock", open: ({ system }) => sy
  * await workflows(mesh, Orders).fulfil("order-42").start(order);
  * ```
  */
-export function workflows<W extends WorkflowContracts>(
+export function workflows<W>(
   caller: Caller,
   contract: ServiceContract & { readonly workflows: W },
   options?: ClientOptions,
-): FullWorkflows<WorkflowCalls<W>>;
+): FullWorkflows<WorkflowCalls<Extract<W, WorkflowContracts>>>;
 /**
  * Returns the workflows of a service. As a client, it needs only an `import type` of the class.
  *

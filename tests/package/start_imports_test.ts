@@ -65,7 +65,9 @@ test("importing the OS loads only the decorator and the client of workflows, and
   const loaded = [...await loadedWith(["mod.ts", "os/mod.ts", "testing.ts"])];
   assert.deepEqual(
     loaded.filter((file) => file.startsWith("os/workflow/")).sort(),
-    ["client", "endpoints", "flow", "options", "schemas", "workflow"].map((name) => `os/workflow/${name}.ts`),
+    ["client", "contract", "endpoints", "flow", "options", "schemas", "workflow"].map((name) =>
+      `os/workflow/${name}.ts`
+    ),
   );
 });
 
