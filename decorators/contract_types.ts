@@ -51,12 +51,15 @@ export type ContractCalls<M extends MethodContracts> = {
   ) => Outputs<M[K], Arrived<Parsed<M[K]["output"]>>>;
 };
 
-/** The methods that an implementation of a contract must have. */
+/**
+ * The methods that an implementation of a contract must have. `Promise` only saves time: to compare a promise with a
+ * `PromiseLike`, the compiler has to look into `then`.
+ */
 export type ContractHandlers<M extends MethodContracts> = {
   readonly [K in keyof M]: (
     input: Inputs<M[K], Parsed<M[K]["input"]>>,
     ctx: ContextOf<M[K]>,
-  ) => Outputs<M[K], Wire<M[K]["output"]>, PromiseLike<Wire<M[K]["output"]>>>;
+  ) => Outputs<M[K], Wire<M[K]["output"]>, Promise<Wire<M[K]["output"]>> | PromiseLike<Wire<M[K]["output"]>>>;
 };
 
 /** The workflows of a contract, as their callers see them. */

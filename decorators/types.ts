@@ -9,7 +9,7 @@ import type { DeliveryResult } from "../runtime/broker/broker.ts";
 import type { Context } from "../runtime/model/context.ts";
 import type { DataOf, DeclaredBy } from "../runtime/model/declared_errors.ts";
 import type { Kind } from "../runtime/model/endpoint.ts";
-import type { Returned, Sendable } from "../runtime/model/schema/input.ts";
+import type { Returned, Sendable, Settled } from "../runtime/model/schema/input.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 
 /** A unary method. */
@@ -65,7 +65,7 @@ export type Sent<V> = V extends (...parameters: infer A) => unknown ? A extends 
 
 /** Type that a method returns or resolves to, or the type of the items if it returns a stream. */
 export type Got<V> = V extends (input: never, ctx: Context) => infer R
-  ? Returned<R extends AsyncIterable<infer X> ? X : Awaited<R>>
+  ? Returned<R extends AsyncIterable<infer X> ? X : Settled<R>>
   : never;
 
 /**
@@ -132,6 +132,27 @@ type IsStream<T> = [T] extends [AsyncIterable<unknown>] ? true : false;
  * `"descriptor"` the property descriptor that legacy decorators receive.
  */
 export type Fit<V, I, O, K extends Kind | undefined, D extends "value" | "descriptor"> =
+  IsUsual<V, I, O, K> extends true ? unknown : ExplainedFit<V, I, O, K, D>;
+
+/**
+ * A cheap test for most correct methods, which saves the compiler much work. It may be false for a correct method, but
+ * must be true only where {@link ExplainedFit} is `unknown`.
+ */
+type IsUsual<V, I, O, K extends Kind | undefined> = V extends Shape<Parsed<I>, Wire<O>, K>
+  ? [Sent<V>] extends [Wire<I>] ? IsUsualResult<ReturnOf<V>, Parsed<O>> : false
+  : false;
+
+type IsUsualResult<R, P> = R extends Promise<infer G> ? IsUsualOutput<G, P> : IsUsualOutput<R, P>;
+
+type IsUsualOutput<G, P> = G extends P
+  ? keyof G extends keyof P ? keyof G & SpecialKey extends never ? true : false : false
+  : false;
+
+/** Keys of what is not sent as it is: a promise, a generator, a stream, and an `Input`. */
+type SpecialKey = "then" | "throw" | typeof Symbol.asyncIterator | typeof Symbol.species;
+
+/** The whole test of {@link Fit}. */
+export type ExplainedFit<V, I, O, K extends Kind | undefined, D extends "value" | "descriptor"> =
   [IsAny<Got<V>>, IsAny<Parsed<O>>] extends [true, false]
     ? Misfit<"the method returns `any`, of which nothing can be checked: give its return type">
     : IsSyncGenerator<V> extends true ? Misfit<"a synchronous generator: write `async *`">
@@ -154,13 +175,19 @@ export type FitWith<V, I, O, K extends Kind | undefined, E, D extends "value" | 
       ? Fit<V extends (input: infer P, ctx: never) => infer R ? (input: P, ctx: Context) => R : V, I, O, K, D>
     : Misfit<"the option errors and Throws<…> of ctx differ: use the same object for both">;
 
+/** As `NoInfer`, but error messages do not show it. Without it, the compiler searches each branch of `T` for the method's type. */
+type Opaque<T> = [T] extends [infer Same] ? Same : never;
+
 type Declarations<E> = [E] extends [undefined] ? Record<never, never> : E;
 type IsVoid<T> = [T] extends [void] ? true : false;
 type IsAny<T> = 0 extends 1 & T ? true : false;
 type ReturnOf<V> = V extends (...parameters: never) => infer R ? R : never;
 type Is<T, U> = IsAny<T> extends true ? false : [T] extends [never] ? false : [T] extends [U] ? true : false;
 type IsSyncGenerator<V> = Is<ReturnOf<V>, Generator>;
-type IsPromisedStream<V> = ReturnOf<V> extends PromiseLike<infer R> ? Is<R, AsyncIterable<unknown>> : false;
+// The first branch only saves time, as in `Settled`.
+type IsPromisedStream<V> = ReturnOf<V> extends Promise<infer R> ? Is<R, AsyncIterable<unknown>>
+  : ReturnOf<V> extends PromiseLike<infer R> ? Is<R, AsyncIterable<unknown>>
+  : false;
 type As<D, F> = D extends "value" ? F : { readonly value?: F };
 
 /** Any method. */
@@ -186,14 +213,14 @@ export type InstanceSide = object & { readonly prototype?: never };
 export interface MethodDecoratorOf<I, O, K extends Kind | undefined = undefined, E = undefined> {
   /** As a standard decorator. */
   <This, V extends AnyMethod>(
-    value: V & FitWith<V, I, O, K, E, "value">,
+    value: V & Opaque<FitWith<V, I, O, K, E, "value">>,
     context: ClassMethodDecoratorContext<This, V> & PublicMember,
   ): void;
   /** As a legacy decorator, with `experimentalDecorators`. */
   <V extends AnyMethod>(
     target: InstanceSide,
     key: string,
-    descriptor: TypedPropertyDescriptor<V> & FitWith<V, I, O, K, E, "descriptor">,
+    descriptor: TypedPropertyDescriptor<V> & Opaque<FitWith<V, I, O, K, E, "descriptor">>,
   ): void;
 }
 

@@ -7,7 +7,7 @@
 import type { Declared } from "./declared_errors.ts";
 import type { MuonError } from "./errors.ts";
 import type { Decision, Filter, Strategy, Weight } from "./selection.ts";
-import type { Returned, Sendable } from "./schema/input.ts";
+import type { Returned, Sendable, Settled } from "./schema/input.ts";
 import type { Metadata, MetadataInit } from "./metadata.ts";
 
 /** Options of a call, the second argument of a client's methods. */
@@ -178,7 +178,7 @@ type MayLack<A, P> = [] extends A ? true
 
 /** What the client returns for a method that returns `R`. */
 export type Result<R> = R extends AsyncIterable<infer X> ? StreamCall<Returned<X>>
-  : UnaryCall<Returned<Awaited<R>>>;
+  : UnaryCall<Returned<Settled<R>>>;
 
 /** Result of an untyped call. Await it for a single response, or iterate it for a stream. */
 export interface UntypedCall<T = unknown> extends UnaryCall<T>, AsyncIterable<T>, AsyncDisposable {

@@ -39,7 +39,10 @@ type Marked<O, I> = O extends undefined | null ? O
   : O extends string | number ? (Record<never, never> extends Record<O, unknown> ? O & SentAs<I> : O)
   : O & SentAs<I>;
 
-type Same<A, B> = (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false;
+/** The first test only saves time. It ends at the first field with a default. */
+type Same<A, B> = [A] extends [B]
+  ? (<T>() => T extends A ? 1 : 2) extends <T>() => T extends B ? 1 : 2 ? true : false
+  : false;
 
 /**
  * A symbol, so that `Object.values(input)` and records of strings ignore it. A built-in symbol, so that the declaration
@@ -57,6 +60,9 @@ export type SentAs<I> = {
 export type Sendable<P> = P extends SentAs<infer I> ? (Mark extends keyof P ? I : P)
   : P extends AsyncIterable<infer X> ? AsyncIterable<Sendable<X>>
   : P;
+
+/** The same as `Awaited<R>`. That type looks into the method `then`, which costs the compiler far more than a `Promise` does. */
+export type Settled<R> = R extends Promise<infer X> ? Awaited<X> : Awaited<R>;
 
 /** What callers receive if a method returns `T`, which may contain an {@link Input}: `{ ...input, id }`. */
 export type Returned<T> = T extends object
