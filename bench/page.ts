@@ -30,6 +30,13 @@ export interface Table {
   readonly rows: readonly Row[];
   /** Whether the figures are those of workerd, to which Bun only sends requests. @default {false} */
   readonly onWorkerd?: boolean;
+  /**
+   * For figures that do not depend on the runtime: the variant of each column, by its title. It replaces `of` in each row.
+   * Only muon's figures get a ratio.
+   *
+   * @default {the columns are the runtimes}
+   */
+  readonly columns?: Readonly<Record<string, string>>;
 }
 
 /** A part of the page. */
@@ -79,7 +86,8 @@ function commandFor(tables: readonly Table[]): string {
   return `\`\`\`sh\ndeno task bench ${[...new Set(groups)].join(" ")}\n\`\`\``;
 }
 
-function table({ head, rows, onWorkerd }: Table, answers: readonly Answer[]): string {
+function table({ head, rows, onWorkerd, columns }: Table, answers: readonly Answer[]): string {
+  if (columns !== undefined) return tableOfVariants({ head, rows }, columns, answers);
   const runtimes: readonly Runtime[] = onWorkerd ? ["bun"] : RUNTIMES;
   const titles = onWorkerd
     ? ["workerd"]
@@ -91,6 +99,27 @@ function table({ head, rows, onWorkerd }: Table, answers: readonly Answer[]): st
       row,
     ) => [row.title, ...runtimes.map((runtime) => cell(row, answerTo(row, answers), runtime))]),
   ];
+  return markdown(lines);
+}
+
+function tableOfVariants(
+  { head, rows }: Table,
+  columns: Readonly<Record<string, string>>,
+  answers: readonly Answer[],
+): string {
+  const cellOf = (row: Row, of: string): string => {
+    const answer = answerTo({ ...row, of }, answers);
+    const isOwn = answer.question.variants.some(({ name, kind }) => name === of && kind === "muon");
+    return cell({ ...row, of, by: isOwn ? row.by : undefined }, answer, "bun");
+  };
+  return markdown([
+    [head, ...Object.keys(columns)],
+    ["---", ...Object.keys(columns).map(() => "---:")],
+    ...rows.map((row) => [row.title, ...Object.values(columns).map((of) => cellOf(row, of))]),
+  ]);
+}
+
+function markdown(lines: readonly (readonly string[])[]): string {
   return lines.map((cells) => `| ${cells.join(" | ")} |`).join("\n");
 }
 

@@ -6,6 +6,7 @@
 import { LIST_STORES, SIZES } from "./lists/question.ts";
 import type { Row, Section } from "./page.ts";
 import type { Who } from "./question.ts";
+import { TYPES } from "./types/question.ts";
 import { GO, LIMITS, MUON } from "./unary/question.ts";
 
 const OWN: Who = { kind: "muon" };
@@ -159,6 +160,31 @@ a TCP microservice. Most of muon's extra time is the compilation of its code for
       "muon, a binary with bytecode": ["muon, a binary", "Hono, a binary"],
       "muon, a binary without bytecode": ["muon, a binary without bytecode"],
     }),
+  }],
+};
+
+const compiler: Section = {
+  title: "The compiler",
+  tables: [{
+    text:
+      `The CPU time of TypeScript's native compiler on one thread, for a generated project of 30 services with 1,000 methods. Each
+method has its own zod schemas for input and output, each third method calls another service, and each is called once more from
+outside. The first row is a whole check. The others are the time of the language server from an edit to its answer. The ratio is
+to the better of tRPC and oRPC. "No library" has the same schemas and functions, and checks nothing between them.`,
+    head: "CPU time",
+    columns: {
+      "classes": TYPES.classes,
+      "contracts": TYPES.contracts,
+      "tRPC": "tRPC",
+      "oRPC": "oRPC",
+      "no library": "no library",
+    },
+    rows: Object.entries({
+      check: "a whole check, s",
+      completion: "completion of an input, ms",
+      service: "errors of a service after its edit, ms",
+      caller: "errors of a caller after an edit of a schema, ms",
+    }).flatMap(([measure, title]) => rows("types", measure, { [title]: [OWN, PEER] })),
   }],
 };
 
@@ -402,6 +428,7 @@ export const SECTIONS: readonly Section[] = [
   data,
   calls,
   startUp,
+  compiler,
   edge,
   events,
   stores,

@@ -88,6 +88,10 @@ export async function versionsOf(
     const text = await readFile(join(ROOT, "bench", "peers", "package.json"), "utf8");
     Object.assign(versions, (JSON.parse(text) as { dependencies: Record<string, string> }).dependencies);
   }
+  if (scripts.includes("types/load.ts")) {
+    const text = await readFile(join(ROOT, "node_modules", "typescript", "package.json"), "utf8");
+    versions["typescript"] = (JSON.parse(text) as { version: string }).version;
+  }
   if (scripts.includes("peers/nats.ts")) versions["nats-server"] = said(natsServer() ?? "", "--version");
   if (variants.some(({ load }) => load.go !== undefined)) {
     versions["go"] = said("go", "version");
