@@ -76,7 +76,7 @@ export type { RecordReader, RecordSource } from "../runtime/model/record/record_
 export type { RecordEvent } from "../runtime/model/record/validate_records.ts";
 export type { AnyResource } from "../runtime/model/resource.ts";
 export type { Arrived } from "../runtime/model/schema/arrived.ts";
-export type { Returned, Sendable, SentAs } from "../runtime/model/schema/input.ts";
+export type { Returned, Sendable, SentAs, Settled } from "../runtime/model/schema/input.ts";
 export type {
   AnySchema,
   JsonSchemaOptions,

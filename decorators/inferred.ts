@@ -101,7 +101,7 @@ export type { AnyResource } from "../runtime/model/resource.ts";
 export type { Arrived } from "../runtime/model/schema/arrived.ts";
 export type { BucketDescription, DeclaredBucket } from "../runtime/model/schema/declared_buckets.ts";
 export type { EndpointDescription, ErrorDescription } from "../runtime/model/schema/description.ts";
-export type { Returned, Sendable, SentAs } from "../runtime/model/schema/input.ts";
+export type { Returned, Sendable, SentAs, Settled } from "../runtime/model/schema/input.ts";
 export type {
   AnySchema,
   JsonSchemaOptions,

@@ -43,7 +43,7 @@ export class Editor implements Disposable {
 
   /** CPU time of the server so far, in ms. */
   get cpu(): number {
-    return usageOf(this.#server).cpu / 1_000;
+    return usageOf({ pid: this.#server.pid }).cpu / 1_000;
   }
 
   /** Sets the text of a file, without saving it. */
