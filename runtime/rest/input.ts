@@ -120,7 +120,8 @@ function bodyValue(body: RequestBody, how: Reading): unknown {
   const value = body.contentType !== null && isJson(body.contentType) ? jsonIn(body, how) : undefined;
   const type = value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
   const fits = file !== undefined && isObject(value)
-    ? file.data in value || isMessage(how.shape, file.data)
+    ? file.data in value ||
+      isMessage(how.shape, file.data) && Object.keys(value).every((key) => how.shape.field(key) !== undefined)
     : type === "string" || types.has(type) ||
       types.has("integer") && (type === "number" || type === "bigint");
   return fits ? value : bodyField(body, how);

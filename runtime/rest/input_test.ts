@@ -57,3 +57,14 @@ test("names that objects have by themselves are fields like others", () => {
   const input = ofQuery({}, "__proto__=x&constructor=y");
   assert.deepEqual(Object.entries(input as object), [["__proto__", "x"], ["constructor", "y"]]);
 });
+
+test("JSON for a workflow's message with bytes is the message, unless it has other keys and so is a file", () => {
+  const properties = { name: { type: "string" }, data: { type: "string", contentEncoding: "base64" } };
+  const input = { type: "object", properties: { input: { type: "object", properties } } };
+  const started = (json: string) => {
+    const body = { bytes: new TextEncoder().encode(json), contentType: "application/json" };
+    return JSON_CODEC.decode(inputOf({ input, body: "input", bodyIsValue: true }, { body })).input;
+  };
+  assert.deepEqual(started(`{"name":"a"}`), { name: "a" });
+  assert.equal(atob(started(`{"name":"a","rows":[]}`).data), `{"name":"a","rows":[]}`);
+});
