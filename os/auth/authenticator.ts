@@ -8,6 +8,7 @@ import { serviceIn } from "../../runtime/mesh/own_parts.ts";
 import type { HasEdition } from "../../runtime/model/edition.ts";
 import { outsideOfTime } from "../../runtime/system/clock.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { tokenScheme } from "../../runtime/model/token_scheme.ts";
@@ -211,7 +212,8 @@ export class Authenticator implements Auth, Disposable {
     return problem;
   }
 
-  async issue(account: NewAccount, options?: IssueOptions): Promise<string> {
+  async issue(given: NewAccount, options?: IssueOptions): Promise<string> {
+    const account = takeOptions(given);
     warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "auth.issue" });
     const chosen = await this.#context.use(provider);

@@ -6,6 +6,7 @@
 
 import { valueText } from "../../runtime/model/errors.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { takeOptions } from "../../runtime/model/passed_value.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import type { AuthorOptions } from "../changes.ts";
 import { type Account, invalidToken, type IssueOptions, type NewAccount } from "./auth.ts";
@@ -57,7 +58,8 @@ class StoreSessions implements Sessions {
     this.#context = context;
   }
 
-  async start(account: NewAccount, options?: IssueOptions): Promise<string> {
+  async start(given: NewAccount, options?: IssueOptions): Promise<string> {
+    const account = takeOptions(given);
     warnOfNames(account, { names: ["id", "scopes", "claims"], of: "an account", takesMore: true });
     warnOfNames(options, { names: ["ttl"], of: "sessions.start" });
     const { clock, entropy } = this.#context.system;

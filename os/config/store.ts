@@ -163,16 +163,16 @@ class KvConfigStore implements ConfigStore {
     return parseStored((await this.#configs.get(name))?.value ?? unset(name));
   }
 
-  async create(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig> {
-    checkValues(values);
+  async create(name: string, given: Tree, options: ChangeOptions): Promise<StoredConfig> {
+    const values = takeValues(given);
     return await this.#change(name, options, (old) => {
       if (isEqual(old, {})) return values;
       throw new MuonError("already_exists", `The config ${name} exists: update it instead`, { id: BUCKET });
     });
   }
 
-  async update(name: string, values: Tree, options: ChangeOptions): Promise<StoredConfig> {
-    checkValues(values);
+  async update(name: string, given: Tree, options: ChangeOptions): Promise<StoredConfig> {
+    const values = takeValues(given);
     return await this.#change(name, options, (old) => merge(old, values, { patch: true }));
   }
 
@@ -282,6 +282,12 @@ function unset(name: string): StoredConfig {
 /** Counts down, so that the newest change is listed first. */
 function logKey(name: string, version: number): string {
   return `${name}/${Number.MAX_SAFE_INTEGER - version}`;
+}
+
+/** Returns a copy, as the caller may change its object while the write waits. */
+function takeValues(values: Tree): Tree {
+  checkValues(values);
+  return JSON.parse(JSON.stringify(values));
 }
 
 function checkValues(values: unknown): void {

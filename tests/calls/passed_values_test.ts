@@ -6,7 +6,7 @@ import { text } from "node:stream/consumers";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, Method, MuonError, Service, SILENT, system, topic } from "../../mod.ts";
-import { event, kv, limit, table, Workflow, workflows } from "../../os/mod.ts";
+import { auth, configStore, event, kv, limit, sessions, table, Workflow, workflows } from "../../os/mod.ts";
 import { createMemoryTransport, MemoryNetwork } from "../../runtime/transport/memory/memory.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
@@ -51,11 +51,12 @@ const reads = (next) => (invocation) => (void invocation.input, next(invocation)
 const retries = (next) => (invocation) => next(invocation).catch(() => next(invocation));
 
 /** Turns the error `aborted` into one after which the client tries again. */
-function retrying(transport) {
+function retrying(transport, sent) {
   async function dial(node, options) {
     const connection = await transport.dial(node, options);
     const unary = connection.unary.bind(connection);
     connection.unary = (head, input, sink) => {
+      if (head.service === "taker" && input.length > 20_000) sent.push(input.buffer);
       const fail = sink.fail.bind(sink);
       sink.fail = (error) =>
         fail(
@@ -70,6 +71,7 @@ function retrying(transport) {
 
 async function world(own = {}, { transport } = {}) {
   const got = [];
+  const buffers = [];
   const sentOnce = new Set();
 
   @Service("taker")
@@ -111,7 +113,7 @@ async function world(own = {}, { transport } = {}) {
   const network = { system: await system(), network: new MemoryNetwork() };
   const options = {
     ...inMemory({ isolated: true }),
-    transport: transport ?? retrying(createMemoryTransport(network)),
+    transport: transport ?? retrying(createMemoryTransport(network), buffers),
     log: SILENT,
   };
   const service = createService({ ...options, address: transport && "127.0.0.1:0" })
@@ -120,6 +122,7 @@ async function world(own = {}, { transport } = {}) {
   const mesh = await connect({ ...options, ...own });
   return {
     got,
+    buffers,
     mesh,
     taker: mesh.client("taker"),
     flows: workflows(mesh, "taker"),
@@ -173,6 +176,9 @@ const ROWS = {
   }],
   "a write to a bucket": [stored(items)],
   "a write to a table with a unique field": [stored(rows)],
+  "a write of settings": [async ({ mesh, got }, value, id) => {
+    got.push((await mesh.use(configStore).create(`s${id}`, value, { author: "test" })).values);
+  }],
   "the result of an update": [async ({ mesh, got }, value, id) => {
     const copy = structuredClone(value);
     got.push(
@@ -277,6 +283,18 @@ describe("a caller may change its object right after", () => {
     }
   });
 
+  test("it has asked for the token of an account", async () => {
+    await using parts = await world();
+    const account = { id: "" };
+    const tokens = ["issued", "started"].map((id) => {
+      account.id = id;
+      return id === "issued" ? parts.mesh.use(auth).issue(account) : parts.mesh.use(sessions).start(account);
+    });
+    account.id = "other";
+    const accounts = await Promise.all(tokens.map(async (token) => parts.mesh.use(auth).verify(await token)));
+    assert.deepEqual(accounts.map(({ id }) => id), ["issued", "started"]);
+  });
+
   test("it has passed options", async () => {
     await using parts = await world();
     const options = {};
@@ -291,6 +309,31 @@ describe("a caller may change its object right after", () => {
     writing.revision = 99;
     await write;
   });
+});
+
+test("the buffer of a long input serves the next call, unless two attempts have sent it", async () => {
+  await using parts = await world();
+  const long = { text: "x".repeat(30_000) };
+  await take(parts, long);
+  await second(parts, long, "a");
+  await take(parts, long);
+  const [first, attempt, retry, last] = parts.buffers;
+  assert.deepEqual([attempt === first, retry === first, last === first], [true, true, false]);
+});
+
+test("an interceptor gets a copy if the caller has put something into its object that cannot be encoded", async () => {
+  await using parts = await world({ callInterceptors: [waits, reads] });
+  const value = { n: 1 };
+  const call = take(parts, value);
+  value.n = () => {};
+  await call;
+  assert.deepEqual(parts.got, [{ n: 1 }]);
+});
+
+test("options keep what they inherit", async () => {
+  await using parts = await world();
+  const options = Object.create({ signal: AbortSignal.abort() });
+  await assert.rejects(async () => await parts.taker.take(1, options), { status: "canceled" });
 });
 
 describe("a value is read once", () => {
