@@ -6,6 +6,7 @@
  */
 
 import { scan } from "./decorators/scan.ts";
+import { checkUnusedDecorators } from "./decorators/unused_decorators.ts";
 import { BUILT_IN, system } from "./preset.ts";
 import type { BuiltIn, PluginLoader } from "./runtime/config/plugin_catalog.ts";
 import type { PluginDefinition } from "./runtime/plugin/plugin.ts";
@@ -41,4 +42,5 @@ export const assembler: Assembler = {
   system,
   assemble: (options, context) => assemble(options, { ...context, builtIn }),
   scan,
+  checkUnusedDecorators,
 };

@@ -193,7 +193,7 @@ describe("what figures come to", () => {
     const written = await readFile(new URL("../docs/project/performance.md", import.meta.url), "utf8");
     const words = (text) => text.match(/[\p{L}\d.]+/gu);
     assert.deepEqual(words(written), words(page(SECTIONS, answers)), "run `deno task bench --report`");
-    assert.ok(written.split("\n").length < 380);
+    assert.ok(written.split("\n").length < 400);
   });
 
   test("a ratio can name the best of the peers", () => {

@@ -32,7 +32,7 @@ import { CALL_OPTIONS, checkCallable, checkEndpointNames, readMethod } from "./e
 import { Problems } from "./problems.ts";
 
 export type { WorkflowContract } from "../runtime/model/workflow.ts";
-export type { Contract, ContractOptions, MethodContract } from "./contract_types.ts";
+export type { Calls, Contract, ContractOptions, MethodContract } from "./contract_types.ts";
 
 const RENAMING = `the option name: "…"`;
 const METHOD_OPTIONS: readonly string[] = ["input", "output", "kind", "name", ...CALL_OPTIONS];

@@ -8,7 +8,9 @@ export type {
   ContractCalls,
   ContractHandlers,
   MethodContracts,
+  WorkflowCalls,
   WorkflowContracts,
+  WorkflowEntries,
   WorkflowHandlers,
 } from "./contract_types.ts";
 export type { MethodOptions } from "./options.ts";
@@ -75,7 +77,7 @@ export type { RecordChange } from "../runtime/model/record/record_set.ts";
 export type { RecordReader, RecordSource } from "../runtime/model/record/record_watch.ts";
 export type { RecordEvent } from "../runtime/model/record/validate_records.ts";
 export type { AnyResource } from "../runtime/model/resource.ts";
-export type { Arrived } from "../runtime/model/schema/arrived.ts";
+export type { Arrived, ArrivedParts } from "../runtime/model/schema/arrived.ts";
 export type { Returned, Sendable, SentAs, Settled } from "../runtime/model/schema/input.ts";
 export type {
   AnySchema,

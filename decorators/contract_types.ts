@@ -8,6 +8,7 @@ import type { Context } from "../runtime/model/context.ts";
 import type { DataOf, Throws } from "../runtime/model/declared_errors.ts";
 import type { ServiceDefinition } from "../runtime/model/definition.ts";
 import type { Arrived } from "../runtime/model/schema/arrived.ts";
+import type { StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import type { WorkflowContract } from "../runtime/model/workflow.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./route_types.ts";
@@ -38,10 +39,22 @@ export interface Contract<
   /** The methods as they were written, for types such as `Input<typeof Users.methods.get.input>`. */
   readonly methods: M;
   /** The workflows as they were written. Each is the options of a `@Workflow`. */
-  readonly workflows: W;
+  readonly workflows: WorkflowEntries<W>;
+  /** Type of the workflows for their callers, for the compiler only. Never has a value. */
+  readonly "~workflows"?: WorkflowCalls<W>;
   /** Type of the implementation, for the compiler only. Never has a value. */
   readonly "~implementation"?: ContractHandlers<M> & WorkflowHandlers<W>;
 }
+
+/**
+ * The type that stands for a contract where the type of a class is expected.
+ *
+ * @example
+ * ```ts
+ * const users: Client<Calls<typeof Users>> = mesh.client(Users);
+ * ```
+ */
+export type Calls<C extends { readonly "~type"?: unknown }> = NonNullable<C["~type"]>;
 
 /** The methods of a contract, as its callers see them. */
 export type ContractCalls<M extends MethodContracts> = {
@@ -70,6 +83,14 @@ export type WorkflowCalls<W extends WorkflowContracts> = {
       readonly "~signals"?: W[K] extends { readonly signals: infer S } ? S : Record<never, never>;
     },
   ) => Arrived<Parsed<W[K]["output"]>>;
+};
+
+/** The workflows of a contract, for `@Workflow`. Callers do not depend on the method's type, so it may return any output that fits. */
+export type WorkflowEntries<W extends WorkflowContracts> = {
+  readonly [K in keyof W]: {
+    readonly [Option in keyof W[K]]: Option extends "output" ? StandardSchemaV1<Wire<W[K][Option]>, unknown>
+      : W[K][Option];
+  };
 };
 
 /** The workflows that an implementation must have. `@Workflow` checks the rest of their types. */

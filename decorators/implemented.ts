@@ -44,7 +44,13 @@ export function checkImplementation(
     }
   }
   for (const member of own.interceptors.keys()) {
-    if (!listed.has(member)) problems.add(`member "${member}" has @Intercept, but ${of} has no such method`);
+    if (own.workflows.has(member)) {
+      problems.add(
+        `member "${member}" has @Intercept, but is a workflow: write the option interceptors of @Workflow`,
+      );
+    } else if (!listed.has(member)) {
+      problems.add(`member "${member}" has @Intercept, but ${of} has no such method`);
+    }
   }
   for (const member of own.workflows.keys()) {
     if (listed.has(member)) {

@@ -11,7 +11,9 @@ export type {
   ContractHandlers,
   MethodContract,
   MethodContracts,
+  WorkflowCalls,
   WorkflowContracts,
+  WorkflowEntries,
   WorkflowHandlers,
 } from "./contract_types.ts";
 export type { InterceptDecorator } from "./intercept.ts";
@@ -98,7 +100,7 @@ export type { RecordChange } from "../runtime/model/record/record_set.ts";
 export type { RecordReader, RecordSource } from "../runtime/model/record/record_watch.ts";
 export type { RecordEvent } from "../runtime/model/record/validate_records.ts";
 export type { AnyResource } from "../runtime/model/resource.ts";
-export type { Arrived } from "../runtime/model/schema/arrived.ts";
+export type { Arrived, ArrivedParts } from "../runtime/model/schema/arrived.ts";
 export type { BucketDescription, DeclaredBucket } from "../runtime/model/schema/declared_buckets.ts";
 export type { EndpointDescription, ErrorDescription } from "../runtime/model/schema/description.ts";
 export type { Returned, Sendable, SentAs, Settled } from "../runtime/model/schema/input.ts";

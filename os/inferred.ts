@@ -4,7 +4,6 @@
  * @module
  */
 
-export type { WorkflowCalls } from "../decorators/contract_types.ts";
 export type { ClientRequest } from "./auth/accounts.ts";
 export type { Rule } from "./auth/rules.ts";
 export type { AuditEntry, ConfigChange, ConfigStore, StoredConfig } from "./config/store.ts";

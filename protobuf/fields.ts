@@ -68,8 +68,11 @@ const OWN_JSON_FORMS: ReadonlyMap<string, (object: Fields) => boolean> = new Map
 ]);
 
 function isValueMessage(value: unknown): boolean {
-  return hasFields(value) && hasFields(value.kind) && /^(null|number|string|bool|struct|list)Value$/
-    .test(String(value.kind.case));
+  if (!hasFields(value) || !hasFields(value.kind)) return false;
+  if (/^(null|number|string|bool|struct|list)Value$/.test(String(value.kind.case))) return true;
+  // A `Value` that is not set. JSON has left `{}` for `{ case: undefined }`.
+  return Object.values(value.kind).every((part) => part === undefined) &&
+    Object.keys(value).every((key) => key === "kind" || key === "$typeName");
 }
 
 /** Whether the JSON form of a type is not an object with its fields. */

@@ -363,6 +363,22 @@ test("the schema names each wrong field, and accepts what the encoder accepts", 
   assert.equal(check(ItemSchema, { price: { case: undefined }, euros: 2 }).value.price.value, 2);
 });
 
+test("if settings have both names of a field, that of the generated type wins", async () => {
+  await using mesh = await connect({ registry: "memory", log: SILENT, settings: { kv: "memory:" } });
+  await mesh.use(configStore).update("both", { oneString: "live", one_string: "stale" }, { author: "ada" });
+  const settings = config("both", message(FieldsSchema));
+  assert.equal((await mesh.use(settings).get()).oneString, "live");
+});
+
+test("rows may leave out a unique 64-bit field, and no two may have the same value in it", async () => {
+  await using mesh = await connect({ registry: "memory", log: SILENT, settings: { kv: "memory:" } });
+  const rows = mesh.use(table("unique_items", message(ItemSchema), { unique: ["id"] }));
+  await rows.set("a", { name: "a" });
+  await rows.set("b", { name: "b" });
+  await rows.set("c", { id: 2n ** 60n });
+  await assert.rejects(rows.set("d", { id: 2n ** 60n }), { status: "already_exists" });
+});
+
 describe("a bucket", () => {
   async function open(schema) {
     const mesh = stack.use(await connect({ registry: "memory", log: SILENT, settings: { kv: "memory:" } }));
@@ -420,6 +436,12 @@ describe("a bucket", () => {
     }
     await put("[]");
     await assert.rejects(bucket.get("1"), { status: "internal" });
+  });
+
+  test("opens a Value that is not set", async () => {
+    const { bucket, put } = await open(message(StructSchema));
+    await put('{"fields":{"a":{"kind":{}}}}');
+    assert.deepEqual(await bucket.get("1"), create(StructSchema, { fields: { a: {} } }));
   });
 
   test("keeps the fields of a newer type, and the defaults of proto2", async () => {

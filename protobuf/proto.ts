@@ -12,7 +12,9 @@ import { contractOf } from "../decorators/contract_of.ts";
 import type {
   ContextOf,
   Declares,
+  WorkflowCalls,
   WorkflowContracts,
+  WorkflowEntries,
   WorkflowHandlers,
 } from "../decorators/contract_types.ts";
 import { CALL_OPTIONS, endpointOf } from "../decorators/endpoint.ts";
@@ -57,6 +59,9 @@ type KnownNames<O, M> = {
     : Misfit<"the service has no such method">;
 };
 
+/** Lets only options pass that have declared errors or workflows. */
+type DeclaresMore<O> = [keyof ProtoErrors<O>] extends [never] ? { readonly workflows: object } : unknown;
+
 /** The methods of a service, as its clients see them: they send plain objects and receive complete messages. */
 export type ProtoCalls<M extends GenServiceMethods, E = Record<never, never>> = {
   readonly [K in keyof M]: (
@@ -87,11 +92,13 @@ export interface ProtoService<M extends GenServiceMethods, E = Record<never, nev
   readonly "~implementation"?: ProtoHandlers<M, E>;
 }
 
-/** What {@link proto} returns: a service with the declared errors `E` and the workflows `W`. */
+/** What {@link proto} returns for a service with the declared errors `E` and the workflows `W`. */
 export interface ProtoContract<M extends GenServiceMethods, E, W extends WorkflowContracts>
   extends ProtoService<M, E> {
   /** The workflows as they were written. Each is the options of a `@Workflow`. */
-  readonly workflows: W;
+  readonly workflows: WorkflowEntries<W>;
+  /** Type of the workflows for their callers, for the compiler only. Never has a value. */
+  readonly "~workflows"?: WorkflowCalls<W>;
   /** Type of the implementation, for the compiler only. Never has a value. */
   readonly "~implementation"?: ProtoHandlers<M, E> & WorkflowHandlers<W>;
 }
@@ -100,8 +107,7 @@ export interface ProtoContract<M extends GenServiceMethods, E, W extends Workflo
 export type ProtoMethodOptions = Pick<MethodOptions, typeof CALL_OPTIONS[number] | "interceptors">;
 
 /** Options of {@link proto}. */
-export interface ProtoOptions<M = GenServiceMethods, O = unknown, W = WorkflowContracts>
-  extends MessageOptions {
+export interface ProtoOptions<M = GenServiceMethods> extends MessageOptions {
   /**
    * Name in the registry. The paths of gRPC and Connect do not change.
    *
@@ -109,7 +115,13 @@ export interface ProtoOptions<M = GenServiceMethods, O = unknown, W = WorkflowCo
    */
   readonly name?: string;
   /** Options of single methods, by member: `{ getItem: { idempotent: true } }`. @default {none} */
-  readonly methods?: O & { readonly [K in keyof M]?: ProtoMethodOptions } & NoInfer<KnownNames<O, M>>;
+  readonly methods?: { readonly [K in keyof M]?: ProtoMethodOptions };
+}
+
+/** Options of {@link proto} with the options `O` of its methods and the workflows `W`. */
+export interface ProtoContractOptions<M, O, W> extends Omit<ProtoOptions<M>, "methods"> {
+  /** Options of single methods, by member: `{ getItem: { errors } }`. @default {none} */
+  readonly methods?: O & ProtoOptions<M>["methods"] & NoInfer<KnownNames<O, M>>;
   /** The workflows that callers can start, as in `contract`. They are not a part of the `.proto` file. @default {none} */
   readonly workflows?: W;
 }
@@ -124,6 +136,22 @@ const KINDS: Readonly<Record<DescMethod["methodKind"], Kind>> = {
 };
 
 /**
+ * Creates the contract of a service that protobuf-es generated, with declared errors or workflows.
+ *
+ * @example
+ * ```ts
+ * const ShopService = proto(Shop, { methods: { getItem: { errors } }, workflows: { restock: { input: z.string() } } });
+ * ```
+ */
+export function proto<
+  M extends GenServiceMethods,
+  const O = unknown,
+  const W extends WorkflowContracts = Record<never, never>,
+>(
+  service: GenService<M>,
+  options: ProtoContractOptions<NoInfer<M>, O, W> & NoInfer<DeclaresMore<O>>,
+): ProtoContract<M, ProtoErrors<O>, NoInfer<W>>;
+/**
  * Creates the definition of a service that protobuf-es generated. Its clients send protobuf. It also accepts the JSON
  * form of its messages, as JSON or in any other codec.
  *
@@ -137,17 +165,13 @@ const KINDS: Readonly<Record<DescMethod["methodKind"], Kind>> = {
  * const item = await mesh.client(ShopService).getItem({ id: 5n });
  * ```
  */
-export function proto<
-  M extends GenServiceMethods,
-  const O = unknown,
-  const W extends WorkflowContracts = Record<never, never>,
->(
+export function proto<M extends GenServiceMethods>(
   service: GenService<M>,
-  options?: ProtoOptions<NoInfer<M>, O, W>,
-): ProtoContract<M, ProtoErrors<O>, NoInfer<W>>;
+  options?: ProtoOptions<NoInfer<M>>,
+): ProtoService<M>;
 export function proto(
   service: Omit<DescService, "method">,
-  options: ProtoOptions<GenServiceMethods, Record<string, ProtoMethodOptions>> = {},
+  options: ProtoOptions & { readonly workflows?: WorkflowContracts } = {},
 ): ServiceDefinition {
   if (service?.kind !== "service") {
     throw new TypeError(

@@ -60,10 +60,12 @@ export function read(value: unknown, { texts, shape, chosen, isMessage, path = "
     });
   if (Array.isArray(value)) return value.map((item, at) => inner(at, item, shape?.item(at)));
   if (isPlainObject(value)) {
+    // If a layer has both names of a field, that of the generated type wins.
+    const entries = Object.entries(value).filter(([key]) =>
+      nameOf(key) === key || !Object.hasOwn(value, nameOf(key))
+    );
     return Object.fromEntries(
-      Object.entries(value).map((
-        [key, part],
-      ) => [nameOf(key), inner(key, part, shape?.field(key) ?? shape?.others)]),
+      entries.map(([key, part]) => [nameOf(key), inner(key, part, shape?.field(key) ?? shape?.others)]),
     );
   }
   // A schema that converts to text refuses nothing, and would turn 1.10 into "1.1".

@@ -8,6 +8,7 @@
 import { isSchema, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
+import { isMessage } from "../kv/message_values.ts";
 import { fold, isContainer, type StoredValue } from "../kv/stored_value.ts";
 import type { DbCondition, DbValue } from "../store/db.ts";
 import { MAX_INDEXED } from "../store/long_texts.ts";
@@ -69,6 +70,8 @@ export async function comparableRow(
     const value = read[field];
     if ((value === undefined || fitsIndex(value)) && await change(field, value)) continue;
     if (!unique.includes(field) || (value ?? null) === null || !isField(digestFieldOf(field))) continue;
+    // Any number of rows may leave a 64-bit field of a protobuf message out, as earlier releases have stored them.
+    if (isMessage(read) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
     await change(digestFieldOf(field), toHex(sha256(utf8(viewOf(value)))));
   }
   return best;

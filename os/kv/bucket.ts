@@ -152,7 +152,7 @@ export class BucketCore implements Bucket<unknown> {
     options: Omit<WriteOptions, "revision"> = {},
   ): Promise<unknown> {
     warnOfNames(options, { names: ["ttl", "keepTtl", "lease", "publish"], of: "bucket.update" });
-    return await this.#write(options, (write) => this.#update(key, change, write));
+    return await this.#write(options, (write) => this.#update(key, change, { taken: write, given: options }));
   }
 
   /** Starts a write, and takes its options and its event before it waits. */
@@ -169,26 +169,34 @@ export class BucketCore implements Bucket<unknown> {
     }
   }
 
-  async #update(key: string, change: (value: never) => unknown, options: Write): Promise<unknown> {
+  async #update(
+    key: string,
+    change: (value: never) => unknown,
+    { taken, given }: { readonly taken: Write; readonly given: WriteOptions },
+  ): Promise<unknown> {
     const preparing = this.prepareWrite();
     if (preparing !== undefined) await preparing;
-    const event = options.publish?.passed;
+    const event = taken.publish?.passed;
     return await this.#options.store.turns.run(this.#key(key), async (waiting) => {
       const old = await this.entry(key);
-      // `change` may complete the event with what it has read.
+      // `change` may complete the event and choose the lifetime, by what it has read.
       event?.lend();
+      const { ttl, keepTtl } = given;
       const changing = change(old?.value as never);
       if (isPromise(changing)) waiting();
       const value = isPromise(changing) ? await changing : changing;
       event?.takeBack();
+      if (given.ttl !== ttl || given.keepTtl !== keepTtl) {
+        taken = { ...taken, ttl: given.ttl, keepTtl: given.keepTtl } as Write;
+      }
       const revision = old?.revision ?? 0;
       try {
         if (value !== undefined) {
-          const writing = this.#set({ key, value, isUpdate: true }, { ...options, revision });
+          const writing = this.#set({ key, value, isUpdate: true }, { ...taken, revision });
           event?.keep();
           return (await writing).value;
         }
-        if (old !== undefined) await this.#delete(key, { ...options, revision });
+        if (old !== undefined) await this.#delete(key, { ...taken, revision });
         return undefined;
       } catch (error) {
         if (BucketCore.isConflict(error)) return CONFLICT;

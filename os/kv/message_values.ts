@@ -33,8 +33,11 @@ export function jsonFor(schema: StandardSchemaV1, value: unknown): string | Prom
   const convert = typeOf(schema)?.objectForm;
   if (convert !== undefined) {
     const json = exactJson(value);
+    if (json === undefined) return json;
     // Queries then find a message that has come in protobuf's JSON form.
-    return json && exactJson(convert(JSON.parse(json)));
+    const given = JSON.parse(json);
+    const converted = convert(given);
+    return converted === given ? json : exactJson(converted);
   }
   const paths = isJsonValue(value, LIMITS.maxDepth) ? [] : lackingPaths(value, []);
   return paths.length === 0 ? JSON.stringify(value) : jsonWithMessages(schema, value, paths);
@@ -61,6 +64,8 @@ async function jsonWithMessages(
 
 /** As `JSON.stringify`, with the forms for the values that JSON lacks. */
 export function exactJson(value: unknown): string {
+  // A replacer makes `JSON.stringify` several times slower.
+  if (isJsonValue(value, LIMITS.maxDepth)) return JSON.stringify(value);
   return JSON.stringify(value, function (this: Parts, key: string, part: unknown): unknown {
     // `toJSON` of a `Buffer` has already run.
     const original = this[key];

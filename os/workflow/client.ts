@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { WorkflowCalls, WorkflowContracts } from "../../decorators/contract_types.ts";
 import type { Wire } from "../../decorators/types.ts";
+import { typeOf } from "../../runtime/codec/codec.ts";
 import type { CallOptions, ClientOptions } from "../../runtime/model/call.ts";
 import type { Caller, Context, Resource } from "../../runtime/model/context.ts";
 import type { Declared } from "../../runtime/model/declared_errors.ts";
@@ -155,11 +155,11 @@ const clockOfCaller: Resource<Clock> = { name: "clock", open: ({ system }) => sy
  * await workflows(mesh, Orders).fulfil("order-42").start(order);
  * ```
  */
-export function workflows<W>(
+export function workflows<T>(
   caller: Caller,
-  contract: ServiceContract & { readonly workflows: W },
+  contract: ServiceContract & { readonly workflows: object; readonly "~workflows"?: T },
   options?: ClientOptions,
-): FullWorkflows<WorkflowCalls<Extract<W, WorkflowContracts>>>;
+): FullWorkflows<T>;
 /**
  * Returns the workflows of a service. As a client, it needs only an `import type` of the class.
  *
@@ -213,7 +213,12 @@ export function workflows<T>(
         await retryAsOperator(caller, { service: name, workflow, id, account }, options);
       },
       status: (options) => call("status", {}, options),
-      result: (options = {}) => outputOf(caller, options, (limited) => call("result", {}, limited)),
+      result: async (options = {}) => {
+        const output = await outputOf(caller, options, (limited) => call("result", {}, limited));
+        // JSON has changed the bytes and the bigints of a protobuf message.
+        const declared = definition?.isContract ? definition.workflows?.[workflow]?.output : undefined;
+        return typeOf(declared)?.restore?.(output) ?? output;
+      },
     };
   };
   return new Proxy({} as FullWorkflows<T>, {

@@ -68,6 +68,9 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     this.#plan = plan;
     this.#life = new CallLifetime(this, plan);
     this.#passed = new PassedInput(plan);
+    const { aroundCall, aroundAttempt } = plan.client;
+    // An interceptor may spread the invocation, which copies only its own properties.
+    if ((aroundCall ?? aroundAttempt) !== undefined) Object.defineProperty(this, "input", OWN_INPUT);
   }
 
   /** For interceptors. The client itself uses `passed`. */
@@ -377,7 +380,6 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
 
   /** The attempts have succeeded. The call's interceptors get the output first. */
   #resolve(output: unknown): void {
-    this.#passed.forget();
     const outcome = this.#outcome;
     this.#outcome = undefined;
     if (outcome === undefined) this.#deliver(output);
@@ -394,6 +396,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
 
   /** The call has succeeded. The caller gets the output. */
   #deliver(output: unknown): void {
+    this.#passed.forget();
     const { client, pending } = this.#plan;
     const { answers, answered, header, trailer = Metadata.EMPTY } = this.#current ?? {};
     if (answers === undefined || !isStream(output)) {
@@ -491,3 +494,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     return this.#plan.client.system.clock.now();
   }
 }
+
+const OWN_INPUT: PropertyDescriptor = {
+  .../* @__PURE__ */ Object.getOwnPropertyDescriptor(ClientCall.prototype, "input"),
+  enumerable: true,
+};

@@ -94,6 +94,8 @@ export interface Assembler {
   ): Promise<Components>;
   /** Returns the definition of a class or instance, and the object that serves it. */
   scan(target: object): { readonly definition: ServiceDefinition; readonly implementation: object };
+  /** Throws if guards of an implementation's class would be lost, because it is served with a definition. */
+  checkUnusedDecorators?(definition: ServiceDefinition, implementation: object): void;
 }
 
 /** Returns the system that a mesh or a service runs on: the given one, as its sandbox changes it. */

@@ -8,6 +8,7 @@
 import { isPromise, isStream } from "../util/async.ts";
 import { hasAt } from "../util/bytes.ts";
 import { type Handler, intercept, type Interceptor, type Invocation } from "./interceptor.ts";
+import { LIMITS } from "./policy.ts";
 
 /** A value that a caller has passed. `E` is its encoded form. */
 export abstract class PassedValue<E extends { readonly body: Uint8Array } = { readonly body: Uint8Array }> {
@@ -54,9 +55,12 @@ export abstract class PassedValue<E extends { readonly body: Uint8Array } = { re
     return this.value;
   }
 
-  /** Returns the value to code of the user that may change it on purpose. It is taken again at {@link takeBack}. */
+  /**
+   * Returns the value to code of the user that may change it on purpose. It is taken again at {@link takeBack}. A copy would
+   * lack the methods and getters that such code may use, so a value that has any is never replaced.
+   */
   lend(): unknown {
-    const value = this.current();
+    const value = this.kept === undefined || this.#isLent || isData(this.value) ? this.current() : this.value;
     this.#isLent = this.#wasLent = true;
     return value;
   }
@@ -129,6 +133,23 @@ export function interceptPassed(
     [before(first), ...interceptors.flatMap((one, at) => [one, before(first + at + 1)])],
     handler,
   );
+}
+
+/** Whether a value has nothing that a codec leaves out: no instance of the user's classes, no `toJSON` and no getter. */
+function isData(value: unknown, depth = 0): boolean {
+  if (typeof value !== "object" || value === null) return true;
+  const prototype = Object.getPrototypeOf(value);
+  if (prototype === Date.prototype || prototype === Uint8Array.prototype) return true;
+  if (depth > LIMITS.maxDepth) return false;
+  if (prototype === Map.prototype || prototype === Set.prototype) {
+    return isData([...value as Set<unknown>], depth + 1);
+  }
+  if (prototype === Array.prototype) return (value as unknown[]).every((item) => isData(item, depth + 1));
+  return prototype === Object.prototype && Reflect.ownKeys(value).every((key) => {
+    const { enumerable, get, value: part } = Object.getOwnPropertyDescriptor(value, key)!;
+    return typeof key === "string" && key !== "toJSON" && enumerable && get === undefined &&
+      isData(part, depth + 1);
+  });
 }
 
 /** Copies options that are read after a wait. An instance of a class stays as it is, as a copy would lack its getters. */

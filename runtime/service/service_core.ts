@@ -87,6 +87,9 @@ export class ServiceCore implements Service {
   handle(target: object, implementation?: object): this {
     this.#mustBeIdle("handle");
     const handled = handledOf(target, { implementation, scan: this.#assembler.scan });
+    if (implementation !== undefined) {
+      this.#assembler.checkUnusedDecorators?.(handled.definition, implementation);
+    }
     checkMergeable(handled.definition, this.#handled.map(({ definition }) => definition));
     this.#handled.push(withShortcuts(handled, { edge: false, web: this.#options.web !== undefined }));
     return this;

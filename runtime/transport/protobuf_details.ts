@@ -72,6 +72,10 @@ function string(number: number, value: unknown): Uint8Array {
   return nested(number, utf8(value));
 }
 
+function integer(number: number, value: unknown): Uint8Array {
+  return varintField(number << 3, Number(value));
+}
+
 /** Takes the JSON form, such as `1.5s`, or a generated message. */
 function duration(number: number, value: unknown): Uint8Array {
   const parts = typeof value === "string" ? /^(\d+)(?:\.(\d{1,9}))?s$/.exec(value) : null;
@@ -100,8 +104,10 @@ function message(fields: Fields): FieldWriter {
 type Fields = Readonly<Record<string, FieldWriter>>;
 
 function writeMessage(fields: Fields, value: unknown): Uint8Array {
-  const given = entriesOf(value).filter(([key, inner]) => key !== "$typeName" && inner !== undefined);
-  return concat(given.map(([key, inner]) => {
+  const given = entriesOf(value).filter(([key, inner]) => key !== "$typeName" && (inner ?? null) !== null);
+  return concat(given.map(([name, inner]) => {
+    // The JSON form also allows the name from the .proto file.
+    const key = name.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase());
     if (!Object.hasOwn(fields, key)) throw new TypeError(`The message has no field ${key}`);
     return fields[key]!(Object.keys(fields).indexOf(key) + 1, inner);
   }));
@@ -129,7 +135,18 @@ function standardFields(type: string): Fields | undefined {
     case "google.rpc.DebugInfo":
       return { stackEntries: list(string), detail: string };
     case "google.rpc.QuotaFailure":
-      return { violations: list(message({ subject: string, description })) };
+      return {
+        violations: list(message({
+          subject: string,
+          description,
+          apiService: string,
+          quotaMetric: string,
+          quotaId: string,
+          quotaDimensions: map(string),
+          quotaValue: integer,
+          futureQuotaValue: integer,
+        })),
+      };
     case "google.rpc.PreconditionFailure":
       return { violations: list(message({ type: string, subject: string, description })) };
     case "google.rpc.BadRequest": {

@@ -1,6 +1,7 @@
 /** Contracts from schemas and from `.proto` files, with their classes and their callers. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { create } from "@bufbuild/protobuf";
 import { z } from "zod";
 import {
   connect,
@@ -59,7 +60,7 @@ class Handlers {
   }
   async onboard({ id }, flow) {
     if (!(await flow.wait("consent", "agreed")).data) throw flow.error("Unknown", { id });
-    return ADA;
+    return { ...ADA, passwordHash: "secret" };
   }
 }
 
@@ -256,6 +257,7 @@ describe("a contract", () => {
 
     @Service(Users)
     class Different extends Handlers {
+      @Intercept((next) => next)
       @Workflow({ ...ONBOARD, output: Id })
       override async onboard() {}
       @Workflow({})
@@ -266,6 +268,7 @@ describe("a contract", () => {
     }
     assert.throws(() => definitionOf(Different), ({ message }) => {
       assert.match(message, /"onboard": the option output is not that of the contract/);
+      assert.match(message, /"onboard" has @Intercept, but is a workflow/);
       assert.match(message, /"rename" has @Workflow, but is a method in the definition/);
       assert.match(message, /"get" returns a stream: write kind/);
       assert.match(message, /"remove" has @Intercept, but the definition of acme.users has no such method/);
@@ -318,6 +321,22 @@ describe("@Intercept", () => {
     }
     await using service = await started(Derived);
     assert.deepEqual(await service.client(Door).open(), ["service", "a", "b", "c", "derived"]);
+  });
+
+  test("is not lost if an instance is served with a definition", async () => {
+    const lost = /handle\(definition, instance\): the decorators of \w+ and their guards would be ignored/;
+    @Service(Door, { interceptors: [noting("service")] })
+    class Whole {}
+    class Cart {
+      @Intercept(noting("a"))
+      getItem() {}
+    }
+    assert.throws(() => createService().handle(Door, new Base()), lost);
+    assert.throws(() => createService().handle(Door, new Whole()), lost);
+    assert.throws(() => createService().handle(proto(CartService), new Cart()), lost);
+    await using service = createService({ ...inMemory({ isolated: true }), log: SILENT });
+    await service.handle(definitionOf(Base), new Base()).start();
+    assert.deepEqual(await service.client(Door).open(), ["service", "a", "b", "c"]);
   });
 
   test("never leaves a method unguarded without an error", async () => {
@@ -405,6 +424,23 @@ describe("a .proto file as a contract", () => {
     const unlisted = workflows(service, Cart.name).unlisted("1");
     await unlisted.start();
     assert.equal(await unlisted.result(), 1);
+  });
+
+  test("gives the caller of a workflow a whole message, also as JSON", async () => {
+    const item = create(ItemSchema, { id: 5n, image: Uint8Array.of(0) });
+    const Stock = proto(CartService, { workflows: { find: { output: message(ItemSchema) } } });
+    @Service(Stock)
+    class Stocks {
+      getItem() {}
+      @Workflow(Stock.workflows.find)
+      find() {
+        return item;
+      }
+    }
+    await using service = await started(Stocks);
+    const run = workflows(service, Stock, { contentType: "application/json" }).find("1");
+    await run.start();
+    assert.deepEqual(await run.result(), item);
   });
 
   test("has guards in its class", async () => {

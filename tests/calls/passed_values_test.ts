@@ -423,6 +423,41 @@ describe("an interceptor", () => {
     await assert.rejects(parts.mesh.publish("passed", () => {}), /Cannot encode the event/);
   });
 
+  test("never gets a copy that lacks the methods or getters of the input", async () => {
+    const seen = [];
+    const looks = (next) => (invocation) => (seen.push(invocation.input), next(invocation));
+    await using parts = await world({ callInterceptors: [waits, looks] });
+    let reads = 0;
+    class Command {
+      n = 0;
+    }
+    const command = new Command();
+    const inputs = [
+      { toJSON: () => reads++ },
+      { inner: [Object.defineProperty({}, "n", { enumerable: true, get: () => reads++ })] },
+      { byName: new Map([["a", command]]) },
+    ];
+    const calls = inputs.map((input) => parts.mesh.call("taker", "Taker.Take", input));
+    command.n++;
+    await Promise.allSettled(calls);
+    assert.deepEqual(seen.map((input, at) => input === inputs[at]), [true, true, true]);
+  });
+
+  test("has the value as it was passed also after a success, and in a spread of its invocation", async () => {
+    const seen = [];
+    const audits = (next) => async (invocation) => {
+      const output = await next(invocation);
+      seen.push({ ...invocation }.input);
+      return output;
+    };
+    await using parts = await world({ callInterceptors: [audits] });
+    const input = { n: 1 };
+    const call = parts.mesh.call("taker", "Taker.Take", input);
+    input.n = 2;
+    await call;
+    assert.deepEqual(seen, [{ n: 1 }]);
+  });
+
   test("of events can pass a copy of the invocation on", async () => {
     const copies = (next) => async (invocation) => await next({ ...invocation, input: { n: await 2 } });
     await using parts = await world({ callInterceptors: [copies, waits] });
@@ -438,4 +473,11 @@ test("the function of an update can complete the event of that update", async ()
     publish: event(checked, value),
   });
   await expectAll(parts.got, [other("5")]);
+});
+
+test("the function of an update can choose the lifetime of its value", async () => {
+  await using parts = await world();
+  const options = { ttl: undefined };
+  const updating = parts.mesh.use(items).update("a", () => (options.ttl = -1, other("1")), options);
+  await assert.rejects(updating, /ttl/);
 });

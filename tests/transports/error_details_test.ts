@@ -73,10 +73,18 @@ for (const [protocol, transport] of Object.entries(TRANSPORTS)) {
   test(`${protocol}: the details of google.rpc need no generated code`, async () => {
     const { details } = await errorWith(
       { type: "google.rpc.RetryInfo", value: { retryDelay: "1.5s" } },
+      { type: "google.rpc.RetryInfo", value: { retry_delay: "1.5s" } },
       { type: "google.rpc.RetryInfo", value: { retryDelay: { seconds: 1n, nanos: 500_000_000 } } },
     );
     // Field 1 has a Duration with the varints 1 and 500,000,000.
-    assert.deepEqual(details.map(({ value }) => toHex(value)), Array(2).fill("0a0808011080cab5ee01"));
+    assert.deepEqual(details.map(({ value }) => toHex(value)), Array(3).fill("0a0808011080cab5ee01"));
+  });
+
+  test(`${protocol}: a standard detail may have null, and the fields of a quota`, async () => {
+    const violations = [{ subject: null, quotaId: "q", quotaValue: "5" }];
+    const { details } = await errorWith({ type: "google.rpc.QuotaFailure", value: { violations } });
+    // Field 1 has a violation with the text in field 5, and the varint in field 7.
+    assert.equal(toHex(details[0].value), "0a052a01713805");
   });
 
   test(`${protocol}: what does not fit the protobuf type that it names arrives whole in a Struct`, async () => {

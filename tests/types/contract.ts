@@ -4,15 +4,22 @@
  * @module
  */
 
+import type { GenService, GenServiceMethods } from "@bufbuild/protobuf/codegenv2";
 import { z } from "zod";
-import { contract } from "../../decorators/contract.ts";
+import { type Calls, contract } from "../../decorators/contract.ts";
 import { Intercept } from "../../decorators/intercept.ts";
 import { Service } from "../../decorators/service.ts";
 import { workflows } from "../../os/workflow/client.ts";
 import type { Flow } from "../../os/workflow/flow.ts";
 import { Workflow } from "../../os/workflow/workflow.ts";
-import { proto } from "../../protobuf/proto.ts";
-import type { StreamCall, UnaryCall } from "../../runtime/model/call.ts";
+import { message } from "../../protobuf/message.ts";
+import {
+  proto,
+  type ProtoMethodOptions,
+  type ProtoOptions,
+  type ProtoService,
+} from "../../protobuf/proto.ts";
+import type { Client, StreamCall, UnaryCall } from "../../runtime/model/call.ts";
 import type { Context } from "../../runtime/model/context.ts";
 import { safe, type Throws } from "../../runtime/model/declared_errors.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
@@ -20,7 +27,7 @@ import type { Input } from "../../runtime/model/schema/input.ts";
 import type { Service as Served } from "../../runtime/service/service.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
 import { createQueries } from "../../toolkit/browser/queries.ts";
-import { CartService, type GetItemRequest } from "../fixtures/proto/shop_pb.ts";
+import { CartService, type GetItemRequest, ItemSchema } from "../fixtures/proto/shop_pb.ts";
 import { type Equal, is } from "./equal.ts";
 
 declare const mesh: Served;
@@ -90,7 +97,7 @@ export class UserService {
   }
   @Workflow({ ...Users.workflows.onboard, limit: { by: ({ limit }) => limit.toFixed(), runs: 1 } })
   onboard(_: Input<typeof Page>, _flow: Flow<typeof signals> & Throws<typeof others>) {
-    return Promise.resolve({ id: "1", note: null });
+    return Promise.resolve(row);
   }
 }
 
@@ -128,9 +135,34 @@ export async function callers(): Promise<void> {
   is<Equal<Awaited<ReturnType<typeof page.get>>, Row>>();
   for await (const { note } of page.watch({ id: "1" })) is<Equal<typeof note, string | null>>();
   createQueries("users", page).list.queryOptions({});
+  is<Equal<typeof users, Client<Calls<typeof Users>>>>();
+  is<Equal<typeof page, ReturnType<typeof createClient<Calls<typeof Users>>>>>();
+  // @ts-expect-error: a page would get the JSON form
+  createClient(contract("items", { get: { output: message(ItemSchema) } }), { url: "/" });
+  const nested = z.custom<{ toJSON(): { price: Decimal } }>();
+  const converted = await mesh.client(contract("nested", { get: { output: nested } })).get();
+  is<Equal<typeof converted, { price: string }>>();
   // Those who import the class go on as before.
   await mesh.client<UserService>("users").list({});
 }
+
+const Jobs = contract("jobs", {}, {
+  workflows: { size: { output: z.string().transform((text) => text.length) } },
+});
+
+@Service(Jobs)
+export class JobService {
+  @Workflow(Jobs.workflows.size)
+  size(_: void, _flow: Flow) {
+    return "abcd";
+  }
+  // @ts-expect-error: another output
+  @Workflow(Jobs.workflows.size)
+  wrong(_: void, _flow: Flow) {
+    return 4;
+  }
+}
+export const size: Promise<number> = workflows(mesh, Jobs).size("1").result();
 
 const One = contract("one", { get: { input: Id, output: Id }, ping: {} });
 const fitting = { get: (input: { id: string }) => input, ping() {} };
@@ -202,4 +234,18 @@ export async function protoCallers(): Promise<void> {
   proto(CartService, { methods: { getItem: {}, getItems: {} } });
   // @ts-expect-error: the file has the schemas
   proto(CartService, { methods: { getItem: { timeout: 1, input: Id } } });
+}
+
+/** Without errors and workflows, `proto` takes any options that fit, and returns a plain `ProtoService`. */
+export function wrappers<M extends GenServiceMethods>(
+  service: GenService<M>,
+  options: ProtoOptions<M>,
+  methods: Record<string, ProtoMethodOptions>,
+): ProtoService<M> {
+  const plain: ProtoOptions = { name: "cart" };
+  mesh.handle(proto(CartService, plain), { getItem: () => ({}) });
+  let cart = proto(CartService, { methods: { getItem: options.name ? { timeout: 1 } : undefined } });
+  cart = proto(CartService, { methods });
+  is<Equal<typeof cart, ProtoService<typeof CartService extends GenService<infer Own> ? Own : never>>>();
+  return proto(service, { ...options, name: "other" });
 }

@@ -28,9 +28,18 @@ const NO_METADATA = /^(?:(?:x-)?(?:micro|muon)-|content-|connect-|accept$|user-a
 const PLAIN = /^(?! |=\?)[ -~]*(?<! )$/;
 
 /**
+ * Creates a client from the contract of a service.
+ *
+ * @example
+ * ```ts
+ * const user = await createClient(Users, { url: "/api" }).get({ id: "7" });
+ * ```
+ */
+export function createClient<T>(contract: NamedContract<T>, options: ClientOptions): Client<T>;
+/**
  * Creates a client of a service. It sends nothing until a method is called.
  *
- * @param named Name of the service, or its contract.
+ * @param service Name of the service.
  * @throws {TypeError} If the name or the URL is missing, or an option is unknown.
  *
  * @example
@@ -41,6 +50,7 @@ const PLAIN = /^(?! |=\?)[ -~]*(?<! )$/;
  * const order = await orders.get({ id: 42n });
  * ```
  */
+export function createClient<T>(service: string, options: ClientOptions): Client<T>;
 export function createClient<T>(named: string | NamedContract<T>, options: ClientOptions): Client<T> {
   const service = typeof named === "string" ? named : named?.methods && named.name;
   if (typeof service !== "string" || !options?.url) {

@@ -55,9 +55,15 @@ export interface NamedContract<T> {
   /** Name of the service. */
   readonly name: string;
   /** Its methods as they were written. */
-  readonly methods: object;
+  readonly methods: Readonly<Record<string, object & { readonly output?: NoMessage | undefined }>>;
   /** Type of its calls, for the compiler only. Never has a value. */
   readonly "~type"?: T;
+}
+
+/** Any schema but that of a protobuf message. */
+interface NoMessage {
+  readonly "~standard": unknown;
+  readonly "~codec"?: "a page would get the JSON form of this message, and not its generated type";
 }
 
 /** The items of a call, which can be read once. Leaving the loop cancels the call. */

@@ -1,0 +1,35 @@
+/**
+ * `handle(definition, instance)` serves only what the definition has, and none of the decorators of the instance's class.
+ *
+ * @module
+ */
+
+import type { ServiceDefinition } from "../runtime/model/definition.ts";
+import { ownNotes } from "./bag.ts";
+import { lineage, nameOf } from "./reflect.ts";
+
+/**
+ * Checks that no guard of a class is lost if its instance is served with a definition.
+ *
+ * @throws {TypeError} If the class has decorators and the definition comes from `contract`, or if the definition lacks an
+ * interceptor of `@Intercept`.
+ */
+export function checkUnusedDecorators(definition: ServiceDefinition, implementation: object): void {
+  const cls = Object.getPrototypeOf(implementation ?? {})?.constructor;
+  const all = lineage(cls).flatMap((owner) => ownNotes(owner) ?? []);
+  // As in a scan, the decorators of the most derived class count.
+  const members = new Map(all.flatMap((notes) => [...notes.members]));
+  const losesInterceptor = definition.endpoints.some(({ member, interceptors }) =>
+    members.get(member)?.some((note) =>
+      note.as === "intercept" && !note.interceptors.every((one) => interceptors?.includes(one))
+    )
+  );
+  const isFromSchemas = definition.isContract === true && definition.type === undefined;
+  if (!losesInterceptor && !(isFromSchemas && all.length > 0)) return;
+  throw new TypeError(
+    `Cannot serve "${definition.name}" with handle(definition, instance): the decorators of ${
+      nameOf(cls)
+    } and ` +
+      "their guards would be ignored. Write @Service(definition) above the class, and pass only the instance",
+  );
+}
