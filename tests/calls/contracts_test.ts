@@ -148,7 +148,11 @@ describe("a contract", () => {
       const [{ nodes: _, ...record }] = await service.registry.getService("acme.users");
       const user = await service.client("acme.users").get({ id: "7" });
       const viaDefinition = await service.client(definitionOf(Decorated)).get({ id: "7" });
-      const { node: _node, ...description } = await service.call("acme.users", "Debug.Describe");
+      // The buckets are those of the whole process.
+      const { node: _node, buckets: _buckets, ...description } = await service.call(
+        "acme.users",
+        "Debug.Describe",
+      );
       return { record, user, viaDefinition, description };
     };
     assert.deepEqual(await seenOf(UserService), await seenOf(Decorated));

@@ -146,6 +146,9 @@ export async function callers(): Promise<void> {
   await mesh.client<UserService>("users").list({});
 }
 
+export const prefixed: typeof createClient = <T>(name: string, options: Parameters<typeof createClient>[1]) =>
+  createClient<T>(`acme.${name}`, options);
+
 const Jobs = contract("jobs", {}, {
   workflows: { size: { output: z.string().transform((text) => text.length) } },
 });

@@ -35,7 +35,11 @@ const PLAIN = /^(?! |=\?)[ -~]*(?<! )$/;
  * const user = await createClient(Users, { url: "/api" }).get({ id: "7" });
  * ```
  */
-export function createClient<T>(contract: NamedContract<T>, options: ClientOptions): Client<T>;
+// With the whole contract as the type parameter, a function that takes only names still fits `typeof createClient`.
+export function createClient<C>(
+  contract: C & NamedContract<unknown>,
+  options: ClientOptions,
+): Client<C extends { readonly "~type"?: infer T } ? T : never>;
 /**
  * Creates a client of a service. It sends nothing until a method is called.
  *
