@@ -5,7 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../runtime/model/definition.ts";
-import { ownNotes } from "./bag.ts";
+import { type Notes, ownNotes } from "./bag.ts";
 import { lineage, nameOf } from "./reflect.ts";
 
 /**
@@ -16,7 +16,7 @@ import { lineage, nameOf } from "./reflect.ts";
  */
 export function checkUnusedDecorators(definition: ServiceDefinition, implementation: object): void {
   const cls = Object.getPrototypeOf(implementation ?? {})?.constructor;
-  const all = lineage(cls).flatMap((owner) => ownNotes(owner) ?? []);
+  const all = lineage(cls).flatMap((owner): Notes | Notes[] => ownNotes(owner) ?? []);
   // As in a scan, the decorators of the most derived class count.
   const members = new Map(all.flatMap((notes) => [...notes.members]));
   const losesInterceptor = definition.endpoints.some(({ member, interceptors }) =>

@@ -139,7 +139,8 @@ export function interceptPassed(
 function isData(value: unknown, depth = 0): boolean {
   if (typeof value !== "object" || value === null) return true;
   const prototype = Object.getPrototypeOf(value);
-  if (prototype === Date.prototype || prototype === Uint8Array.prototype) return true;
+  if (prototype === Uint8Array.prototype) return true;
+  if (value instanceof Date) return Object.getPrototypeOf(prototype) === Object.prototype;
   if (depth > LIMITS.maxDepth) return false;
   if (prototype === Map.prototype || prototype === Set.prototype) {
     return isData([...value as Set<unknown>], depth + 1);
