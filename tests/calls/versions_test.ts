@@ -351,7 +351,10 @@ describe("a client that has the definition", () => {
       @Method({ output: z.array(z.string()) })
       async buy(_: void, ctx: Context) {
         const names: string[] = [];
-        for (let i = 0; i < 10; i++) names.push((await ctx.client(definitionOf(Shop)).find()).name);
+        // Nodes are picked at random, and 1.1.0 gets calls only once it has described its schemas.
+        while (names.length < 10 || new Set(names).size < 2) {
+          names.push((await ctx.client(definitionOf(Shop)).find()).name);
+        }
         return names;
       }
     }
