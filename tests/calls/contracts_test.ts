@@ -338,6 +338,14 @@ describe("@Intercept", () => {
     assert.throws(() => createService().handle(Door, new Base()), lost);
     assert.throws(() => createService().handle(Door, new Whole()), lost);
     assert.throws(() => createService().handle(proto(CartService), new Cart()), lost);
+    const [first, second] = [noting("a"), noting("b")];
+    class Twice {
+      @Intercept(first)
+      @Intercept(first, second)
+      getItem() {}
+    }
+    const partly = proto(CartService, { methods: { getItem: { interceptors: [first] } } });
+    assert.throws(() => createService().handle(partly, new Twice()), lost);
     await using service = createService({ ...inMemory({ isolated: true }), log: SILENT });
     await service.handle(definitionOf(Base), new Base()).start();
     assert.deepEqual(await service.client(Door).open(), ["service", "a", "b", "c"]);
