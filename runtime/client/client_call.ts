@@ -331,7 +331,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     const direct = hasOneNode(this.#plan);
     const idempotent = this.#route?.idempotent === true;
     const harmless = mayRetry(error, idempotent) ||
-      (idempotent && attempt?.isGrpc === true && isUnavailableInGrpc(error));
+      (idempotent && attempt?.isGrpc === true && isUnavailableInGrpc(error) &&
+        applies("grpcRetries", this.#plan.parent));
     const keyed = this.#route?.keyed === true && this.metadata.has(IDEMPOTENCY_KEY);
     if (
       // Without a node, a retry does not help, unless an earlier attempt had one: its replacement may still register.

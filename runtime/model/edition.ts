@@ -107,6 +107,13 @@ export const ROWS = {
       "of the process have the edition.",
     write: 'In a liveness probe, write service: "liveness". Otherwise a failing check restarts the process.',
   },
+  grpcRetries: {
+    since: 2027,
+    asks: false,
+    what:
+      "A handler's call of an idempotent method is retried if a proxy or a server without muon responds with UNAVAILABLE over gRPC.",
+    write: "To keep one attempt, write retries: 0 in the options of the call.",
+  },
   grpcSpans: {
     since: 2027,
     asks: false,

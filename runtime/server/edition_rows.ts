@@ -107,7 +107,7 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
   for (const { member, workflow } of jobs) add(`member "${member}"`, rowsOf(workflow));
   for (const resource of new Set([...uses, ...process.uses ?? []])) add("outbox", rowsOf(resource));
   if (process.grpc ?? definition.file !== undefined) {
-    add("gRPC", ["grpcReadiness", "grpcSpans", "inheritedDeadline"]);
+    add("gRPC", ["grpcReadiness", "grpcRetries", "grpcSpans", "inheritedDeadline"]);
   }
   if (endpoints.length > 0) add("edge", process.editionRows);
   return concerns;

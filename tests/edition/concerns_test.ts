@@ -48,7 +48,7 @@ test("the row of the edge concerns only a service with methods", () => {
 });
 
 test("the rows of gRPC concern a service from a .proto file, and a process that asks for gRPC", () => {
-  const rows = ["grpcReadiness: gRPC", "grpcSpans: gRPC", "inheritedDeadline: gRPC"];
+  const rows = ["grpcReadiness: gRPC", "grpcRetries: gRPC", "grpcSpans: gRPC", "inheritedDeadline: gRPC"];
   const ofMessages = "droppedKeys: protobuf messages";
   assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop]), [ofMessages, ...rows]);
   assert.deepEqual(rowsOf("acme.shop.v1", [ProtoShop], { grpc: false }), [ofMessages]);

@@ -51,8 +51,8 @@ const EXPECTED = {
   droppedKeys: { without: "responds with {}", with: "fails with internal" },
 };
 
-/** These rows need a port with gRPC. `runtime/protobuf/health_test.ts` and `open_telemetry_test.ts` test them. */
-const OF_GRPC = ["grpcReadiness", "grpcSpans"];
+/** These rows need a port with gRPC. `health_test.ts`, `grpc_system_test.ts` and `open_telemetry_test.ts` test them. */
+const OF_GRPC = ["grpcReadiness", "grpcRetries", "grpcSpans"];
 
 async function observe(reach, row, column) {
   const name = nameOf(row, column);

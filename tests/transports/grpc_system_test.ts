@@ -5,14 +5,14 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http2";
 import { test } from "node:test";
-import { connect, createService, MuonError, SILENT } from "../../mod.ts";
+import { createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { CartService } from "../fixtures/proto/shop_muon.ts";
 import { Shop } from "../fixtures/proto/shop_pb.ts";
 import { ProtoShop, ShopService } from "../fixtures/proto_shop.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT, policy: { timeout: 60_000 } } as const;
 
-test("another library's UNAVAILABLE is retried only for an idempotent method", async (t) => {
+test("another library's UNAVAILABLE is retried only with the edition, and for an idempotent method", async (t) => {
   let calls = 0;
   let code = Code.Unavailable;
   const getItem = () => {
@@ -22,30 +22,45 @@ test("another library's UNAVAILABLE is retried only for an idempotent method", a
   const server = createServer(connectNodeAdapter({ routes: (to) => to.service(Shop, { getItem }) }));
   t.after(() => void server.close());
   await once(server.listen(0, "127.0.0.1"), "listening");
-  await using mesh = await connect(memory);
   const address = `grpc://127.0.0.1:${server.address().port}`;
-  assert.equal((await mesh.client(ShopService, { address }).getItem({})).id, 1n);
-
   const endpoints = ShopService.endpoints.map((endpoint) => ({ ...endpoint, idempotent: false }));
-  for (
-    const [definition, thrown] of [[{ ...ShopService, endpoints }, code], [ShopService, Code.Internal]]
-  ) {
+  const cases = [
+    [{ edition: 2027 }, ShopService, Code.Unavailable, 3],
+    [{}, ShopService, Code.Unavailable, 1],
+    [{ edition: 2027 }, { ...ShopService, endpoints }, Code.Unavailable, 1],
+    [{ edition: 2027 }, ShopService, Code.Internal, 1],
+  ];
+  for (const [options, definition, thrown, attempts] of cases) {
+    @Service("front", options)
+    class Front {
+      @Method()
+      ask(_, ctx) {
+        return ctx.client(definition, { address }).getItem({}).then(() => true, () => false);
+      }
+    }
+    await using service = createService(memory).handle(Front);
+    await service.start();
     [calls, code] = [0, thrown];
-    await assert.rejects(async () => await mesh.client(definition, { address }).getItem({}));
-    assert.equal(calls, 1);
+    assert.deepEqual([await service.client("front").ask(), calls], [attempts === 3, attempts]);
   }
 });
 
 test("the unavailable of a handler of muon is not retried", async () => {
   let calls = 0;
   const getItem = () => Promise.reject(new MuonError("unavailable", `call ${++calls}`));
-  await using service = createService(memory).handle(CartService, { getItem });
+  @Service("front", { edition: 2027 })
+  class Front {
+    @Method()
+    ask(address, ctx) {
+      return ctx.client(CartService, { address }).getItem({}).catch((error) => error.detail);
+    }
+  }
+  await using service = createService(memory).handle(CartService, { getItem }).handle(Front);
   await service.start();
-  const cart = service.client(CartService, { address: `grpc://${service.address}` });
-  await assert.rejects(async () => await cart.getItem({}), { detail: "call 1" });
+  assert.equal(await service.client("front").ask(`grpc://${service.address}`), "call 1");
 });
 
-test("a call that a .proto service lacks is told to check the address or the file", async () => {
+test("the error for an unknown method of a .proto service says to check the address or the file", async () => {
   await using service = createService(memory).handle(ProtoShop);
   await service.start();
   const options = { address: `grpc://${service.address}` };
