@@ -9,27 +9,15 @@ import type { Context } from "hono";
 import { statusOf } from "../../../runtime/model/status.ts";
 import { hasBody } from "../../../runtime/rest/body.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { TAGGED_JSON } from "../../browser/tagged_json.ts";
-import {
-  looseText,
-  MuonError,
-  pathOf,
-  type ProxyAnswer,
-  readRequestBody,
-  refusal,
-  refuse,
-  responseOf,
-  routeMethod,
-} from "../../serving/rest.ts";
+import { MuonError, pathOf, type ProxyAnswer, refuse, responseOf, routeMethod } from "../../serving/rest.ts";
 import { type ApiArrival, type ApiDoor, type ApiDoorOptions, wantsSocket } from "../api_door.ts";
-import { taggedJson, withRoomForBase64 } from "../browser_calls.ts";
 import { isTagged } from "../by_name.ts";
-import { browserCalls } from "../handlers/exposed_methods.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
-import { asRoute, TYPED_CALL } from "./as_route.ts";
 import { corsOf, ownNotFound, respondWith, runApp } from "./hono.ts";
+import { imitation } from "./imitation.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
+import { type Passage, withBody, withoutBodyHeaders } from "./passage.ts";
 
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
@@ -50,16 +38,6 @@ export interface SiteArrival extends ApiArrival {
 export interface SiteResponse {
   readonly response: Response;
   readonly upgrade?: ProxyAnswer | undefined;
-}
-
-/** The way of one request through the middleware. */
-interface Passage {
-  /** The request that the middleware gets. */
-  readonly shown: Request;
-  /** Returns the request for the door, from the request that the middleware passes on. */
-  forDoor(passed: Request): Request | Promise<Request>;
-  /** A copy of the request, for the case that the middleware reads the body. */
-  readonly spare?: Request | undefined;
 }
 
 /** Runs the Hono application of a site, whose last route is a door. */
@@ -114,26 +92,15 @@ export class Middleware {
   }
 
   #passageOf(sent: Request): Passage | Promise<Passage> {
-    const { backend: { routes }, handlers } = this.#options;
+    const { routes } = this.#options.backend;
     // Some servers leave `/a/../admin` in the URL. Hono would not resolve the dots, and the door would.
     const url = new URL(sent.url);
     const request = url.href === sent.url ? sent : new Request(url, sent);
-    if (url.searchParams.has(TYPED_CALL)) {
-      throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
-    }
     const { method, headers, signal } = request;
     const named = routes.named(url.pathname);
     const match = this.#door.match(routeMethod(method, (name) => headers.get(name)), url.pathname, request);
-    if (named?.route !== undefined && match === undefined && handlers.includes(browserCalls)) {
-      if (isTagged(request)) return this.#typedCall(request, named);
-      // The middleware for CORS may be on the path of the route, too.
-      if (method === "OPTIONS") {
-        return {
-          shown: new Request(url.origin + named.route.path, request),
-          forDoor: () => request,
-        };
-      }
-    }
+    const imitated = imitation(request, { ...this.#options, hasRoute: match !== undefined });
+    if (imitated !== undefined) return imitated;
     if (match !== undefined && wantsSocket(request)) {
       return {
         shown: new Request(url, { method: match.target.route?.method ?? "POST", headers, signal }),
@@ -148,35 +115,6 @@ export class Middleware {
       return passed;
     };
     return { shown: request, forDoor, spare };
-  }
-
-  async #typedCall(request: Request, target: ExposedMethod): Promise<Passage> {
-    const { backend, clock, limits } = this.#options;
-    const { signal } = request;
-    const { origin } = new URL(request.url);
-    const { bytes } = await readRequestBody(request, { clock, limits: withRoomForBase64(limits) });
-    const { input } = await backend.choose(target);
-    const { method, path, body } = asRoute(
-      { ...target, input },
-      taggedJson(limits).decode(bytes),
-      backend.routes,
-    );
-    const shown = withBody(
-      origin + path,
-      { method, headers: describing(body, request), signal },
-      body?.bytes ?? null,
-    );
-    const forDoor = async (passed: Request): Promise<Request> => {
-      const isReplaced = passed !== shown && body !== undefined && !passed.bodyUsed &&
-        looseText(new Uint8Array(await passed.arrayBuffer())) !== looseText(body.bytes);
-      if (isReplaced || passed.url !== shown.url) {
-        throw new TypeError("A middleware cannot change the URL or the body of a call of the typed client");
-      }
-      // Without the client's query, which could replace a field that the middleware has checked.
-      const headers = describing({ bytes, contentType: TAGGED_JSON }, passed);
-      return withBody(origin + namePathOf(target), { method: "POST", headers, signal }, bytes);
-    };
-    return { shown, forDoor };
   }
 
   /** Whether a request is for the route of a method, or for its name if it has no route. */
@@ -206,35 +144,6 @@ export class Middleware {
       this.#options.log.error("a route failed after its response", { error })
     );
   }
-}
-
-/** Creates a request with the method, the headers and the signal of another request. */
-export function withBody(
-  url: string,
-  { method, headers, signal }: Pick<Request, "method" | "headers" | "signal">,
-  body: Uint8Array | ReadableStream | null,
-): Request {
-  return new Request(url, { method, headers, signal, body, duplex: "half" } as RequestInit);
-}
-
-/** Returns the headers of a request for another body. */
-function describing(
-  body: { readonly bytes: Uint8Array; readonly contentType: string } | undefined,
-  request: Request,
-): Headers {
-  const headers = withoutBodyHeaders(request.headers);
-  if (body === undefined) return headers;
-  headers.set("content-type", body.contentType);
-  headers.set("content-length", String(body.bytes.length));
-  return headers;
-}
-
-function withoutBodyHeaders(all: Headers): Headers {
-  const headers = new Headers(all);
-  for (const name of ["content-type", "content-length", "content-encoding", "transfer-encoding"]) {
-    headers.delete(name);
-  }
-  return headers;
 }
 
 /** Gives the refusal of a middleware the form that the typed client reads. A redirect usually leads to a login page. */

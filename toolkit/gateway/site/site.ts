@@ -29,14 +29,9 @@ import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.
 import type { ExposedMethod } from "../routes.ts";
 import { errorAnswerBy } from "./error_answer.ts";
 import { checkLastRoute } from "./hono.ts";
-import {
-  Middleware,
-  type MiddlewareOptions,
-  type SiteArrival,
-  type SiteResponse,
-  withBody,
-} from "./middleware.ts";
+import { Middleware, type MiddlewareOptions, type SiteArrival, type SiteResponse } from "./middleware.ts";
 import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
+import { withBody } from "./passage.ts";
 import { surprises } from "./surprises.ts";
 
 /** What a process adds to the settings of a site. */
