@@ -5,7 +5,7 @@
  */
 
 import type { HostOptions, Protocol, RequestHead } from "../../runtime/system/host.ts";
-import { failed, type Refusal } from "../../runtime/system/protocol_router.ts";
+import { failed, forbiddenMethod, type Refusal } from "../../runtime/system/protocol_router.ts";
 
 /** Reports errors that no client receives. */
 export type Report = NonNullable<HostOptions["report"]>;
@@ -24,6 +24,8 @@ export function broken(
     readonly request: RequestHead;
   },
 ): Refusal {
+  const forbidden = forbiddenMethod(request);
+  if (forbidden !== undefined) return forbidden;
   report(`protocol "${protocol.name}" failed at ${request.method} ${request.path}`, error);
   return failed(request, protocol);
 }

@@ -9,7 +9,7 @@ import type { Clock } from "../system/clock.ts";
 import { type ConnectionTimes, renewalAge } from "../system/connection_times.ts";
 import type { ByteSocket, Peer } from "../system/host.ts";
 import type { Platform } from "../system/platform.ts";
-import { draining, failed, type ProtocolRouter } from "../system/protocol_router.ts";
+import { draining, failed, forbiddenMethod, type ProtocolRouter } from "../system/protocol_router.ts";
 import type { Random } from "../system/random.ts";
 import { ErrorCode } from "./errors.ts";
 import { Http2Exchange, Http2Head } from "./exchange.ts";
@@ -105,6 +105,8 @@ export class Http2Server {
     // Several requests arrive in one read, and must not see the async context that another has entered.
     captureContext(this.#options.platform)(() => exchange.serve(protocol, peer)).catch((error) => {
       if (stream.closed) return;
+      const forbidden = forbiddenMethod(head);
+      if (forbidden !== undefined) return exchange.refuse(forbidden);
       report(`protocol "${protocol.name}" failed at ${head.method} ${head.path}`, error);
       exchange.refuse(failed(head, protocol));
     });

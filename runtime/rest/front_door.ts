@@ -166,11 +166,11 @@ export function wrongMethod(
   methods: readonly string[],
   id: string,
 ): BareAnswer {
-  const allow = methods.join(", ");
+  const allow = methods.flatMap((method) => method === "GET" ? [method, "HEAD"] : method).join(", ");
   const error = new MuonError(
     "unimplemented",
     `${path.slice(0, 200)} takes ${allow}, not ${request.method}`,
-    { id },
+    { id, code: 405 },
   );
   return refuse(request, error, { status: 405, headers: { ...headers, allow } });
 }

@@ -137,6 +137,7 @@ export function serviceRoutes(
       name: "rest",
       matches: (head) => isForMethods(head) && table.methodsOf(head.path.split("?", 1)[0]!).length > 0,
       fetch,
+      answer: (request, peer) => door.answer(request, { peer }),
     },
   };
 }

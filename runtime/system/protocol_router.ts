@@ -189,6 +189,16 @@ export function failed(head: RequestHead, protocol: Protocol): Refusal {
   );
 }
 
+/**
+ * Returns the response to a method that {@link https://fetch.spec.whatwg.org/#forbidden-method | no web `Request` may have};
+ * `undefined` for all other methods. A protocol that needs a `Request` fails for these, and that is the client's mistake.
+ */
+export function forbiddenMethod({ method }: RequestHead): Refusal | undefined {
+  if (method !== "TRACE" && method !== "TRACK" && method !== "CONNECT") return undefined;
+  const options = { id: "muon.host", code: 405 };
+  return refusal(405, new MuonError("unimplemented", `this server does not take ${method}`, options));
+}
+
 /** Converts an error response to a web `Response`. */
 export function toResponse({ status, body }: Refusal): Response {
   return new Response(body as Uint8Array<ArrayBuffer>, {

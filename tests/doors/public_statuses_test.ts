@@ -87,7 +87,7 @@ for (const door of Object.keys(doors)) {
 
     test("another method than those of a route gets 405", async () => {
       const { status, headers } = await rawRequest(doors[door], "PUT /text?a");
-      assert.deepEqual([status, headers.get("allow")], [405, "GET, POST"]);
+      assert.deepEqual([status, headers.get("allow")], [405, "GET, HEAD, POST"]);
       assert.equal((await rawRequest(doors[door], "PUT /other")).status, 404);
     });
 

@@ -31,7 +31,7 @@ import {
 import { notAvailable } from "./absences.ts";
 import { isTagged } from "./by_name.ts";
 import { type GatewayHandler, pathsOfHandler, type Unrouted } from "./handler.ts";
-import { methodsWithoutRoutes } from "./handlers/exposed_methods.ts";
+import { browserCalls, methodsWithoutRoutes } from "./handlers/exposed_methods.ts";
 import {
   MethodCalls,
   type MethodCallsOptions,
@@ -233,9 +233,10 @@ export class ApiDoor {
     const methods = tagged ? [] : routes.methodsOf(path);
     if (methods.length > 0) return wrongMethod(visit, methods, ID);
     if (!tagged) visit.arrival.unserved?.();
-    const forWeb = tagged
-      ? "; web needs the handler browserCalls, and the method needs a route or expose"
-      : "";
+    const forTyped = this.#options.handlers.includes(browserCalls)
+      ? "; its service has not started, or the method has neither a route nor an entry in expose"
+      : "; web needs the handler browserCalls";
+    const forWeb = tagged ? forTyped : "";
     const hint = isWeb ? forWeb : "; /openapi.json has what is";
     throw new MuonError("not_found", `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`, {
       id: ID,

@@ -11,7 +11,7 @@ import type { Metadata } from "../../runtime/model/metadata.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
 import { TIMEOUT_PATH } from "../browser/silence.ts";
 import { jsonForOutputs, jsonWithin, type Limits, refusal } from "../serving/rest.ts";
-import { type GatewayHandler, withPaths } from "./handler.ts";
+import { type GatewayHandler, servingGet } from "./handler.ts";
 import type { ExposedMethod } from "./routes.ts";
 import { tag, untag } from "../browser/tagged_json.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
@@ -75,8 +75,7 @@ function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: Progres
  * `null`, and leaves out a limit that is not known.
  */
 export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandler {
-  return withPaths([`GET ${TIMEOUT_PATH}`], ({ request, path, query, routes }) => {
-    if (request.method !== "GET" || path !== TIMEOUT_PATH) return undefined;
+  return servingGet(TIMEOUT_PATH, ({ query, routes }) => {
     const { service = "", method = "" } = Object.fromEntries(query());
     const declared = routes.find(service, method)?.method.metadata.timeout;
     return {

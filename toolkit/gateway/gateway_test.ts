@@ -107,7 +107,7 @@ describe("the gateway", () => {
       assert.match(text, /"detail":"nothing is served at POST .*; \/openapi\.json has what is"/);
     }
     const wrong = await api.post("/items/tea", {});
-    assert.deepEqual([wrong.status, wrong.headers.get("allow")], [405, "GET"]);
+    assert.deepEqual([wrong.status, wrong.headers.get("allow")], [405, "GET, HEAD"]);
   });
 
   test("serves methods that --expose names at /service/method", async () => {

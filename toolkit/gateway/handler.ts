@@ -5,6 +5,7 @@
  */
 
 import type { Clock } from "../../plugin.ts";
+import { headAnswer } from "../../runtime/rest/empty_answer.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { BareAnswer, BareRequest, Limits, ProxyAnswer, RequestBody } from "../serving/rest.ts";
 import type { Catalog } from "../inspect/catalog.ts";
@@ -95,6 +96,19 @@ export type HandlerPaths = (routes: Routes) => readonly string[];
 /** Returns the same handler, which now tells the list of its door what it serves. */
 export function withPaths(paths: HandlerPaths | readonly string[], handler: GatewayHandler): GatewayHandler {
   return Object.assign(handler, { paths });
+}
+
+/** Creates the handler of one path, which responds to `GET` and `HEAD`. */
+export function servingGet(
+  path: string,
+  respond: (request: Unrouted) => BareAnswer | Promise<BareAnswer>,
+): GatewayHandler {
+  return withPaths([`GET ${path}`], (unrouted) => {
+    if (unrouted.path !== path) return undefined;
+    const { method } = unrouted.request;
+    if (method === "HEAD") return Promise.resolve(respond(unrouted)).then(headAnswer);
+    return method === "GET" ? respond(unrouted) : undefined;
+  });
 }
 
 /** Returns the paths that a handler serves. A handler that does not tell them may serve any path. */

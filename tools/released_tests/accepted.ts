@@ -58,6 +58,15 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     reason:
       "The test expects that a service cannot call itself while its registry knows no node of it. The call now stays in the process.",
   },
+  ...([
+    ["tests/doors/public_statuses_test.ts", "another method than those of a route gets 405"],
+    ["toolkit/gateway/gateway_test.ts", "serves the routes that methods declare, and nothing else"],
+  ] as const).map(([file, test]): AcceptedFailure => ({
+    file,
+    test,
+    kind: "corrected wrong result",
+    reason: "The test expects an Allow without HEAD, although each GET route takes HEAD.",
+  })),
   {
     file: "toolkit/cli/commands/check_test.ts",
     test: "events of subscribe() and buckets outside of uses are compared, and --accept passes what it names",

@@ -91,8 +91,10 @@ export function errorResponse(error: MuonError, options: ErrorResponseOptions): 
 }
 
 /** Returns the headers that belong to an error: when to try again, and how to say who calls. */
-export function errorHeaders({ status, details = [] }: MuonError): HeaderRecord {
+export function errorHeaders({ status, id, notProcessed, details = [] }: MuonError): HeaderRecord {
   if (status === "unauthenticated") return { "www-authenticate": "Bearer" };
+  // A busy node cannot know when it will have room, and this is the shortest wait that the header can ask for.
+  if (status === "resource_exhausted" && id === "muon.server" && notProcessed) return { "retry-after": "1" };
   const retry = details.find((detail) => detail?.type === RETRY_INFO)?.value as
     | { retryDelay?: unknown }
     | undefined;

@@ -46,7 +46,7 @@ function callByName(method: ExposedMethod, { request, call }: Unrouted): Answer 
   const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
   if (allowed.includes(request.method)) return call(method);
   const detail = `${method.service} ${method.member} is called with ${allowed.join(" or ")}`;
-  const error = new MuonError("unimplemented", detail, { id: "muon.api" });
+  const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
   return refuse(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
 }
 

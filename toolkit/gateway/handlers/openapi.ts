@@ -10,7 +10,7 @@ import type { Catalog } from "../../inspect/catalog.ts";
 import { fieldsOf, isVoid, type Schema } from "../../inspect/json_schema.ts";
 import { type HttpRoute, Shape, utf8 } from "../../serving/rest.ts";
 import { schemaOf } from "../../inspect/value_schema.ts";
-import { type GatewayHandler, withPaths } from "../handler.ts";
+import { type GatewayHandler, servingGet } from "../handler.ts";
 import type { ExposedMethod, Routes } from "../routes.ts";
 import { requestOf } from "./openapi_request.ts";
 import { errorResponses } from "./openapi_errors.ts";
@@ -189,8 +189,7 @@ function ref(path: string): Schema {
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   warnOfNames(options, { names: ["auth"], of: "openApiHandler" });
-  return withPaths(["GET /openapi.json"], async ({ request, path, routes, catalog, hasOwnErrors }) => {
-    if (path !== "/openapi.json" || request.method !== "GET") return undefined;
+  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors }) => {
     // Relative to the document, as a proxy may serve the gateway below a path.
     const document = {
       ...await openApi({ routes, catalog, hasOwnErrors }, options),

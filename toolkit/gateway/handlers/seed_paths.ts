@@ -60,10 +60,10 @@ export function seedPaths(namespace: string): GatewayHandler {
     const { service, endpoint } = seedTarget(path, namespace);
     const method = routes.find(service, endpoint);
     if (method === undefined) return undefined;
-    if (request.method === "POST" || method.readOnly && request.method === "GET") return call(method);
-    const error = new MuonError("unimplemented", `${service} ${endpoint} is called with POST`, {
-      id: "muon.api",
-    });
-    return refuse(request, error, { status: 405, headers: { allow: "POST" } });
+    const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
+    if (allowed.includes(request.method)) return call(method);
+    const detail = `${service} ${endpoint} is called with ${allowed.join(" or ")}`;
+    const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
+    return refuse(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
   };
 }
