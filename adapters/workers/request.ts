@@ -56,7 +56,9 @@ export function environmentReader(): (beside?: unknown, context?: unknown) => En
     const isObject = typeof beside === "object" && beside !== null;
     if (isObject && (isContext(context) || isWorkerd())) return beside as Environment;
     variables ??= processVariables();
-    const adds = isObject && Object.getPrototypeOf(beside) === Object.prototype && !("remoteAddr" in beside);
+    // Deno's own argument has no bindings. The `c.env` of a site also has `remoteAddr`, and does have bindings.
+    const adds = isObject && Object.getPrototypeOf(beside) === Object.prototype &&
+      (!("remoteAddr" in beside) || "peer" in beside);
     return adds ? { ...variables, ...beside } : variables;
   };
 }

@@ -11,7 +11,7 @@ import type { Recheck } from "../../runtime/server/rechecks.ts";
 import { type BareRequest, isPromise, RateLimit } from "../serving/rest.ts";
 import { ANONYMOUS, checkSameAccount } from "./accounts.ts";
 import type { Account, Authorize, Called } from "./authorize.ts";
-import { ipOf, networkOf } from "./client_address.ts";
+import { forwardedAddress, ipOf, networkOf } from "./client_address.ts";
 import type { Passed } from "./handler.ts";
 import { withPublicMethods } from "./public_methods.ts";
 import { parseRate } from "./rate_limit.ts";
@@ -121,8 +121,6 @@ export class Admission {
 
   /** The address of the client, as the outermost trusted proxy saw it. */
   #addressOf({ headers }: WithHeaders, { address }: Peer): string {
-    const forwarded = this.#trustedProxies === 0 ? undefined : headers.get("x-forwarded-for")?.split(",");
-    const told = forwarded?.at(-this.#trustedProxies);
-    return (told && ipOf(told.trim())) || (ipOf(address) ?? address.replace(/:\d+$/, ""));
+    return forwardedAddress(headers, this.#trustedProxies) ?? ipOf(address) ?? address.replace(/:\d+$/, "");
   }
 }

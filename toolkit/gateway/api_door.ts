@@ -6,7 +6,7 @@
 
 import type { Logger } from "../../runtime/system/log.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
-import { withPagePolicy } from "../serving/page_policy.ts";
+import { pagePolicyOf } from "../serving/page_policy.ts";
 import {
   type Answer,
   type BareRequest,
@@ -30,6 +30,7 @@ import {
 } from "../serving/rest.ts";
 import { notAvailable } from "./absences.ts";
 import { isTagged } from "./by_name.ts";
+import { withDefaults } from "./default_headers.ts";
 import { type GatewayHandler, pathsOfHandler, type Unrouted } from "./handler.ts";
 import { browserCalls, methodsWithoutRoutes } from "./handlers/exposed_methods.ts";
 import {
@@ -39,6 +40,7 @@ import {
   queryOf,
   type Sender,
 } from "./method_calls.ts";
+import { withoutPrefix, withPrefix } from "./prefix.ts";
 import { type ExposedMethod, namePathOf } from "./routes.ts";
 
 /** Options of {@link ApiDoor}. */
@@ -47,6 +49,8 @@ export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id
   readonly handlers: readonly GatewayHandler[];
   /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
   readonly isWeb?: boolean;
+  /** The path below which methods are served. @default {none} */
+  readonly prefix?: string | undefined;
   /** Gets the errors of handlers whose text the client does not get. @default {none} */
   readonly log?: Logger;
 }
@@ -75,10 +79,13 @@ export class ApiDoor {
   /** Responds to requests. */
   readonly front: FrontDoor<ExposedMethod, ApiArrival>;
   readonly calls: MethodCalls;
+  /** The path below which methods are served, or `""`. */
+  readonly prefix: string;
   readonly #options: ApiDoorOptions;
 
   constructor(options: ApiDoorOptions) {
     this.#options = options;
+    this.prefix = options.prefix ?? "";
     this.calls = new MethodCalls(options);
     this.front = new FrontDoor<ExposedMethod, ApiArrival>({
       routes: {
@@ -100,21 +107,37 @@ export class ApiDoor {
     const { backend: { routes }, handlers } = this.#options;
     const versions = routes.methods.flatMap((method) => method.versions ?? method);
     const routed = versions.flatMap(({ route }) =>
-      route === undefined ? [] : `${route.method} ${route.path}`
+      route === undefined ? [] : `${route.method} ${withPrefix(this.prefix, route.path)}`
     );
-    return [...new Set([...routed, ...handlers.flatMap((handler) => pathsOfHandler(handler, routes))])];
+    return [
+      ...new Set([...routed, ...handlers.flatMap((handler) => pathsOfHandler(handler, routes, this.prefix))]),
+    ];
   }
 
   /** Finds the method that gets a request before any handler. */
   match(method: string, path: string, request: BareRequest): RouteMatch<ExposedMethod> | undefined {
-    const { backend, isWeb } = this.#options;
+    const { isWeb } = this.#options;
     // The browser's client calls by name, and `/orders/cancel` must not be taken for the route `/orders/:id`.
     if (isTagged(request)) return undefined;
-    return isWeb && wantsSocket(request) && this.streamAt(path) || backend.routes.match(method, path);
+    return isWeb && wantsSocket(request) && this.streamAt(path) || this.routeAt(method, path);
+  }
+
+  /** Finds the method whose route has the path of a request. */
+  routeAt(method: string, path: string): RouteMatch<ExposedMethod> | undefined {
+    const below = withoutPrefix(this.prefix, path);
+    return below === undefined ? undefined : this.#options.backend.routes.match(method, below);
+  }
+
+  /** Finds the method whose name is the path of a request. */
+  namedAt(path: string): ExposedMethod | undefined {
+    const below = withoutPrefix(this.prefix, path);
+    return below === undefined ? undefined : this.#options.backend.routes.named(below);
   }
 
   /** Finds the method that streams at a path. Its route may have any HTTP method: a WebSocket always begins with GET. */
-  streamAt(path: string): RouteMatch<ExposedMethod> | undefined {
+  streamAt(whole: string): RouteMatch<ExposedMethod> | undefined {
+    const path = withoutPrefix(this.prefix, whole);
+    if (path === undefined) return undefined;
     const { backend: { routes }, isWeb } = this.#options;
     const [, service = "", member = ""] = path.split("/");
     const target = routes.find(service, member);
@@ -140,7 +163,9 @@ export class ApiDoor {
     // A download may be HTML that a user has uploaded.
     return target.download === undefined
       ? answer
-      : Promise.resolve(answer).then((file) => withPagePolicy(file, OWN_DOWNLOAD));
+      : Promise.resolve(answer).then((file) =>
+        withDefaults(file, { ...pagePolicyOf(file), ...OWN_DOWNLOAD })
+      );
   }
 
   #refusalOfWeb({ request, page, arrival }: Visit<ApiArrival>, method: ExposedMethod): MuonError | undefined {
@@ -177,7 +202,7 @@ export class ApiDoor {
     const wantsPage = request.method === "GET" &&
       request.headers.get("accept")?.includes("text/html") === true;
     const isLast = (handler: GatewayHandler): number =>
-      Number(wantsPage && handler === methodsWithoutRoutes && !unrouted.routes.named(path)?.download);
+      Number(wantsPage && handler === methodsWithoutRoutes && !this.namedAt(path)?.download);
     let answer: ProxyAnswer | undefined;
     for (const handler of this.#options.handlers.toSorted((a, b) => isLast(a) - isLast(b))) {
       answer = await handler(unrouted) ?? answer;
@@ -204,6 +229,7 @@ export class ApiDoor {
       ...absences && { absences },
       environment: arrival.environment,
       isWeb,
+      prefix: this.prefix,
       hasOwnErrors: errorAnswer !== undefined,
       clock,
       limits,
@@ -226,11 +252,14 @@ export class ApiDoor {
     const { backend: { routes, absences }, isWeb } = this.#options;
     const { request, path } = visit;
     const tagged = isTagged(request);
+    const below = withoutPrefix(this.prefix, path);
     // Any path may be a route of an expected service, except for a call by name of another service.
-    if (tagged ? absences?.awaited.has(path.split("/")[1]!) : absences?.awaited.size) {
+    if (
+      below !== undefined && (tagged ? absences?.awaited.has(below.split("/")[1]!) : absences?.awaited.size)
+    ) {
       throw notAvailable("a service");
     }
-    const methods = tagged ? [] : routes.methodsOf(path);
+    const methods = tagged || below === undefined ? [] : routes.methodsOf(below);
     if (methods.length > 0) return wrongMethod(visit, methods, ID);
     if (!tagged) visit.arrival.unserved?.();
     const forTyped = this.#options.handlers.includes(browserCalls)

@@ -27,6 +27,17 @@ export function ipOf(address: string): string | undefined {
   return mapped?.flatMap((group) => [group >> 8, group & 255]).join(".") ?? short;
 }
 
+/** Returns the address of the client that the outermost of some trusted proxies has seen; `undefined` if they report none. */
+export function forwardedAddress(
+  headers: { get(name: string): string | null },
+  trustedProxies: number,
+): string | undefined {
+  const told = trustedProxies === 0
+    ? undefined
+    : headers.get("x-forwarded-for")?.split(",").at(-trustedProxies);
+  return told ? ipOf(told.trim()) : undefined;
+}
+
 /** Returns what counts as one client, for an address of {@link ipOf}: an IPv6 host can use each address of its /64. */
 export function networkOf(ip: string): string {
   if (!ip.includes(":")) return ip;

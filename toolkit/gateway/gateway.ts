@@ -196,7 +196,16 @@ export async function openGateway(
   const shared = { backend, admission, clock, limits, reconnectStreams };
   const stopping = new AbortController();
   const site = web &&
-    new Site(web, { ...shared, handlers, origins, hosts, log, inTurn, stopping: stopping.signal });
+    new Site(web, {
+      ...shared,
+      handlers,
+      origins,
+      hosts,
+      log,
+      inTurn,
+      trustedProxies,
+      stopping: stopping.signal,
+    });
   const setting = options.corsFlag ?? "--api_cors (or the option cors)";
   const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
   const door = site?.door ?? new ApiDoor({

@@ -39,6 +39,8 @@ export interface Unrouted {
   readonly hasOwnErrors?: boolean;
   /** Whether the door serves a site of `defineWeb`. @default {false} */
   readonly isWeb?: boolean | undefined;
+  /** The site's `prefix`. `path` has it, and the paths of `routes` do not. @default {none} */
+  readonly prefix?: string | undefined;
   /** The clock of the gateway. */
   readonly clock: Clock;
   /** Limits of the gateway. */
@@ -91,7 +93,7 @@ export type GatewayHandler = (
 ) => Promise<ProxyAnswer | undefined> | ProxyAnswer | undefined;
 
 /** Returns the paths that a handler serves, as `GET /openapi.json`. */
-export type HandlerPaths = (routes: Routes) => readonly string[];
+export type HandlerPaths = (routes: Routes, prefix?: string) => readonly string[];
 
 /** Returns the same handler, which now tells the list of its door what it serves. */
 export function withPaths(paths: HandlerPaths | readonly string[], handler: GatewayHandler): GatewayHandler {
@@ -115,8 +117,9 @@ export function servingGet(
 export function pathsOfHandler(
   { paths, name }: GatewayHandler & { readonly paths?: HandlerPaths | readonly string[] },
   routes: Routes,
+  prefix?: string,
 ): readonly string[] {
   return typeof paths === "function"
-    ? paths(routes)
+    ? paths(routes, prefix)
     : paths ?? [`ALL /* (handler ${name || "without a name"})`];
 }

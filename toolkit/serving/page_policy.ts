@@ -26,9 +26,13 @@ const DATA_HEADERS: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-/** Adds these headers to a response that lacks them. What is no page needs fewer headers. */
-export function withPagePolicy<T extends BareAnswer>(answer: T, changed?: BareAnswer["headers"]): T {
+/** Returns the headers for a response. What is no page needs fewer headers. */
+export function pagePolicyOf({ headers }: BareAnswer): BareAnswer["headers"] {
   // Scripts also run in XML, such as SVG.
-  const isPage = /html|xml/i.test(answer.headers["content-type"] ?? "");
-  return { ...answer, headers: { ...isPage ? PAGE_HEADERS : DATA_HEADERS, ...changed, ...answer.headers } };
+  return /html|xml/i.test(headers["content-type"] ?? "") ? PAGE_HEADERS : DATA_HEADERS;
+}
+
+/** Adds these headers to a response that lacks them. */
+export function withPagePolicy<T extends BareAnswer>(answer: T, changed?: BareAnswer["headers"]): T {
+  return { ...answer, headers: { ...pagePolicyOf(answer), ...changed, ...answer.headers } };
 }

@@ -146,7 +146,7 @@ async function start(
   const proxies = ["http", "proxy", "web"].includes(name);
   const ops = await openOps(line, {
     mesh,
-    routeOf: routeNames(gateway, { proxies, namespace, app: site?.app }),
+    routeOf: routeNames(gateway, { proxies, namespace, app: site?.app, prefix: site?.prefix }),
   });
   opened.push(ops);
   const listen = (): Promise<GuardedServer> =>

@@ -7,10 +7,11 @@
 import { type Answer, MuonError, refuse } from "../../serving/rest.ts";
 import { isTagged } from "../by_name.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
+import { belowPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
 
 /** Serves `/<service>/<method>`: with `POST`, and with `GET` if the method changes nothing. */
-export const exposedMethods: GatewayHandler = withPaths(
+export const exposedMethods: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.flatMap(pathsOf),
   (unrouted) => {
     const [, service, member, rest] = unrouted.path.split("/");
@@ -18,29 +19,29 @@ export const exposedMethods: GatewayHandler = withPaths(
     const method = unrouted.routes.find(service, member);
     return method && callByName(method, unrouted);
   },
-);
+));
 
 /** With `web`, serves the exposed methods that have no route. Each has one path, so that a guard on that path holds. */
-export const methodsWithoutRoutes: GatewayHandler = withPaths(
+export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.filter(({ route }) => route === undefined).flatMap(pathsOf),
   (unrouted) => {
     const method = unrouted.routes.named(unrouted.path);
     const isServed = method !== undefined && method.route === undefined && !isTagged(unrouted.request);
     return isServed ? callByName(method, unrouted) : undefined;
   },
-);
+));
 
 /**
  * Serves the typed client of `@muon/muon/browser`, for all exposed methods. The middleware of `web` sees the call of a
  * method with a route as a request to that route.
  */
-export const browserCalls: GatewayHandler = withPaths(
+export const browserCalls: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.map((method) => `POST ${namePathOf(method)}`),
   ({ request, path, routes, call }) => {
     const method = isTagged(request) ? routes.named(path) : undefined;
     return method && call(method);
   },
-);
+));
 
 function callByName(method: ExposedMethod, { request, call }: Unrouted): Answer {
   const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];

@@ -189,11 +189,11 @@ function ref(path: string): Schema {
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   warnOfNames(options, { names: ["auth"], of: "openApiHandler" });
-  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors }) => {
+  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, prefix = "" }) => {
     // Relative to the document, as a proxy may serve the gateway below a path.
     const document = {
       ...await openApi({ routes, catalog, hasOwnErrors }, options),
-      servers: [{ url: "." }],
+      servers: [{ url: `.${prefix}` }],
     };
     return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };
   });

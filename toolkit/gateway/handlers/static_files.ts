@@ -7,6 +7,7 @@
 import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { type BareAnswer, type BareRequest, pathOfUrl } from "../../serving/rest.ts";
+import { withDefaults } from "../default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { assetsFolder } from "../static/assets_folder.ts";
 import { checkFolder, diskFolder, mayComeLater, statsOf } from "../static/disk_folder.ts";
@@ -70,10 +71,10 @@ export function staticFiles(
         headers.get("accept")?.includes("text/html");
       const file = takesFallback ? await files(fallbackNames, asked) : own;
       if (file === undefined) return undefined;
-      const answer = {
-        ...file,
-        headers: { ...HEADERS, ...file.headers, ...takesFallback && { vary: "accept" } },
-      };
+      const answer = withDefaults(
+        takesFallback ? { ...file, headers: { ...file.headers, vary: "accept" } } : file,
+        HEADERS,
+      );
       return method === "HEAD" ? headAnswer(answer) : answer;
     },
   );

@@ -19,7 +19,7 @@ import { limitsOf } from "../../serving/rest.ts";
 import { Admission, PROXY_HEADERS } from "../admission.ts";
 import { refuseUpgrade, wantsSocket } from "../api_door.ts";
 import type { Passed } from "../handler.ts";
-import { addLastRoute } from "./hono.ts";
+import { addLastRoute } from "./last_route.ts";
 import { localBackend } from "./local_backend.ts";
 import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
 import { Site } from "./site.ts";
@@ -75,7 +75,7 @@ function openDoor(
   const admission = rate === undefined && trustedProxies === 0
     ? { admit: () => DIRECT }
     : new Admission({ rate, trustedProxies }, options.clock);
-  const site = new Site(web, { ...options, limits, backend, admission, handlers: [] });
+  const site = new Site(web, { ...options, limits, backend, admission, handlers: [], trustedProxies });
   site.checkRoutes();
   for (const pattern of expose?.match(/[^\s,]+/g) ?? []) {
     if (matchesAny(pattern, backend.catalog.records)) continue;

@@ -1,86 +1,40 @@
 /**
- * Makes a door the last route of a user's Hono application.
+ * Joins the response of a door with what the middleware has put into Hono's context.
  *
  * @module
  */
 
-import type { Context, Hono } from "hono";
-import { logErrors, LOGS } from "../../../runtime/rest/hono_app.ts";
-import type { Logger } from "../../../runtime/system/log.ts";
+import type { Context } from "hono";
 import { headerList } from "../../../runtime/system/response.ts";
 import { type BareAnswer, Cors, joinVary } from "../../serving/rest.ts";
-import type { HonoApp } from "./options.ts";
+import { isDefault } from "../default_headers.ts";
 
-/** The key in `c.env` of the function that responds as the last route. Several doors may share an application. */
-const LAST_ROUTE = Symbol("muon.web.lastRoute");
-
-/** How many routes each application had when it got its last route. */
-const routeCounts = new WeakMap<HonoApp, number>();
-
-/** Adds the last route to an application, once. */
-export function addLastRoute(app: HonoApp): void {
-  if (routeCounts.has(app)) return;
-  const handler = (context: Context): Response | Promise<Response> =>
-    context.env?.[LAST_ROUTE]?.(context) ?? withoutDoor(context);
-  // Not `app.all`, which would only get the paths below the application's `basePath`.
-  (app.router as Hono["router"]).add("ALL", "/*", [handler, {
-    basePath: "/",
-    path: "/*",
-    method: "ALL",
-    handler,
-  }]);
-  routeCounts.set(app, app.routes.length);
-  logErrors(app, Reflect.construct(app.constructor, []));
+/** Options of {@link respondWith}. */
+export interface RespondOptions {
+  /** Whether the body may be a page that a user has uploaded. */
+  readonly isDownload: boolean;
 }
 
-async function withoutDoor(context: Context): Promise<Response> {
-  return await ownNotFound(context) ??
-    context.text("404 Not Found: app.request reaches methods only with c.env as its third argument", 404);
-}
-
-/** @throws {TypeError} If a route or a middleware comes after the last route, so that it would never run. */
-export function checkLastRoute(app: HonoApp): void {
-  const late = app.routes[routeCounts.get(app)!];
-  if (late === undefined) return;
-  throw new TypeError(
-    `${late.method} ${late.path} would never run: add it to the application before defineWeb`,
-  );
-}
-
-/** Options of {@link runApp}. */
-export interface RunOptions {
-  /** The values of `c.env`. */
-  readonly bindings: object;
-  /** The function of `c.executionCtx`. */
-  readonly waitUntil: (promise: Promise<unknown>) => void;
-  /** Gets the errors that the application does not handle. */
-  readonly log: Logger;
-  /** Responds if the request passes all middleware, and no other route responds. */
-  readonly lastRoute: (context: Context) => Promise<Response>;
-}
-
-/** Returns the response of an application. */
-export async function runApp(
-  app: HonoApp,
-  request: Request,
-  { bindings, waitUntil, log, lastRoute }: RunOptions,
-): Promise<Response> {
-  checkLastRoute(app);
-  const env = { ...bindings, [LAST_ROUTE]: lastRoute };
-  LOGS.set(env, log);
-  return await (app as Hono).fetch(request, env, { waitUntil, passThroughOnException() {}, props: {} });
-}
-
-/** Makes an answer the response of a context, together with the headers that middleware has set so far. */
-export function respondWith(context: Context, answer: BareAnswer): Response {
+/**
+ * Makes an answer the response of a context. The headers that middleware has set so far replace muon's defaults. As for any
+ * route, the other headers of the answer replace those of the middleware.
+ */
+export function respondWith(context: Context, answer: BareAnswer, { isDownload }: RespondOptions): Response {
   const headers = new Headers(context.res.headers);
   for (const [name, value] of headerList(answer)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
-    else headers.set(name, name === "vary" ? joinVary(headers.get(name) ?? undefined, value) : value);
+    else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
+    else if (!headers.has(name) || !yields(answer, name)) headers.set(name, value);
+    // A policy for the site's own pages must not let an upload run scripts. Browsers enforce all policies of a response.
+    else if (isDownload && name === "content-security-policy") headers.append(name, value);
   }
   // Hono would merge the two responses by replacing the cookies and `Vary` of the later response.
   context.res = undefined;
   return context.res = new Response(answer.body as BodyInit | null, { status: answer.status, headers });
+}
+
+function yields(answer: BareAnswer, name: string): boolean {
+  return isDefault(answer, name) || name === "www-authenticate" && answer.headers[name] === "Bearer";
 }
 
 /** Returns the response of the application's `notFound`; `undefined` if it has only Hono's default. */

@@ -6,18 +6,21 @@
  * @module
  */
 
+import { withVary } from "../../../runtime/transport/http/vary.ts";
 import { TAGGED_JSON } from "../../browser/tagged_json.ts";
 import { looseText, readRequestBody, refusal } from "../../serving/rest.ts";
-import type { ApiDoorOptions } from "../api_door.ts";
+import type { ApiDoor, ApiDoorOptions } from "../api_door.ts";
 import { taggedJson, withRoomForBase64 } from "../browser_calls.ts";
 import { isTagged } from "../by_name.ts";
 import { browserCalls } from "../handlers/exposed_methods.ts";
+import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
 import { asRoute, TYPED_CALL } from "./as_route.ts";
-import { type Passage, withBody, withoutBodyHeaders } from "./passage.ts";
+import { type Passage, rebuilt, withoutBodyHeaders } from "./passage.ts";
 
 /** Options of {@link imitation}. */
 export interface ImitationOptions extends Pick<ApiDoorOptions, "backend" | "clock" | "limits" | "handlers"> {
+  readonly door: Pick<ApiDoor, "namedAt" | "prefix">;
   /** Whether the request matches the route of a method. */
   readonly hasRoute: boolean;
 }
@@ -35,22 +38,24 @@ export function imitation(
   if (url.searchParams.has(TYPED_CALL)) {
     throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
   }
-  const named = options.backend.routes.named(url.pathname);
+  const named = options.door.namedAt(url.pathname);
   if (named?.route === undefined || options.hasRoute || !options.handlers.includes(browserCalls)) {
     return undefined;
   }
   if (isTagged(request)) return typedCall(request, named, options);
   if (request.method !== "OPTIONS") return undefined;
   // The middleware for CORS may be on the path of the route, too.
-  return { shown: new Request(url.origin + named.route.path, request), forDoor: () => request };
+  return {
+    shown: rebuilt(request, { url: url.origin + withPrefix(options.door.prefix, named.route.path) }),
+    forDoor: () => request,
+  };
 }
 
 async function typedCall(
   request: Request,
   target: ExposedMethod,
-  { backend, clock, limits }: ImitationOptions,
+  { backend, clock, limits, door: { prefix } }: ImitationOptions,
 ): Promise<Passage> {
-  const { signal } = request;
   const { origin } = new URL(request.url);
   const { bytes } = await readRequestBody(request, { clock, limits: withRoomForBase64(limits) });
   const { input } = await backend.choose(target);
@@ -59,22 +64,32 @@ async function typedCall(
     taggedJson(limits).decode(bytes),
     backend.routes,
   );
-  const shown = withBody(
-    origin + path,
-    { method, headers: describing(body, request), signal },
-    body?.bytes ?? null,
-  );
+  const shown = rebuilt(request, {
+    url: origin + withPrefix(prefix, path),
+    method,
+    headers: describing(body, request),
+    body: body?.bytes ?? null,
+  });
+  const hasSameBody = async (other: Request): Promise<boolean> =>
+    looseText(new Uint8Array(await other.arrayBuffer())) ===
+      (body === undefined ? "" : looseText(body.bytes));
   const forDoor = async (passed: Request): Promise<Request> => {
     const isReplaced = passed !== shown && body !== undefined && !passed.bodyUsed &&
-      looseText(new Uint8Array(await passed.arrayBuffer())) !== looseText(body.bytes);
+      !await hasSameBody(passed);
     if (isReplaced || passed.url !== shown.url) {
       throw new TypeError("A middleware cannot change the URL or the body of a call of the typed client");
     }
-    // Without the client's query, which could replace a field that the middleware has checked.
     const headers = describing({ bytes, contentType: TAGGED_JSON }, passed);
-    return withBody(origin + namePathOf(target), { method: "POST", headers, signal }, bytes);
+    // Without the client's query, which could replace a field that the middleware has checked.
+    return rebuilt(request, { url: origin + prefix + namePathOf(target), headers, body: bytes });
   };
-  return { shown, forDoor };
+  return {
+    shown,
+    forDoor,
+    // The door has responded to a POST, which no cache keeps, but a cache in the middleware has seen a GET.
+    fromDoor: (answer) => withVary(answer, method),
+    isCopy: async (other) => other.url === shown.url && (other.bodyUsed || await hasSameBody(other.clone())),
+  };
 }
 
 /** Returns the headers of a request for another body. */

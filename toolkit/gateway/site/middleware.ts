@@ -7,21 +7,34 @@
 
 import type { Context } from "hono";
 import { statusOf } from "../../../runtime/model/status.ts";
-import { hasBody } from "../../../runtime/rest/body.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { MuonError, pathOf, type ProxyAnswer, refuse, responseOf, routeMethod } from "../../serving/rest.ts";
+import {
+  MuonError,
+  pathOf,
+  type ProxyAnswer,
+  refuse,
+  responseOf,
+  type RouteMatch,
+  routeMethod,
+} from "../../serving/rest.ts";
 import { type ApiArrival, type ApiDoor, type ApiDoorOptions, wantsSocket } from "../api_door.ts";
 import { isTagged } from "../by_name.ts";
+import { forwardedAddress } from "../client_address.ts";
+import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
-import { corsOf, ownNotFound, respondWith, runApp } from "./hono.ts";
+import { connectionBindings } from "./conn_info.ts";
+import { corsOf, ownNotFound, respondWith } from "./hono.ts";
 import { imitation } from "./imitation.ts";
+import { type Dispatch, type MatchedRoute, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
-import { type Passage, withBody, withoutBodyHeaders } from "./passage.ts";
+import { methodPassage, type Passage, rebuilt, socketPassage, withoutBodyHeaders } from "./passage.ts";
 
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
-  extends Pick<ApiDoorOptions, "backend" | "clock" | "limits" | "handlers">, Pick<WebOptions, "metadata"> {
+  extends
+    Pick<ApiDoorOptions, "backend" | "clock" | "limits" | "handlers">,
+    Pick<WebOptions, "metadata" | "trustedProxies"> {
   readonly app: HonoApp;
   readonly log: Logger;
   /** For `c.env.stopping`. @default {a signal that is never aborted} */
@@ -40,6 +53,17 @@ export interface SiteResponse {
   readonly upgrade?: ProxyAnswer | undefined;
 }
 
+/** One request on its way through the application. Each context of Hono has its own. */
+interface Exchange {
+  readonly passage: Passage;
+  readonly arrival: SiteArrival;
+  readonly streams: OpenStreams;
+  /** The response of the door, once the request has reached it. */
+  answer?: ProxyAnswer | undefined;
+}
+
+const ESCAPED_ASCII = /%[2-7][\da-f]/gi;
+
 /** Runs the Hono application of a site, whose last route is a door. */
 export class Middleware {
   readonly #door: ApiDoor;
@@ -52,77 +76,142 @@ export class Middleware {
 
   /** Responds to a request whose host is ours. */
   async respond(sent: Request, arrival: SiteArrival): Promise<SiteResponse> {
-    const { app, log, stopping = new AbortController().signal } = this.#options;
+    const { app, log, trustedProxies = 0, stopping = new AbortController().signal } = this.#options;
     const tagged = isTagged(sent);
     let passage: Passage;
     try {
-      passage = await this.#passageOf(sent);
+      passage = await this.#passageOf(this.#normalized(sent));
     } catch (error) {
       return { response: responseOf(refuse(sent, error)) };
     }
-    let answer: ProxyAnswer | undefined;
-    const streams = new OpenStreams();
-    const lastRoute = async (context: Context): Promise<Response> => {
-      const passed = context.req.raw;
-      let isUnserved = false;
-      answer = await this.#door.front.answer(await passage.forDoor(passed), {
-        ...arrival,
-        cors: corsOf(context),
-        metadata: this.#metadataOf(context),
-        hasPassed: (method) => this.#isFor(method, passed),
-        unserved: () => isUnserved = true,
-      });
-      if (answer.body instanceof ReadableStream) answer = { ...answer, body: streams.add(answer.body) };
-      // A `Response` cannot have the status 101.
-      return isUnserved && await ownNotFound(context) ||
-        respondWith(context, answer.status === 101 ? { ...answer, status: 204, body: null } : answer);
-    };
+    const exchange: Exchange = { passage, arrival, streams: new OpenStreams() };
     const { environment, peer, waitUntil = (work) => this.#logFailure(work) } = arrival;
-    const bindings = { peer, stopping, ...environment };
-    const response = await runApp(app, passage.shown, { bindings, waitUntil, log, lastRoute })
-      .then((final) => streams.until(final), (error) => {
-        streams.end();
-        throw error;
-      })
-      .finally(() => void passage.spare?.body?.cancel().catch(() => {}));
+    const connection = connectionBindings(peer, forwardedAddress(sent.headers, trustedProxies));
+    const response = await ending(
+      exchange,
+      runApp(app, passage.shown, {
+        bindings: { peer, stopping, ...connection, ...environment },
+        waitUntil,
+        log,
+        dispatch: this.#dispatchOf(passage.shown, exchange),
+        inner: (request) => this.#innerDispatch(request, exchange),
+      }),
+    );
+    const { answer } = exchange;
     if (tagged && response.status >= 300 && response.status !== answer?.status) {
       return { response: await forTypedClient(response, answer === undefined) };
     }
     return { response, upgrade: answer?.status === 101 && response.status === 204 ? answer : undefined };
   }
 
-  #passageOf(sent: Request): Passage | Promise<Passage> {
-    const { routes } = this.#options.backend;
-    // Some servers leave `/a/../admin` in the URL. Hono would not resolve the dots, and the door would.
+  /** Returns a request whose URL Hono and the door read in the same way. */
+  #normalized(sent: Request): Request {
+    // Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the dots, and the door would go on after `#`.
     const url = new URL(sent.url);
-    const request = url.href === sent.url ? sent : new Request(url, sent);
-    const { method, headers, signal } = request;
-    const named = routes.named(url.pathname);
-    const match = this.#door.match(routeMethod(method, (name) => headers.get(name)), url.pathname, request);
-    const imitated = imitation(request, { ...this.#options, hasRoute: match !== undefined });
+    url.hash = "";
+    return url.href === sent.url ? sent : rebuilt(sent, { url: url.href });
+  }
+
+  #passageOf(request: Request): Passage | Promise<Passage> {
+    const match = this.#match(request);
+    const imitated = imitation(request, {
+      ...this.#options,
+      door: this.#door,
+      hasRoute: match !== undefined,
+    });
     if (imitated !== undefined) return imitated;
     if (match !== undefined && wantsSocket(request)) {
-      return {
-        shown: new Request(url, { method: match.target.route?.method ?? "POST", headers, signal }),
-        forDoor: (passed) => new Request(passed.url, { headers: passed.headers, signal }),
-      };
+      return socketPassage(request, match.target.route?.method ?? "POST");
     }
-    // Hono remembers a body as a text or a form, but a signature is made over the bytes.
-    const spare = (match ?? named) !== undefined && hasBody(request) ? request.clone() : undefined;
-    const forDoor = (passed: Request): Request => {
-      if (spare !== undefined && passed.bodyUsed) return withBody(passed.url, passed, spare.body);
-      spare?.body?.cancel().catch(() => {});
-      return passed;
+    return this.#plainPassage(request, match);
+  }
+
+  #plainPassage(request: Request, match: RouteMatch<ExposedMethod> | undefined): Passage {
+    const isForMethod = (match ?? this.#door.namedAt(pathOf(request))) !== undefined;
+    return isForMethod ? methodPassage(request) : { shown: request, forDoor: (passed) => passed };
+  }
+
+  #match(request: Request): RouteMatch<ExposedMethod> | undefined {
+    const method = routeMethod(request.method, (name) => request.headers.get(name));
+    return this.#door.match(method, pathOf(request), request);
+  }
+
+  /**
+   * Handles a request that the application makes with `c.env`. It has its own body, streams and response, unless it hands the
+   * client's call on: as a copy, or as a call by name or a WebSocket at another path.
+   */
+  async #innerDispatch(request: Request, outer: Exchange): Promise<Dispatch> {
+    const { passage: { shown, isCopy }, arrival } = outer;
+    if (request === shown || await isCopy?.(request)) return this.#dispatchOf(request, outer);
+    const isSocket = arrival.isUpgrade === true && request.headers.has("upgrade") &&
+      this.#door.streamAt(pathOf(request)) !== undefined;
+    const passage = isSocket
+      ? socketPassage(request, request.method)
+      : this.#plainPassage(request, this.#match(request));
+    const exchange: Exchange = { passage, arrival, streams: new OpenStreams() };
+    return {
+      ...this.#dispatchOf(request, exchange),
+      finish: (response) =>
+        ending(exchange, response).finally(() => {
+          if (isSocket || isTagged(request) && isTagged(shown)) {
+            outer.answer = exchange.answer ?? outer.answer;
+          }
+        }),
     };
-    return { shown: request, forDoor, spare };
+  }
+
+  #dispatchOf(request: Request, exchange: Exchange): Dispatch {
+    return { route: this.#routeOf(request), respond: (context) => this.#lastRoute(context, exchange) };
+  }
+
+  async #lastRoute(context: Context, exchange: Exchange): Promise<Response> {
+    const { passage, arrival, streams } = exchange;
+    const passed = context.req.raw;
+    let isUnserved = false;
+    let isDownload = false;
+    let answer = await this.#door.front.answer(await passage.forDoor(passed), {
+      ...arrival,
+      cors: corsOf(context),
+      metadata: this.#metadataOf(context),
+      hasPassed: (method) => {
+        isDownload = method.download !== undefined;
+        return this.#isFor(method, passed);
+      },
+      unserved: () => isUnserved = true,
+    });
+    answer = passage.fromDoor?.(answer) ?? answer;
+    if (answer.body instanceof ReadableStream) answer = { ...answer, body: streams.add(answer.body) };
+    exchange.answer = answer;
+    // As in Hono, a path that nothing serves is no error.
+    if (answer.error !== undefined && !isUnserved) context.error = answer.error;
+    // A `Response` cannot have the status 101.
+    const shown = answer.status === 101 ? { ...answer, status: 204, body: null } : answer;
+    return isUnserved && await ownNotFound(context) || respondWith(context, shown, { isDownload });
+  }
+
+  /** Returns the route of a request's method, or the path of its name if it has no route. */
+  #routeOf(request: Request): MatchedRoute | undefined {
+    const { prefix } = this.#door;
+    const path = pathOf(request);
+    const method = request.method === "HEAD" ? "GET" : request.method;
+    const match = isTagged(request) ? undefined : this.#door.routeAt(method, path);
+    if (match !== undefined) {
+      return { method, path: withPrefix(prefix, match.target.route!.path), parameters: match.parameters };
+    }
+    const named = this.#door.namedAt(path);
+    return named === undefined || named.route !== undefined ? undefined : { method, path, parameters: {} };
   }
 
   /** Whether a request is for the route of a method, or for its name if it has no route. */
   #isFor(method: ExposedMethod, request: Request): boolean {
     const path = pathOf(request);
-    if (method.route === undefined) return path === namePathOf(method);
-    const found = this.#options.backend.routes.match(request.method === "HEAD" ? "GET" : request.method, path)
-      ?.target;
+    if (method.route === undefined) return path === this.#door.prefix + namePathOf(method);
+    // Hono reads `/users/%6De` as `/users/me`, which may have other guards than `/users/:id`.
+    const seen = path.replace(ESCAPED_ASCII, (escape) => {
+      const character = decodeURIComponent(escape);
+      return /[\w.~!'()-]/.test(character) ? character : escape;
+    });
+    const found = this.#door.routeAt(request.method === "HEAD" ? "GET" : request.method, seen)?.target;
     return found?.service === method.service && found.endpoint === method.endpoint;
   }
 
@@ -143,6 +232,24 @@ export class Middleware {
     Promise.resolve(work).catch((error) =>
       this.#options.log.error("a route failed after its response", { error })
     );
+  }
+}
+
+/** Returns the application's response, with which the door's streams and the spare body end. */
+async function ending<T extends Response | undefined>(
+  { passage, streams }: Exchange,
+  pending: Promise<T>,
+): Promise<T | Response> {
+  try {
+    const response = await pending;
+    if (response !== undefined) return streams.until(response);
+    streams.end();
+    return response;
+  } catch (error) {
+    streams.end();
+    throw error;
+  } finally {
+    passage.spare?.body?.cancel().catch(() => {});
   }
 }
 

@@ -17,6 +17,7 @@ export type { GatewayHandler, Unrouted } from "../handler.ts";
 export { browserCalls } from "../handlers/exposed_methods.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "../handlers/openapi.ts";
 export { staticFiles, type StaticFilesOptions } from "../handlers/static_files.ts";
+export { type ConnInfo, getConnInfo } from "./conn_info.ts";
 export { defineWeb } from "./define.ts";
 export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";
 

@@ -28,6 +28,8 @@ export interface WebOptions<C = Context> {
   readonly cors?: readonly string[] | undefined;
   /** Methods to serve by name besides those with `http`, such as `shop.*,!shop.payments`. @default {none} */
   readonly expose?: string | undefined;
+  /** Puts the methods and the typed client's calls below a path, such as `/api`. Files stay where they are. @default {none} */
+  readonly prefix?: string | undefined;
   /** How long a call may take, in ms, unless its method has a `timeout` or sends a stream. @default {30_000} */
   readonly timeout?: number | undefined;
   /** A Hono application. The methods and `handlers` become its last route, behind its middleware. @default {none} */
@@ -98,6 +100,7 @@ export interface ErrorResponse {
 /** The default of {@link WebOptions.timeout}, in ms. */
 export const WEB_TIMEOUT = 30_000;
 
+const PREFIX = /^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/;
 const HOST_NAME = /^(?:\*\.)?[\w-]+(?:\.[\w-]+)*$/;
 
 /** For each option: what it must be, and the test for that. */
@@ -108,6 +111,10 @@ const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown
   ],
   cors: ["a list of origins", (value) => isListOf("string", value)],
   expose: ['a string, as "shop.*"', (value) => typeof value === "string"],
+  prefix: [
+    'a path without parameters and a final slash, as "/api"',
+    (value) => typeof value === "string" && PREFIX.test(value),
+  ],
   timeout: ["a number of ms above 0", (value) => typeof value === "number" && value > 0],
   app: ["a Hono application", (value) => Array.isArray((value as HonoApp | null)?.routes)],
   metadata: [

@@ -4,6 +4,9 @@
  * @module
  */
 
+import { hasBody } from "../../../runtime/rest/body.ts";
+import type { ProxyAnswer } from "../../serving/rest.ts";
+
 /** The way of one request through the middleware. */
 export interface Passage {
   /** The request that the middleware gets. */
@@ -12,15 +15,53 @@ export interface Passage {
   forDoor(passed: Request): Request | Promise<Request>;
   /** A copy of the request, for the case that the middleware reads the body. */
   readonly spare?: Request | undefined;
+  /** Returns the response for the middleware, from that of the door. @default {it is the same} */
+  readonly fromDoor?: (answer: ProxyAnswer) => ProxyAnswer;
+  /** Whether a request that a middleware makes is a copy of the shown request. @default {only that request itself is} */
+  readonly isCopy?: (request: Request) => Promise<boolean>;
 }
 
-/** Creates a request with the method, the headers and the signal of another request. */
-export function withBody(
-  url: string,
-  { method, headers, signal }: Pick<Request, "method" | "headers" | "signal">,
-  body: Uint8Array | ReadableStream | null,
-): Request {
-  return new Request(url, { method, headers, signal, body, duplex: "half" } as RequestInit);
+/** Returns the passage of a request to a method. The method gets the original bytes, even if the middleware has read them. */
+export function methodPassage(request: Request): Passage {
+  // Hono remembers a body as a text or a form, but a signature is made over the bytes.
+  const spare = hasBody(request) && !request.bodyUsed ? request.clone() : undefined;
+  const forDoor = (passed: Request): Request => {
+    if (spare !== undefined && passed.bodyUsed) return rebuilt(passed, { body: spare.body });
+    spare?.body?.cancel().catch(() => {});
+    return passed;
+  };
+  return { shown: request, forDoor, spare };
+}
+
+/** Returns the passage of a WebSocket, which the middleware sees with the HTTP method of its route. */
+export function socketPassage(request: Request, method: string): Passage {
+  return {
+    shown: method === request.method ? request : rebuilt(request, { method, body: null }),
+    forDoor: ({ url, headers }) => rebuilt(request, { url, method: "GET", headers, body: null }),
+  };
+}
+
+/** What differs in the result of {@link rebuilt}. */
+export interface Changes {
+  readonly url?: string;
+  readonly method?: string;
+  readonly headers?: Headers;
+  readonly body?: Uint8Array | ReadableStream | null;
+}
+
+/** Returns a request with some changes, and with all else that its platform has told about it. */
+export function rebuilt(request: Request, { url = request.url, ...changes }: Changes): Request {
+  const { method, headers, signal, redirect, cf } = request as Request & { readonly cf?: unknown };
+  const body = changes.body !== undefined || method === "GET" || method === "HEAD" ? null : request.body;
+  const copy = new Request(
+    url,
+    { method, headers, signal, redirect, cf, body, duplex: "half", ...changes } as RequestInit,
+  );
+  // workerd takes `cf` as an option. Other servers add their facts as properties.
+  for (const [name, fact] of Object.entries(request)) {
+    if (!(name in copy)) Object.assign(copy, { [name]: fact });
+  }
+  return copy;
 }
 
 /** Returns a copy of headers without those that describe the body. */

@@ -26,19 +26,19 @@ import {
 import { ApiDoor, type ApiDoorOptions } from "../api_door.ts";
 import { methodTimeouts } from "../browser_calls.ts";
 import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
+import { belowPrefix, withPrefix } from "../prefix.ts";
 import type { ExposedMethod } from "../routes.ts";
 import { errorAnswerBy } from "./error_answer.ts";
-import { checkLastRoute } from "./hono.ts";
+import { checkLastRoute } from "./last_route.ts";
 import { Middleware, type MiddlewareOptions, type SiteArrival, type SiteResponse } from "./middleware.ts";
 import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
-import { withBody } from "./passage.ts";
-import { surprises } from "./surprises.ts";
+import { basePathOf, surprises } from "./surprises.ts";
 
 /** What a process adds to the settings of a site. */
 export interface SiteOptions
   extends
     Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
-    Pick<MiddlewareOptions, "log" | "stopping">,
+    Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */
   readonly inTurn?: InTurn | undefined;
@@ -67,11 +67,12 @@ export class Site {
   readonly #errorAnswer: ApiDoorOptions["errorAnswer"];
   readonly #ownRoutes: readonly AppRoute[];
   readonly #ownPaths: readonly string[];
+  readonly #basePath: string;
   readonly #warned = new Set<string>();
 
   /** @throws {TypeError} If the application has got a route after `defineWeb`. */
   constructor(web: WebOptions, options: SiteOptions) {
-    const { app, metadata, errors, timeout = WEB_TIMEOUT } = web;
+    const { app, metadata, errors, prefix, timeout = WEB_TIMEOUT } = web;
     this.#options = options;
     if (app !== undefined) checkLastRoute(app);
     const cors = this.#cors = new Cors({
@@ -82,7 +83,7 @@ export class Site {
       methods: HTTP_METHODS.join(", "),
     });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
-    if (handlers.includes(browserCalls)) handlers.unshift(methodTimeouts(timeout));
+    if (handlers.includes(browserCalls)) handlers.unshift(belowPrefix(methodTimeouts(timeout)));
     this.#errorAnswer = errors && errorAnswerBy(errors, options.log);
     this.door = new ApiDoor({
       ...options,
@@ -90,6 +91,7 @@ export class Site {
       hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.isOwnHost(host) },
       handlers,
       isWeb: true,
+      prefix,
       refusesConflicts: app !== undefined,
       readsQueryToken: true,
       reconnectStreams: options.reconnectStreams ?? true,
@@ -97,15 +99,17 @@ export class Site {
     });
     this.#middleware = app && new Middleware(this.door, { ...options, app, metadata, handlers });
     this.#ownRoutes = app?.routes ?? [];
+    this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#ownPaths = pathsOf(this.#ownRoutes);
   }
 
   /** Warns once about each pattern of the application that does not do to the current methods what it seems to do. */
   checkRoutes(): void {
     const { backend, log } = this.#options;
-    for (const { message, route, pattern } of surprises(this.#ownRoutes, backend.routes.methods)) {
-      if (!this.#warned.has(route + pattern)) log.warn(message, { route, pattern });
-      this.#warned.add(route + pattern);
+    const app = { routes: this.#ownRoutes, basePath: this.#basePath };
+    for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, this.door.prefix)) {
+      if (!this.#warned.has(key)) log.warn(message, { route, pattern });
+      this.#warned.add(key);
     }
   }
 
@@ -116,7 +120,8 @@ export class Site {
 
   /** Whether a route of a method or of the application has exactly this path. */
   declares(path: string): boolean {
-    return this.#options.backend.routes.match("GET", path)?.target.route?.path === path ||
+    const route = this.door.routeAt("GET", path)?.target.route;
+    return route !== undefined && withPrefix(this.door.prefix, route.path) === path ||
       this.#ownPaths.some((own) => own.endsWith(` ${path}`));
   }
 
@@ -151,14 +156,14 @@ export class Site {
   }
 
   async #throughMiddleware(request: Request, arrival: SiteArrival): Promise<SiteResponse> {
-    const { inTurn, backend: { routes } } = this.#options;
+    const { inTurn } = this.#options;
     const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, arrival);
     if (inTurn === undefined) return await respond();
     const path = pathOf(request);
     const method = routeMethod(request.method, (name) => request.headers.get(name));
     const result = await inTurn(
       request,
-      this.door.match(method, path, request)?.target ?? routes.named(path),
+      this.door.match(method, path, request)?.target ?? this.door.namedAt(path),
       respond,
     );
     if (!(result instanceof MuonError)) return result;
@@ -191,7 +196,10 @@ function webRequestOf(request: BareRequest): Request {
   request.signal.addEventListener("abort", () => left.abort(), { once: true });
   const origin = URL.parse(`http://${headers.get("host") ?? ""}`)?.origin ?? "http://localhost";
   const body = method === "GET" || method === "HEAD" ? null : request.body;
-  return withBody(origin + path, { method, headers, signal: left.signal }, body);
+  return new Request(
+    origin + path,
+    { method, headers, signal: left.signal, body, duplex: "half" } as RequestInit,
+  );
 }
 
 function answerOf({ response: { status, headers, body }, upgrade }: SiteResponse): ProxyAnswer {

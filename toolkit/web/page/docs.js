@@ -129,7 +129,7 @@ async function call(url, { verb, body, token }) {
   try {
     const isFile = body instanceof File;
     // Relative, as a proxy may serve the gateway under a prefix.
-    const response = await fetch(`.${url}`, {
+    const response = await fetch(server + url, {
       method: verb,
       headers: {
         ...(body !== undefined &&
@@ -183,4 +183,8 @@ async function textOf(response) {
 }
 
 const response = await fetch("openapi.json");
-render(html`<${Docs} document=${await response.json()} />`, document.body);
+/** @type {Json} */
+const described = await response.json();
+/** @type {string} */
+const server = described.servers?.[0]?.url ?? ".";
+render(html`<${Docs} document=${described} />`, document.body);
