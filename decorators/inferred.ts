@@ -90,6 +90,7 @@ export type {
 } from "../runtime/model/definition.ts";
 export type { Endpoint, Kind, ServiceContract } from "../runtime/model/endpoint.ts";
 export type { OrTombstone, ReadFrom, ScheduledQuery, UntypedEvent } from "../runtime/model/event.ts";
+export type { GuardCredential, GuardDescription } from "../runtime/model/guard_description.ts";
 export type { HttpOptions } from "../runtime/model/http_route.ts";
 export type { Job, JobDefinition, Scheduler } from "../runtime/model/job.ts";
 export type { CallPolicy, Limits, RetryPolicy } from "../runtime/model/policy.ts";

@@ -69,6 +69,8 @@ export type {
 } from "./outbox/orm/layer_types.ts";
 export { accountOf, allow, allowAnyone } from "./auth/allow.ts";
 export { allowPublic } from "./auth/allow_public.ts";
+export { describeGuard } from "./auth/describe_guard.ts";
+export type { GuardCredential, GuardDescription } from "../runtime/model/guard_description.ts";
 export { clearTokenCookie, setTokenCookie, tokenOf } from "./auth/token_cookie.ts";
 export type {
   Account,

@@ -7,6 +7,7 @@
 import { hasToken } from "../../runtime/model/authorization.ts";
 import { type Context, valueKey } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import type { GuardDescription } from "../../runtime/model/guard_description.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { ACCOUNT, CARRIED } from "../../runtime/events/event_credentials.ts";
 import { recheck } from "../../runtime/server/rechecks.ts";
@@ -19,6 +20,9 @@ import { resourcesOf } from "./rule_resources.ts";
 import { reasonOf, type Rule } from "./rules.ts";
 
 const PROOF_PROBLEM = valueKey<string | undefined>("proof problem", undefined);
+/** A rule may admit callers without a token. */
+const BY_RULES: GuardDescription = { accepts: ["token"], optional: true, denies: true };
+const FOR_ANYONE: GuardDescription = { accepts: ["token"], optional: true };
 
 /** Returns the caller's account; `undefined` if the call has no token, or the method has no {@link allow}. */
 export function accountOf(context: Pick<Context, "values">): Account | undefined {
@@ -49,33 +53,49 @@ export function authorOf(context: Pick<Context, "values">): { readonly author: s
  */
 export function allow(...scopes: readonly string[]): Interceptor {
   checkScopes(scopes);
-  if (scopes.length === 0) return guard(withRules, byRules);
+  if (scopes.length === 0) return guard(withRules, BY_RULES, byRules);
   const needed = scopes.filter((scope) => scope !== "*");
-  return guard(authenticator, (account, call, next) => {
-    if (account !== undefined && needed.every((scope) => account.scopes.includes(scope))) return next(call);
-    const missing = needed.filter((scope) => !account?.scopes.includes(scope));
-    throw refusal(
-      account,
-      call,
-      missing.length === 0 ? "it needs an account" : `it needs the scope ${missing.join(" and ")}`,
-    );
-  });
+  return guard(
+    authenticator,
+    { accepts: ["token"], ...needed.length > 0 && { scopes: needed } },
+    (account, call, next) => {
+      if (account !== undefined && needed.every((scope) => account.scopes.includes(scope))) return next(call);
+      const missing = needed.filter((scope) => !account?.scopes.includes(scope));
+      throw refusal(
+        account,
+        call,
+        missing.length === 0 ? "it needs an account" : `it needs the scope ${missing.join(" and ")}`,
+      );
+    },
+  );
 }
 
 /** Admits everybody. If a call has a token, it must be valid, and {@link accountOf} returns its account. */
-export const allowAnyone: Interceptor = /* @__PURE__ */ guard(authenticator, (_, call, next) => next(call));
+export const allowAnyone: Interceptor = /* @__PURE__ */ guard(
+  authenticator,
+  FOR_ANYONE,
+  (_, call, next) => next(call),
+);
 
 /** `allow()` for the services of the OS, which also admit the owner of the key file. */
-export const allowInOs: Interceptor = /* @__PURE__ */ guard(withOwner, byRulesInOs);
+export const allowInOs: Interceptor = /* @__PURE__ */ guard(withOwner, BY_RULES, byRulesInOs);
 
 /** {@link allowAnyone} for those services. */
-export const allowAnyoneInOs: Interceptor = /* @__PURE__ */ guard(withOwner, (_, call, next) => next(call));
+export const allowAnyoneInOs: Interceptor = /* @__PURE__ */ guard(
+  withOwner,
+  FOR_ANYONE,
+  (_, call, next) => next(call),
+);
 
 /** Calls `next`, or throws. */
 type Authorize = (account: Account | undefined, call: Invocation, next: Handler) => unknown;
 
 /** Creates a guard. A call with a known token passes it without a promise. */
-function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
+function guard(
+  checksWith: Guard["checksWith"],
+  guardDescription: GuardDescription,
+  authorize: Authorize,
+): Guard {
   const interceptor: Interceptor = (next) => {
     // A watch of the store may carry secrets, so not one item passes after its token or its rule has ended.
     const stream: Handler = async (call) => {
@@ -96,7 +116,7 @@ function guard(checksWith: Guard["checksWith"], authorize: Authorize): Guard {
       return isPromise(account) ? account.then((found) => enter(found, call)) : enter(account, call);
     };
   };
-  return Object.assign(interceptor, { checksWith });
+  return Object.assign(interceptor, { checksWith, guardDescription });
 }
 
 /** Leaves the server a check to repeat, in case the call has a stream. */

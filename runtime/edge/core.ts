@@ -128,6 +128,7 @@ export class EdgeCore {
       failing: () => this.#inVisit(() => {}, (visit) => unready(this.#ops(visit))),
       deaf: () => this.#link?.registration?.deaf ?? {},
       registryAway: () => this.#link?.registry?.away ?? 0,
+      interceptors: options.interceptors,
       editionRows: (service: string) =>
         openRowsOf(service, how.services, { ...options, editionRows: options.public ? [] : ["closedEdge"] }),
     };
@@ -299,7 +300,11 @@ export class EdgeCore {
     const services = this.#how.services.map(({ definition }) => definition);
     const load = this.#how.loaders.routes ??
       (() => Promise.reject(lacksPart("A method has an http route", "withRoutes")));
-    const web = this.#door.web = options.web?.[OPEN_DOOR](services, { ...how, log });
+    const web = this.#door.web = options.web?.[OPEN_DOOR](services, {
+      ...how,
+      log,
+      interceptors: options.interceptors,
+    });
     log.debug("serves", {
       paths: web?.paths ?? routesOf(services),
       public: this.#isGuarded ? "routes" : "all",

@@ -198,6 +198,7 @@ export class SystemLink {
       recordOf({ ...definition, subscriptions: [] }, {
         id,
         address,
+        interceptors: options.interceptors,
         metadata: { ...metadata, [EDGE_NODE]: publicOf(definition, options) },
       })
     );

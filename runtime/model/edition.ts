@@ -127,6 +127,14 @@ export const ROWS = {
       "A call that a method makes gets all the time that its own caller has left, also if that is more than 5 s.",
     write: "To keep the limit, write policy: { timeout: 5_000 } in the options of the process.",
   },
+  listedErrors: {
+    since: 2027,
+    asks: false,
+    what:
+      "The OpenAPI document lists 400 for a method with an input, and 401 and 403 for its guards. A client that you generate " +
+      "again may report these errors by their status, and no longer as the default response.",
+    write: "Check the error handling of such a client.",
+  },
   knownOptions: {
     since: 2027,
     asks: true,

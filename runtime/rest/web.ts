@@ -6,6 +6,7 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
+import type { Interceptor } from "../model/interceptor.ts";
 import type { MessageSocket } from "../system/host.ts";
 import type { ServedProtocol } from "../transport/transport.ts";
 import type { Arrival } from "./front_door.ts";
@@ -24,6 +25,8 @@ export interface Web {
 export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
   /** Aborted when the service stops. @default {it never stops} */
   readonly stopping?: AbortSignal;
+  /** The interceptors of the whole process, whose guards the door describes. @default {none} */
+  readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
 /** What the edge knows about a request. */

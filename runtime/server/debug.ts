@@ -29,7 +29,8 @@ import type { WorkflowDescription } from "../model/workflow.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
 import type { Concern } from "./edition_rows.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
-import { ignoresToken } from "./guards.ts";
+import { describeGuards, ignoresToken } from "./guards.ts";
+import type { Intercepted } from "./interceptor_needs.ts";
 
 export type { EndpointDescription } from "../model/schema/description.ts";
 
@@ -69,6 +70,8 @@ export interface DebugInfo {
   traffic?(): Traffic;
   /** Returns {@link Description.editionRows} of a service. @default {none} */
   editionRows?(service: string): readonly Concern[];
+  /** The interceptors of the whole process. @default {none} */
+  readonly interceptors?: Intercepted["interceptors"];
   /** Returns the routes of `service.app`, as `GET /path`. @default {there are none} */
   routes?(): readonly string[];
   /** What only some callers may see. @default {nothing is recorded} */
@@ -271,7 +274,11 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     Work: () => ({ work: info.work?.(service.definition.name) ?? [] }),
     Stats: () => stats(service, info),
     Describe: () => ({
-      ...describeService(service.definition, buckets, info.editionRows?.(service.definition.name)),
+      ...describeService(service.definition, {
+        buckets,
+        editionRows: info.editionRows?.(service.definition.name),
+        interceptors: info.interceptors,
+      }),
       node: nodeId(service, info),
     }),
     Recent: async (input, context) => {
@@ -424,11 +431,18 @@ function trafficOf(service: string, { traffic }: DebugInfo): Traffic {
   };
 }
 
+/** What the process adds to the description of a service. Its `interceptors` run for all its services. */
+export interface DescribeOptions extends Intercepted {
+  /** The buckets to list. @default {those in `uses`} */
+  readonly buckets?: readonly DeclaredBucket[];
+  /** The value of {@link Description.editionRows}. @default {none} */
+  readonly editionRows?: readonly Concern[] | undefined;
+}
+
 /** Describes a service as `Debug.Describe` does, without a node. */
 export function describeService(
   definition: ServiceDefinition,
-  buckets: readonly DeclaredBucket[] = declaredBuckets(definition.uses),
-  editionRows: readonly Concern[] = [],
+  { buckets = declaredBuckets(definition.uses), editionRows = [], interceptors }: DescribeOptions = {},
 ): Omit<Description, "node"> {
   const workflows = describeWorkflows(definition);
   return {
@@ -436,10 +450,14 @@ export function describeService(
     version: definition.version,
     ...namesEdition(definition) && { edition: definition.edition },
     ...editionRows.length > 0 && { editionRows },
-    endpoints: definition.endpoints.map((endpoint) => ({
-      ...describeEndpoint(endpoint),
-      ...[definition, endpoint].some(ignoresToken) && { ignoresToken: true },
-    })),
+    endpoints: definition.endpoints.map((endpoint) => {
+      const guards = describeGuards([{ interceptors }, definition, endpoint]);
+      return {
+        ...describeEndpoint(endpoint),
+        ...[definition, endpoint].some(ignoresToken) && { ignoresToken: true },
+        ...guards.length > 0 && { guards },
+      };
+    }),
     subscriptions: definition.subscriptions.map((subscription) => ({
       topic: subscription.topic,
       ...(subscription.queue === undefined ? {} : { queue: subscription.queue }),

@@ -6,12 +6,13 @@
  */
 
 import { typeOf } from "../codec/codec.ts";
-import type { ServiceDefinition } from "../model/definition.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
 import type { Guard } from "../model/interceptor.ts";
 import { CALL_POLICY } from "../model/policy.ts";
 import type { Logger } from "../system/log.ts";
 import { warnOfAllNames } from "../util/unknown_options.ts";
+import { describeGuards } from "./guards.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 import type { Handled } from "./served.ts";
 
@@ -98,6 +99,11 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
   }
   if (endpoints.some(({ input, output }) => typeOf(input) ?? typeOf(output))) {
     add("protobuf messages", ["droppedKeys"]);
+  }
+  const isRefusable = (endpoint: EndpointDefinition): boolean =>
+    endpoint.input !== undefined || describeGuards([process, definition, endpoint]).length > 0;
+  if (endpoints.some((endpoint) => endpoint.http !== undefined && isRefusable(endpoint))) {
+    add("OpenAPI", ["listedErrors"]);
   }
   for (const { topic, queue, everyNode = false, durable } of subscriptions) {
     const at = `subscription to "${topic}"`;

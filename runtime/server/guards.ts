@@ -5,10 +5,11 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
+import type { DescribedGuard, GuardDescription } from "../model/guard_description.ts";
 import type { Guard } from "../model/interceptor.ts";
 import type { AnyResource } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
-import type { Intercepted } from "./interceptor_needs.ts";
+import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 
 /**
  * Returns the resources that the guards of a service use. Logs a warning if only some methods have a guard: the others
@@ -35,6 +36,11 @@ export function checkGuards(
 /** Whether a service or a method has a guard that admits callers whose token is not valid. */
 export function ignoresToken({ interceptors }: Intercepted): boolean {
   return Array.isArray(interceptors) && interceptors.some((one?: Partial<Guard>) => one?.ignoresToken);
+}
+
+/** Returns what the guards of a process, a service and a method say about themselves, the outermost first. */
+export function describeGuards(holders: readonly Intercepted[]): readonly GuardDescription[] {
+  return holders.flatMap(interceptorsOf).flatMap((one) => (one as DescribedGuard).guardDescription ?? []);
 }
 
 function resourcesOf({ interceptors }: Intercepted): readonly AnyResource[] {

@@ -7,10 +7,12 @@
 import { IGNORES_TOKEN } from "../model/authorization.ts";
 import { type EndpointDefinition, pascalCase, type ServiceDefinition } from "../model/definition.ts";
 import { EDITION, namesEdition } from "../model/edition.ts";
+import { GUARDS } from "../model/guard_description.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record/record.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../model/record/value_record.ts";
-import { describeEndpoint, schemaHash } from "../model/schema/description.ts";
-import { ignoresToken } from "./guards.ts";
+import { describeEndpoint, jsonHash, schemaHash } from "../model/schema/description.ts";
+import { describeGuards, ignoresToken } from "./guards.ts";
+import type { Intercepted } from "./interceptor_needs.ts";
 
 /** Most characters for the requests and responses in a record: registries refuse records above 64 KiB. */
 const MAX_VALUES = 16_384;
@@ -20,7 +22,7 @@ const MAX_VALUES = 16_384;
  * full schemas are available from `Debug.Describe` on the node.
  *
  * @param definition The service.
- * @param node The process that serves it.
+ * @param node The process that serves it, with the interceptors of all its services.
  *
  * @example
  * ```ts
@@ -29,7 +31,7 @@ const MAX_VALUES = 16_384;
  */
 export function recordOf(
   definition: ServiceDefinition,
-  node: {
+  node: Intercepted & {
     readonly id: string;
     readonly address: string;
     readonly metadata: Readonly<Record<string, string>>;
@@ -40,7 +42,7 @@ export function recordOf(
     version: definition.version,
     metadata: definition.metadata,
     endpoints: [
-      ...endpointRecords(definition),
+      ...endpointRecords(definition, node),
       ...definition.subscriptions.map((subscription): EndpointRecord => ({
         name: `${definition.handler}.${pascalCase(subscription.member)}`,
         request: null,
@@ -61,7 +63,7 @@ function protocolOf(muon: string | undefined): Readonly<Record<string, string>> 
   return muon?.split(",").includes("mucp") ? { protocol: "mucp" } : {};
 }
 
-function endpointRecords(service: ServiceDefinition): readonly EndpointRecord[] {
+function endpointRecords(service: ServiceDefinition, process: Intercepted): readonly EndpointRecord[] {
   const described = service.endpoints.map((endpoint) => ({
     endpoint,
     description: describeEndpoint(endpoint),
@@ -78,20 +80,27 @@ function endpointRecords(service: ServiceDefinition): readonly EndpointRecord[] 
   let values = valuesOf(levels);
   while (levels > 0 && JSON.stringify(values).length > MAX_VALUES) values = valuesOf(--levels);
   return described.map(({ endpoint, description }, at) =>
-    endpointRecord(endpoint, { service, schema: schemaHash(description) }, values[at]!)
+    endpointRecord(endpoint, { service, process, schema: schemaHash(description) }, values[at]!)
   );
 }
 
 function endpointRecord(
   endpoint: EndpointDefinition,
-  { service, schema }: { readonly service: ServiceDefinition; readonly schema: string },
+  { service, process, schema }: {
+    readonly service: ServiceDefinition;
+    readonly process: Intercepted;
+    readonly schema: string;
+  },
   { request, response }: { readonly request: ValueRecord | null; readonly response: ValueRecord | null },
 ): EndpointRecord {
+  const guards = describeGuards([process, service, endpoint]);
+  // Short, because a record has a limit, and this hash only has to change with the guards.
+  const ofGuards = guards.length > 0 && { [GUARDS]: jsonHash(guards).slice(-6) };
   return {
     name: endpoint.name,
     request,
     response,
-    metadata: { ...endpointMetadata(endpoint, service), schema },
+    metadata: { ...endpointMetadata(endpoint, service), ...ofGuards, schema },
   };
 }
 

@@ -73,6 +73,7 @@ export class OwnRecords {
       recordOf(definition, {
         id,
         address,
+        interceptors: this.#how.options.interceptors,
         metadata: {
           ...queueSchemas(definition.name, this.#how.handled),
           ...oneHostMetadata(definition, process),

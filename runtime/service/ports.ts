@@ -188,8 +188,18 @@ export class Ports {
   get #doorOptions(): LocalDoorOptions {
     const { accept, how } = this.#options;
     const { system: { clock }, components: { log }, options: { cors = [], limits, reconnectStreams } } = how;
+    const { interceptors } = how.options;
     const advertised = (): string | undefined => this.#address;
-    return { clock, log, limits: limitsOf(limits), accept, origins: cors, advertised, reconnectStreams };
+    return {
+      clock,
+      log,
+      limits: limitsOf(limits),
+      accept,
+      origins: cors,
+      advertised,
+      reconnectStreams,
+      interceptors,
+    };
   }
 
   async #declaredRoutes({ hostname }: PublicPort): Promise<DeclaredRoutes | undefined> {

@@ -236,7 +236,10 @@ export class ServiceCore implements Service {
       );
       const services = mergeDefinitions(served.map(({ definition }) => definition))
         .map((definition) =>
-          describeService(definition, undefined, openRowsOf(definition.name, served, this.#options))
+          describeService(definition, {
+            editionRows: openRowsOf(definition.name, served, this.#options),
+            interceptors: this.#options.interceptors,
+          })
         );
       platform.write(`${JSON.stringify(services)}\n`);
       return platform.exit(0);

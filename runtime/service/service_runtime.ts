@@ -150,6 +150,7 @@ export class ServiceRuntime {
         isReady: async () => await this.readiness.probe() && this.#deafness.length === 0,
         work: (service) => this.#workOf(service),
         routes: () => this.#ports.appRoutes,
+        interceptors: options.interceptors,
         editionRows: (service) => openRowsOf(service, handled, options),
         deaf: () => this.#subscriptions.deaf,
         warnings: () => this.#subscriptions.warnings,

@@ -8,11 +8,15 @@ import { copyFile, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import { createService, SILENT } from "../../mod.ts";
+import { z } from "zod";
+import { createService, Method, Service, SILENT } from "../../mod.ts";
+import { accountOf, allow, allowPublic, auth } from "../../os/mod.ts";
+import { defineWeb, openApiHandler } from "../../toolkit/gateway/site/mod.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { Orders } from "../fixtures/rest_orders.ts";
 import { ECHO } from "../fixtures/schemas.ts";
+import { publicDoor } from "../support/doors.ts";
 import { spawnOn } from "../support/processes.ts";
 
 const KEY = "0123456789abcdef0123456789abcdef";
@@ -82,6 +86,40 @@ test(
     assert.equal(await run("node", "client.js", url, KEY), "ok\n");
   },
 );
+
+test("a client that hey-api generates logs in with its option auth", { timeout: 300_000 }, async () => {
+  @Service("users", { edition: 2027 })
+  class Users {
+    @Method({ http: "POST /login", output: z.string(), interceptors: [allowPublic] })
+    login(_, ctx) {
+      return ctx.use(auth).issue({ id: "ada", scopes: ["profile"] });
+    }
+
+    @Method({ http: "GET /me", output: z.string(), interceptors: [allow("profile")] })
+    me(_, ctx) {
+      return accountOf(ctx).id;
+    }
+  }
+  const document = openApiHandler({ title: "Users", errors: { schema: z.object({ problem: z.string() }) } });
+  const web = defineWeb({ handlers: [document], errors: ({ status }) => ({ body: { problem: status } }) });
+  await using door = await publicDoor([Users], { web });
+  const site = `http://${door.address}`;
+  await writeFile(join(folder, "package.json"), '{"type":"module"}');
+  await run("npm", "install", "@hey-api/openapi-ts@0.99.0", "typescript@5.9.3");
+  await run("npx", "openapi-ts", "--input", `${site}/openapi.json`, "--output", "generated");
+  await writeFile(
+    join(folder, "login.ts"),
+    `import { client } from "./generated/client.gen";
+    import { usersLogin, usersMe } from "./generated";
+    client.setConfig({ baseUrl: "${site}" });
+    const problem: string | undefined = (await usersMe()).error?.problem;
+    client.setConfig({ auth: (await usersLogin()).data });
+    console.log(problem, (await usersMe()).data);`,
+  );
+  const compiler = "--strict --noEmit --target es2022 --module preserve".split(" ");
+  await run("npx", "tsc", ...compiler, "login.ts");
+  assert.equal(await run(process.execPath, "login.ts"), "unauthenticated ada\n");
+});
 
 test("schemathesis finds no difference between the document and the gateway", {
   skip: without("python"),

@@ -30,10 +30,11 @@ class Mailer {
 }
 
 test("the expiry concerns only streams that may get a token, from a route or a guard", () => {
-  assert.deepEqual(rowsOf("feed", [Feed]), ['expiringStream: member "routed"']);
+  assert.deepEqual(rowsOf("feed", [Feed]), ['expiringStream: member "routed"', "listedErrors: OpenAPI"]);
   assert.deepEqual(rowsOf("feed", [Feed], { interceptors: [allow("*")] }), [
     'expiringStream: member "routed"',
     'expiringStream: member "unguarded"',
+    "listedErrors: OpenAPI",
   ]);
 });
 

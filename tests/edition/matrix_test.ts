@@ -54,6 +54,9 @@ const EXPECTED = {
 /** These rows need a port with gRPC. `health_test.ts`, `grpc_system_test.ts` and `open_telemetry_test.ts` test them. */
 const OF_GRPC = ["grpcReadiness", "grpcRetries", "grpcSpans"];
 
+/** This row changes only a document. `openapi_guards_test.ts` tests it at each door. */
+const OF_OPENAPI = ["listedErrors"];
+
 async function observe(reach, row, column) {
   const name = nameOf(row, column);
   const send = await reach(name);
@@ -72,7 +75,7 @@ async function observe(reach, row, column) {
 }
 
 test("the table of this test has each row of the edition", () => {
-  assert.deepEqual([...Object.keys(EXPECTED), ...OF_GRPC].sort(), Object.keys(ROWS).sort());
+  assert.deepEqual([...Object.keys(EXPECTED), ...OF_GRPC, ...OF_OPENAPI].sort(), Object.keys(ROWS).sort());
 });
 
 const stack = new AsyncDisposableStack();

@@ -44,7 +44,7 @@ import { withoutPrefix, withPrefix } from "./prefix.ts";
 import { type ExposedMethod, namePathOf } from "./routes.ts";
 
 /** Options of {@link ApiDoor}. */
-export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id"> {
+export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id">, Pick<Unrouted, "auth"> {
   /** Serve the requests that no route matches, tried in order. */
   readonly handlers: readonly GatewayHandler[];
   /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
@@ -230,6 +230,7 @@ export class ApiDoor {
       environment: arrival.environment,
       isWeb,
       prefix: this.prefix,
+      auth: this.#options.auth,
       hasOwnErrors: errorAnswer !== undefined,
       clock,
       limits,

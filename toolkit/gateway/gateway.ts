@@ -147,6 +147,8 @@ export interface CommandRules {
   readonly refusesEmbedding?: boolean;
   /** Replaces the `timeout` of `web`, in ms. @default {that option applies} */
   readonly webTimeout?: number | undefined;
+  /** The value of `--api_auth`, for the OpenAPI document. @default {none} */
+  readonly auth?: string | undefined;
 }
 
 /** The peer of a request that comes without one. */
@@ -155,7 +157,7 @@ const UNKNOWN: Peer = { address: "" };
 /** As {@link createGateway}, for a command. */
 export async function openGateway(
   options: GatewayOptions,
-  { hosts, refusesEmbedding, webTimeout }: CommandRules,
+  { hosts, refusesEmbedding, webTimeout, auth }: CommandRules,
 ): Promise<ListedGateway> {
   const settings = options.web && settingsOf(options.web);
   const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
@@ -193,7 +195,7 @@ export async function openGateway(
     changed,
   });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
-  const shared = { backend, admission, clock, limits, reconnectStreams };
+  const shared = { backend, admission, clock, limits, reconnectStreams, auth };
   const stopping = new AbortController();
   const site = web &&
     new Site(web, {

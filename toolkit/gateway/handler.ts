@@ -37,6 +37,8 @@ export interface Unrouted {
   readonly environment?: Readonly<Record<string, unknown>> | undefined;
   /** Whether errors have a form that the site has chosen. @default {false} */
   readonly hasOwnErrors?: boolean;
+  /** The value of `--api_auth`. It may name files and addresses, so never send it. @default {the door has no such flag} */
+  readonly auth?: string | undefined;
   /** Whether the door serves a site of `defineWeb`. @default {false} */
   readonly isWeb?: boolean | undefined;
   /** The site's `prefix`. `path` has it, and the paths of `routes` do not. @default {none} */

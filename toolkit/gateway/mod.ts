@@ -20,6 +20,7 @@ export { docsPage } from "./handlers/docs_page.ts";
 export { events, type EventsOptions } from "./handlers/events.ts";
 export { exposedMethods } from "./handlers/exposed_methods.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "./handlers/openapi.ts";
+export type { OpenApiErrors } from "./handlers/openapi_errors.ts";
 export { proxy, type ProxyOptions } from "./handlers/proxy.ts";
 export { rpc } from "./handlers/rpc.ts";
 export { seedApi } from "./handlers/seed_api.ts";

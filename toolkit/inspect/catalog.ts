@@ -7,6 +7,8 @@
 import { applyChange, BROKER_SERVICE, type Clock, sleep } from "../process/command_line.ts";
 import type { Mesh } from "../../mod.ts";
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
+import { EDITION } from "../../runtime/model/edition.ts";
+import { GUARDS } from "../../runtime/model/guard_description.ts";
 import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
 import { AskedMethods } from "./asked_methods.ts";
 import { describeNodes } from "./describe_nodes.ts";
@@ -88,7 +90,9 @@ export class Catalog implements AsyncDisposable {
     const key = JSON.stringify([
       record.name,
       record.version,
-      record.endpoints.map(({ name, metadata }) => [name, metadata.schema]),
+      record.endpoints.map((
+        { name, metadata },
+      ) => [name, metadata.schema, metadata[GUARDS], metadata[EDITION]]),
     ]);
     let found = this.#descriptions.get(key);
     if (found === undefined) {

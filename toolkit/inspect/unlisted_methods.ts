@@ -8,7 +8,8 @@ import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } 
 import { EDITION } from "../../runtime/model/edition.ts";
 import { hasProtocol, isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
 import { HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
-import { schemaHash } from "../../runtime/model/schema/description.ts";
+import { GUARDS } from "../../runtime/model/guard_description.ts";
+import { jsonHash, schemaHash } from "../../runtime/model/schema/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/record/value_record.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
 import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
@@ -41,6 +42,7 @@ export function withMethods<T extends ServiceRecord>(
         ...metadataOf(one),
         ...edition,
         idempotent: String(one.idempotent),
+        ...one.guards && { [GUARDS]: jsonHash(one.guards) },
         schema: schemaHash(one),
       },
     };

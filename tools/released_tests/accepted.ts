@@ -60,6 +60,8 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
   },
   ...([
     ["tests/doors/public_statuses_test.ts", "another method than those of a route gets 405"],
+    // This test runs at two doors.
+    ["tests/doors/public_statuses_test.ts", "another method than those of a route gets 405"],
     ["toolkit/gateway/gateway_test.ts", "serves the routes that methods declare, and nothing else"],
   ] as const).map(([file, test]): AcceptedFailure => ({
     file,
@@ -67,6 +69,12 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     kind: "corrected wrong result",
     reason: "The test expects an Allow without HEAD, although each GET route takes HEAD.",
   })),
+  {
+    file: "toolkit/cli/commands/check_test.ts",
+    test: "a file is compared with the running versions of its services",
+    kind: "text of a message",
+    reason: EDITION_ADVICE,
+  },
   {
     file: "toolkit/cli/commands/check_test.ts",
     test: "events of subscribe() and buckets outside of uses are compared, and --accept passes what it names",

@@ -6,6 +6,7 @@
 
 import { utf8 } from "../../util/bytes.ts";
 import type { EndpointDefinition } from "../definition.ts";
+import type { GuardDescription } from "../guard_description.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD } from "../http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../idempotency.ts";
 import { MESH_ONLY } from "../workflow.ts";
@@ -29,6 +30,8 @@ export interface EndpointDescription {
   readonly readOnly?: boolean;
   /** Whether it takes calls whose token is not valid. @default {false} */
   readonly ignoresToken?: boolean;
+  /** What its guards ask of callers. A caller must pass all of them. @default {no guard describes itself} */
+  readonly guards?: readonly GuardDescription[];
   /** Whether no gateway may expose it. @default {false} */
   readonly meshOnly?: boolean;
   /** Route for callers over plain HTTP: `GET /users/:id`. */
@@ -129,13 +132,18 @@ function mayReturnNothing(schema: AnySchema | undefined, converted: Record<strin
 }
 
 /**
- * Returns a hash of the schemas of input, output and errors, to detect that two versions of an endpoint differ. Algorithm: 64-bit
- * FNV-1a (Fowler, Noll and Vo) over the JSON Schemas. It is not suitable for security.
+ * Returns a hash of the schemas of input, output and errors, to detect that two versions of an endpoint differ.
  */
 export function schemaHash({ input, output, inputOptional, errors }: Partial<EndpointDescription>): string {
   const more = [...inputOptional === true ? ["optional"] : [], ...errors === undefined ? [] : [errors]];
-  const schemas = JSON.stringify([input ?? {}, output ?? {}, ...more]);
+  return jsonHash([input ?? {}, output ?? {}, ...more]);
+}
+
+/** Returns a hash of a value's JSON. Algorithm: 64-bit FNV-1a (Fowler, Noll and Vo). It is not suitable for security. */
+export function jsonHash(value: unknown): string {
   let hash = 0xcbf29ce484222325n;
-  for (const byte of utf8(schemas)) hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
+  for (const byte of utf8(JSON.stringify(value))) {
+    hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
+  }
   return hash.toString(16).padStart(16, "0");
 }

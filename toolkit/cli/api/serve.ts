@@ -13,7 +13,7 @@ import { exposureOf } from "../../inspect/exposure.ts";
 import { type ListedGateway, openGateway } from "../../gateway/gateway.ts";
 import { docsPage } from "../../gateway/handlers/docs_page.ts";
 import { exposedMethods } from "../../gateway/handlers/exposed_methods.ts";
-import { openApiHandler } from "../../gateway/handlers/openapi.ts";
+import { openApiDocument } from "../../gateway/handlers/openapi.ts";
 import { rpc } from "../../gateway/handlers/rpc.ts";
 import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
 import { staticFiles } from "../../gateway/handlers/static_files.ts";
@@ -113,7 +113,7 @@ async function start(
     "--api_static dist --api_static_fallback index.html",
   );
   const handlers: GatewayHandler[] = web === undefined
-    ? [exposedMethods, ...files, openApiHandler({ auth: flags.api_auth }), docsPage]
+    ? [exposedMethods, ...files, openApiDocument, docsPage]
     : [...files];
   if (flags.enable_rpc) handlers.unshift(rpc);
   const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;
@@ -122,26 +122,29 @@ async function start(
     ...named.map((handler) => withPaths([`ALL /* (--api_handler ${name})`], handler)),
     ...fallback,
   );
-  const gateway = await checked(async () =>
-    await openGateway({
-      web,
-      mesh,
-      expose: expose ?? "",
-      expect: listOf(flags.api_expect),
-      authorize: await apiAuthorize(line, mesh),
-      cors: origins,
-      corsFlag: "--api_cors",
-      reconnectStreams: flags.api_reconnect_streams || undefined,
-      rate: flags.api_rate,
-      limits,
-      defaultTimeout: isProvider(policy) ? undefined : policy?.timeout ?? CALL_POLICY.timeout,
-      ...trustedProxies > 0 && { trustedProxies },
-      details: flags.api_details,
-      overloadQueue: line.options.overloadQueue,
-      clock,
-      handlers,
-      log: line.log,
-    }, { hosts, refusesEmbedding: true, webTimeout: line.flags.timeout }), "muon help api");
+  const gateway = await checked(
+    async () =>
+      await openGateway({
+        web,
+        mesh,
+        expose: expose ?? "",
+        expect: listOf(flags.api_expect),
+        authorize: await apiAuthorize(line, mesh),
+        cors: origins,
+        corsFlag: "--api_cors",
+        reconnectStreams: flags.api_reconnect_streams || undefined,
+        rate: flags.api_rate,
+        limits,
+        defaultTimeout: isProvider(policy) ? undefined : policy?.timeout ?? CALL_POLICY.timeout,
+        ...trustedProxies > 0 && { trustedProxies },
+        details: flags.api_details,
+        overloadQueue: line.options.overloadQueue,
+        clock,
+        handlers,
+        log: line.log,
+      }, { hosts, refusesEmbedding: true, webTimeout: line.flags.timeout, auth: flags.api_auth }),
+    "muon help api",
+  );
   opened.push(gateway);
   const proxies = ["http", "proxy", "web"].includes(name);
   const ops = await openOps(line, {

@@ -55,10 +55,12 @@ test("a file is compared with the running versions of its services", async () =>
     assert.match(text, /Notes\.Add http was POST \/notes, and is POST \/note now/);
 
     await writeFile(join(folder, "same.ts"), NEW.replace("tag: z.string()", "").replace('/note"', '/notes"'));
-    assert.deepEqual(await check("same.ts"), {
-      text: "✓ shop.notes 1.0.0 → 2.0.0: breaks no caller\n",
-      code: 0,
-    });
+    const same = await check("same.ts");
+    assert.equal(same.code, 0);
+    assert.match(
+      same.text,
+      /^✓ shop\.notes 1\.0\.0 → 2\.0\.0: breaks no caller\n! .* has no edition.*\n +OpenAPI: .*\n +→ .*\n$/,
+    );
   } finally {
     await service.stop();
     await rm(folder, { recursive: true });

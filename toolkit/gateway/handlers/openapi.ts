@@ -4,7 +4,10 @@
  * @module
  */
 
-import type { EndpointDescription, ServiceRecord } from "../../../plugin.ts";
+import type { Description, EndpointDescription, ServiceRecord } from "../../../plugin.ts";
+import { applies } from "../../../runtime/model/edition.ts";
+import { valueText } from "../../../runtime/model/errors.ts";
+import { jsonSchema } from "../../../runtime/model/schema/schema.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import type { Catalog } from "../../inspect/catalog.ts";
 import { fieldsOf, isVoid, type Schema } from "../../inspect/json_schema.ts";
@@ -13,15 +16,23 @@ import { schemaOf } from "../../inspect/value_schema.ts";
 import { type GatewayHandler, servingGet } from "../handler.ts";
 import type { ExposedMethod, Routes } from "../routes.ts";
 import { requestOf } from "./openapi_request.ts";
-import { errorResponses } from "./openapi_errors.ts";
+import { checkErrorStatuses, ERROR_BODY, errorResponses, type OpenApiErrors } from "./openapi_errors.ts";
 import { successResponses } from "./openapi_responses.ts";
 import { Components } from "./openapi_schemas.ts";
-import { securityOf } from "./openapi_security.ts";
+import { knownGuards, Security } from "./openapi_security.ts";
 
 /** Options of {@link openApiHandler}. */
 export interface OpenApiOptions {
-  /** The credentials that callers need, as `--api_auth` names them: `keys:FILE`, an issuer's URL. @default {"none"} */
+  /** The credentials that callers need, as `--api_auth` names them: `keys:FILE`, an issuer's URL. @default {that flag, else "none"} */
   readonly auth?: string | undefined;
+  /** The name of the API. @default {"muon"} */
+  readonly title?: string | undefined;
+  /** The version of the API. @default {"1"} */
+  readonly version?: string | undefined;
+  /** An introduction, in Markdown. @default {none} */
+  readonly description?: string | undefined;
+  /** Describes the site's errors. With it, all methods list their statuses. @default {those with the edition do} */
+  readonly errors?: OpenApiErrors | undefined;
 }
 
 const PARAMETER = /:(\w+)/g;
@@ -49,18 +60,17 @@ export async function openApi(
     readonly routes: Pick<Routes, "methods" | "conflicts">;
     readonly catalog: Pick<Catalog, "describe">;
   },
-  { auth = "none" }: OpenApiOptions = {},
+  { auth = "none", title = "muon", version = "1", description, errors: ofSite }: OpenApiOptions = {},
 ): Promise<Schema> {
   const methods = routes.methods.filter((method) =>
     !routes.conflicts.some(({ second }) => second === method)
   );
   const records = [...new Set<ServiceRecord>(methods.map(({ record }) => record))];
   const descriptions = await Promise.all(records.map((record) => catalog.describe(record)));
+  const serviceOf = ({ record }: ExposedMethod): Description | undefined =>
+    descriptions[records.indexOf(record)];
   const operations = methods.map((method) =>
-    operationOf(
-      method,
-      descriptions[records.indexOf(method.record)]?.endpoints.find(({ name }) => name === method.endpoint),
-    )
+    operationOf(method, serviceOf(method)?.endpoints.find(({ name }) => name === method.endpoint))
   );
   const components = new Components();
   const add = (side: "input" | "output") =>
@@ -69,22 +79,37 @@ export async function openApi(
     );
   // Outputs first: if a schema differs between the sides, the output gets its plain name.
   const [outputs, inputs] = [add("output"), add("input")];
-  const errors = operations.map(({ method: { service, member }, described }) =>
-    errorResponses(
-      hasOwnErrors ? undefined : described?.errors,
-      (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),
-    )
-  );
-  const security = securityOf(auth);
-  const error = {
-    description: "An error",
-    content: { [JSON_TYPE]: { schema: hasOwnErrors ? {} : ref("schemas/Error") } },
-  };
+  const security = new Security(auth);
+  const guards = operations.map(({ described }) => knownGuards(described?.guards));
+  const requirements = guards.map((ofMethod) => security.of(ofMethod));
+  const ownBody = ofSite?.schema === undefined
+    ? hasOwnErrors ? {} : undefined
+    : components.add(jsonSchema(ofSite.schema, "output").schema, {
+      service: "site",
+      member: "error",
+      side: "output",
+    });
+  const errors = operations.map(({ method, described, input }, at) => {
+    const { service, member } = method;
+    // A generated client may report an error in another way once its status is listed.
+    const listsAll = ofSite !== undefined || applies("listedErrors", serviceOf(method));
+    const refusals = [
+      ...input === undefined ? [] : ["invalid_argument" as const],
+      ...security.refusalsOf(guards[at]!),
+    ];
+    return errorResponses(hasOwnErrors && !listsAll ? undefined : described?.errors, {
+      refusals: listsAll ? refusals : [],
+      statuses: ofSite?.statuses,
+      ownBody,
+      add: (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),
+    });
+  });
+  const error = { description: "An error", content: { [JSON_TYPE]: { schema: ownBody ?? ERROR_BODY } } };
   const document = {
     components: {
       schemas: components.schemas,
       responses: { Error: error },
-      ...security && { securitySchemes: security.schemes },
+      ...Object.keys(security.schemes).length > 0 && { securitySchemes: security.schemes },
     },
   };
   const paths = new Paths();
@@ -104,6 +129,7 @@ export async function openApi(
       operationId: `${service}.${member}`,
       tags: [service],
       ...(described?.description === undefined ? {} : { summary: described.description }),
+      ...requirements[at] && { security: requirements[at] },
       ...request,
       ...described?.once &&
         {
@@ -121,8 +147,8 @@ export async function openApi(
   }
   return {
     openapi: "3.1.1",
-    info: { title: "muon", version: "1" },
-    ...security && { security: security.security },
+    info: { title, version, ...description !== undefined && { description } },
+    ...security.ofGateway && { security: security.ofGateway },
     paths: paths.all,
     ...document,
   };
@@ -188,16 +214,32 @@ function ref(path: string): Schema {
  * ```
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
-  warnOfNames(options, { names: ["auth"], of: "openApiHandler" });
-  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, prefix = "" }) => {
+  checkOptions(options);
+  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, auth, prefix = "" }) => {
     // Relative to the document, as a proxy may serve the gateway below a path.
     const document = {
-      ...await openApi({ routes, catalog, hasOwnErrors }, options),
+      ...await openApi({ routes, catalog, hasOwnErrors }, { ...options, auth: options.auth ?? auth }),
       servers: [{ url: `.${prefix}` }],
     };
     return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };
   });
 }
 
-/** Serves `/openapi.json` for a gateway that everyone may call. */
+function checkOptions(options: OpenApiOptions): void {
+  warnOfNames(options, {
+    names: ["auth", "title", "version", "description", "errors"],
+    of: "openApiHandler",
+  });
+  const { title, version, description, errors = {} } = options;
+  for (const [name, value] of Object.entries({ title, version, description })) {
+    if (value === undefined || typeof value === "string") continue;
+    throw new TypeError(
+      `Option "${name}" of openApiHandler must be a string: current value is ${valueText(value)}`,
+    );
+  }
+  warnOfNames(errors, { names: ["schema", "statuses"], of: "errors of openApiHandler" });
+  checkErrorStatuses(errors);
+}
+
+/** Serves `/openapi.json` with the default options. */
 export const openApiDocument: GatewayHandler = openApiHandler();

@@ -21,7 +21,7 @@ import { type ExposedMethod, Routes } from "../routes.ts";
 import type { SocketCall } from "../sockets.ts";
 
 /** Options of {@link localBackend}. */
-export interface LocalBackendOptions extends Pick<LocalDoorOptions, "accept" | "log"> {
+export interface LocalBackendOptions extends Pick<LocalDoorOptions, "accept" | "log" | "interceptors"> {
   readonly limits: Required<LocalDoorOptions["limits"]>;
   /** Which methods may be called. */
   readonly exposure: Exposure;
@@ -35,7 +35,7 @@ const LONGEST = 2 ** 31;
 
 /** Creates the backend for the services of this process. */
 export function localBackend(services: readonly ServiceDefinition[], options: LocalBackendOptions): Backend {
-  const { accept, log, limits, exposure } = options;
+  const { accept, log, limits, exposure, interceptors } = options;
   const definitions = new Map(services.map((service) => [recordOf(service), service]));
   const records = [...definitions.keys()];
   const routes = new Routes({ records }, { exposure });
@@ -58,7 +58,8 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
     catalog: {
       records,
       recordsOf: (service) => records.filter(({ name }) => name === service),
-      describe: (record) => Promise.resolve({ ...describeService(definitions.get(record)!), node: "" }),
+      describe: (record) =>
+        Promise.resolve({ ...describeService(definitions.get(record)!, { interceptors }), node: "" }),
     },
     choose(target) {
       let found = prepared.get(target.method);

@@ -16,6 +16,7 @@ export { clientAddressOf } from "../../../runtime/system/peer_address.ts";
 export type { GatewayHandler, Unrouted } from "../handler.ts";
 export { browserCalls } from "../handlers/exposed_methods.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "../handlers/openapi.ts";
+export type { OpenApiErrors } from "../handlers/openapi_errors.ts";
 export { staticFiles, type StaticFilesOptions } from "../handlers/static_files.ts";
 export { type ConnInfo, getConnInfo } from "./conn_info.ts";
 export { defineWeb } from "./define.ts";

@@ -30,7 +30,7 @@ function Docs({ document }) {
   return html`
     <main>
       <header class="top">
-        <h1>API</h1>
+        <h1>${document.info.title === "muon" ? "API" : document.info.title}</h1>
         <p><a href="openapi.json">OpenAPI document</a></p>
         <form class="find" onSubmit=${(/** @type {Event} */ event) => event.preventDefault()}>
                     <input type="password" aria-label="Key or token" placeholder="Key or token" autocomplete="off" value=${token}

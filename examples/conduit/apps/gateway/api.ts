@@ -1,6 +1,8 @@
 import { docsPage } from "@muon/muon/gateway";
-import { browserCalls, defineWeb, openApiDocument } from "@muon/muon/web";
-import { realWorldError } from "./errors.ts";
+import { browserCalls, defineWeb, openApiHandler } from "@muon/muon/web";
+import { realWorldError, realWorldErrors } from "./errors.ts";
+
+const openApiDocument = openApiHandler({ title: "Conduit", errors: realWorldErrors });
 
 /** The options that development and production share. */
 export const api = { errors: realWorldError, handlers: [browserCalls, openApiDocument, docsPage] };

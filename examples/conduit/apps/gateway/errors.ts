@@ -1,5 +1,12 @@
 import { ErrorData } from "@conduit/shared";
 import type { ErrorResponse, RouteError } from "@muon/muon/web";
+import * as z from "zod";
+
+/** What {@link realWorldError} does, for the OpenAPI document. */
+export const realWorldErrors = {
+  schema: z.object({ errors: z.record(z.string(), z.array(z.string())) }).meta({ id: "Errors" }),
+  statuses: { invalid_argument: 422 },
+};
 
 /** Gives an error the form that RealWorld's clients expect: `{ "errors": { "email": ["is invalid"] } }`. */
 export function realWorldError({ issues, type, data, status, detail, header }: RouteError): ErrorResponse {

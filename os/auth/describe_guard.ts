@@ -1,0 +1,51 @@
+/**
+ * Lets a guard of your own say what it asks of callers.
+ *
+ * @module
+ */
+
+import { valueText } from "../../runtime/model/errors.ts";
+import type { GuardDescription } from "../../runtime/model/guard_description.ts";
+import type { Interceptor } from "../../runtime/model/interceptor.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { checkScopes } from "./auth.ts";
+
+/** OpenAPI allows these characters in the name of a security scheme. */
+const NAME = /^[\w.-]+$/;
+
+/**
+ * Returns an interceptor that does the same as `guard`, and that the OpenAPI document names as a security scheme. The
+ * description checks nothing.
+ *
+ * @throws {TypeError} If the guard is no function, or the description is wrong.
+ *
+ * @example
+ * ```ts
+ * const partners = describeGuard(checkPartnerKey, { accepts: [{ header: "x-partner-key" }] });
+ * ```
+ */
+export function describeGuard(guard: Interceptor, description: GuardDescription): Interceptor {
+  if (typeof guard !== "function") {
+    throw new TypeError(`describeGuard needs an interceptor: current value is ${valueText(guard)}`);
+  }
+  const { accepts, optional, scopes = [], denies } = description ?? {};
+  if (!Array.isArray(accepts) || accepts.length === 0 || !accepts.every(isCredential)) {
+    throw new TypeError(
+      'accepts must be a list of "token", "basic", { header: NAME } or { cookie: NAME }: ' +
+        `current value is ${valueText(accepts)}`,
+    );
+  }
+  warnOfNames(description, { names: ["accepts", "optional", "scopes", "denies"], of: "describeGuard" });
+  checkScopes(scopes);
+  // A new function, because several descriptions may share one guard.
+  const described: Interceptor = (next) => guard(next);
+  Object.defineProperty(described, "name", { value: guard.name });
+  return Object.assign(described, guard, { guardDescription: { accepts, optional, scopes, denies } });
+}
+
+function isCredential(value: unknown): boolean {
+  if (value === "token" || value === "basic") return true;
+  const [[place, name] = [], ...others] = Object.entries(Object(value));
+  return (place === "header" || place === "cookie") && typeof name === "string" && NAME.test(name) &&
+    others.length === 0;
+}
