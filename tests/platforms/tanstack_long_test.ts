@@ -22,6 +22,7 @@ await writeFiles(project, {
   "page/articles.ts": await fixture("articles.ts"),
   "page/main.ts": await fixture("main.ts.txt"),
   "page/likes.tsx": await blockWith("docs/guides/browser_client.md", "useQueryClient"),
+  "page/cache.ts": await blockWith("docs/guides/browser_client.md", "serializeData"),
   "page/tsconfig.json": JSON.stringify({
     compilerOptions: {
       strict: true,
@@ -45,7 +46,10 @@ test("TanStack Query caches, invalidates, pages, skips and cancels", async () =>
 });
 
 test("a page gets less than 3 kB, and no module of Node", async () => {
-  await project.write("entry.js", `export * from "@muon/muon/query";`);
-  const { length } = await project.sh("bun build --minify entry.js");
-  assert.ok(length < 3_000, `${length} bytes`);
+  // Only a page that hydrates gets the code that reads tags.
+  for (const [names, most] of [["{ createQueries }", 3_000], ["*", 3_600]]) {
+    await project.write("entry.js", `export ${names} from "@muon/muon/query";`);
+    const { length } = await project.sh("bun build --minify entry.js");
+    assert.ok(length < most, `${length} bytes`);
+  }
 });

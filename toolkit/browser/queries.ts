@@ -10,6 +10,8 @@ import { tag } from "./tagged_json.ts";
 import type { CallOptions, Stream } from "./types.ts";
 
 export type { MethodQueries, Queries, QueryError } from "./query_types.ts";
+/** TanStack Query's options of these names keep dates, bigints and bytes when a cache travels as JSON. */
+export { tag as serializeData, untag as deserializeData } from "./tagged_json.ts";
 
 type Method = (input: unknown, options?: CallOptions) => PromiseLike<unknown>;
 
