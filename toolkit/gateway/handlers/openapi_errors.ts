@@ -76,7 +76,9 @@ export function errorResponses(
   return Object.fromEntries(Array.from(Map.groupBy(causes, ({ code }) => code), ([code, all]) => [code, {
     description: all.map(({ text }) => text).join("; "),
     content: {
-      "application/json": { schema: ownBody ?? bodyWith(all.flatMap(({ detail }) => detail ?? [])) },
+      "application/json": {
+        schema: ownBody ?? bodyWith(all.flatMap(({ detail }) => detail ? [detail] : [])),
+      },
     },
   }]));
 }

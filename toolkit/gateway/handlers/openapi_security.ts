@@ -58,10 +58,10 @@ export class Security {
     }
     // `authorization` has only one value.
     all = all.filter((one) => ["bearer", "token", "basic"].filter((name) => name in one).length < 2);
-    const withCookie = all.flatMap(({ [this.#token]: scopes, ...others }): Requirement | [] => {
+    const withCookie = all.flatMap(({ [this.#token]: scopes, ...others }): Requirement[] => {
       if (scopes === undefined) return [];
       this.schemes.tokenCookie = COOKIE;
-      return { ...others, tokenCookie: scopes };
+      return [{ ...others, tokenCookie: scopes }];
     });
     // Generators take the first entry that a client has credentials for.
     const isEmpty = (one: Requirement): number => Number(Object.keys(one).length === 0);
