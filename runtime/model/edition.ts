@@ -99,6 +99,22 @@ export const ROWS = {
     what: "Only the routes are public. Other calls need a service binding or MUON_EDGE_SECRET.",
     write: 'To let anybody call all methods, write public: "all".',
   },
+  pathSpelling: {
+    since: 2027,
+    asks: false,
+    what:
+      "A number or a boolean in a path has one spelling, and an enum of protobuf needs its name. Others, such as 01, 1.0 and " +
+      "on, get 400.",
+    write: "To accept other spellings, take the field as a string, and convert it in the schema.",
+  },
+  forwardedProto: {
+    since: 2027,
+    asks: false,
+    what:
+      "If all classes of the process have the edition, c.req.url has https: behind a trusted proxy that ends TLS. A URL that " +
+      "a middleware builds from it has https:, too.",
+    write: "To keep http:, write forwardedProto: false in defineWeb.",
+  },
   grpcReadiness: {
     since: 2027,
     asks: false,

@@ -15,6 +15,7 @@ import { objectOf } from "./field_tree.ts";
 import { fileOf } from "./field_value.ts";
 import { readFields } from "./fields.ts";
 import { jsonWithin } from "./json.ts";
+import { checkSpellings } from "./path_spelling.ts";
 
 export type { Schema };
 
@@ -26,6 +27,8 @@ export interface InputTarget {
   readonly body?: string | undefined;
   /** Whether JSON in that body is a value even for a text or bytes, as the input of a workflow is. @default {false} */
   readonly bodyIsValue?: boolean | undefined;
+  /** Whether a number in its path has only one spelling. @default {false} */
+  readonly hasOneSpelling?: boolean | undefined;
   /** Whether a body is the whole input, although `body` names a field. @default {it never is} */
   readonly isWholeInput?: ((body: RequestBody, how: Reading) => boolean) | undefined;
 }
@@ -98,6 +101,7 @@ export function inputOf(
     if (value !== undefined) input = merged(input, { [shape.nameOf(target.body)]: value }, merging);
   }
   if (parameters.length > 0) input = merged(input, objectOf(parameters, forUrl), merging);
+  if (target.hasOneSpelling) checkSpellings(input, path, shape);
   return checked(input === undefined ? {} : input, how);
 }
 

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { applies, editionIn } from "../model/edition.ts";
 import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
 import { Shape } from "../model/schema/json_shape.ts";
@@ -50,12 +51,13 @@ export interface RestTarget extends InputTarget, OutputTarget {
 /** Returns the options of a route that an endpoint has in its metadata. */
 export function routeOptions(
   metadata: Readonly<Record<string, string>>,
-): Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite"> {
+): Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite" | "hasOneSpelling"> {
   return {
     body: metadata[HTTP_BODY],
     bodyIsValue: WORKFLOW in metadata,
     statuses: declaredStatuses(metadata),
     crossSite: metadata[HTTP_CROSS_SITE] === "true",
+    hasOneSpelling: applies("pathSpelling", editionIn(metadata)),
   };
 }
 

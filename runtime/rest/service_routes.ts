@@ -5,6 +5,7 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
+import { applies } from "../model/edition.ts";
 import { HTTP_DOWNLOAD, HTTP_METHODS, type HttpRoute, parseHttpRoute } from "../model/http_route.ts";
 import type { Limits } from "../model/policy.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
@@ -60,7 +61,7 @@ export function serviceRoutes(
   { clock, log, limits, accept, local, reconnectStreams, ...pages }: ServiceRoutesOptions,
 ): DeclaredRoutes {
   const routes: { readonly route: HttpRoute; readonly target: RestTarget }[] = [];
-  for (const { name: service, endpoints } of services) {
+  for (const { name: service, endpoints, edition } of services) {
     for (
       const { name: endpoint, http, input, output, kind, timeout = Infinity, metadata = {} } of endpoints
     ) {
@@ -83,6 +84,7 @@ export function serviceRoutes(
           return inputSchema ??= jsonSchema(input, "input").schema;
         },
         ...routeOptions(metadata),
+        hasOneSpelling: applies("pathSpelling", { edition }),
         download: metadata[HTTP_DOWNLOAD] === "true" ? jsonSchema(output, "output").schema : undefined,
         // It would end a stream, for which it only limits the first item.
         timeout: (kind ?? "unary") === "unary" && metadata[HTTP_DOWNLOAD] !== "true" && timeout < LONGEST

@@ -8,8 +8,11 @@
 import { typeOf } from "../codec/codec.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
+import { parseHttpRoute } from "../model/http_route.ts";
 import type { Guard } from "../model/interceptor.ts";
 import { CALL_POLICY } from "../model/policy.ts";
+import { Shape } from "../model/schema/json_shape.ts";
+import { jsonSchema } from "../model/schema/schema.ts";
 import type { Logger } from "../system/log.ts";
 import { warnOfAllNames } from "../util/unknown_options.ts";
 import { describeGuards } from "./guards.ts";
@@ -30,6 +33,8 @@ export interface ProcessOptions extends Intercepted, LeavesRows {
   readonly uses?: readonly object[] | undefined;
   /** The settings in code. */
   readonly settings?: Readonly<Record<string, string>> | undefined;
+  /** Its site. */
+  readonly web?: object | undefined;
   /** Whether it serves gRPC. */
   readonly grpc?: boolean | undefined;
 }
@@ -40,7 +45,9 @@ export interface ProcessOptions extends Intercepted, LeavesRows {
  */
 export function openRowsOf(service: string, served: readonly Handled[], process: ProcessOptions): Concern[] {
   return served.filter(({ definition }) => definition.name === service).flatMap(({ definition }) =>
-    concernsOf(definition, process).filter(({ row }) => ROWS[row].asks || !applies(row, definition))
+    [...concernsOf(definition, process), ...spellingsOf(definition)].filter(({ row }) =>
+      ROWS[row].asks || !applies(row, definition)
+    )
   );
 }
 
@@ -116,7 +123,24 @@ function concernsOf(definition: ServiceDefinition, process: ProcessOptions): Con
     add("gRPC", ["grpcReadiness", "grpcRetries", "grpcSpans", "inheritedDeadline"]);
   }
   if (endpoints.length > 0) add("edge", process.editionRows);
+  add("web", rowsOf(process.web));
   return concerns;
+}
+
+/** It converts schemas, which would slow down each start as a part of {@link concernsOf}. */
+function spellingsOf({ endpoints }: ServiceDefinition): Concern[] {
+  return endpoints.filter(hasSpellings).map(({ member }) => ({
+    row: "pathSpelling",
+    at: `member "${member}"`,
+  }));
+}
+
+function hasSpellings({ http, input }: EndpointDefinition): boolean {
+  return http !== undefined && parseHttpRoute(http).parameters.some((name) => {
+    const field = Shape.of(jsonSchema(input, "input").schema).field(name);
+    return ["integer", "number", "bigint", "boolean"].some((type) => field?.types.has(type)) ||
+      field?.isProtobuf && field.members.some((member) => "enum" in member);
+  });
 }
 
 function hasGuard(holder: Intercepted): boolean {

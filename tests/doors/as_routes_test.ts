@@ -7,7 +7,6 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { Hono } from "hono";
-import { getConnInfo as connectionOnBun } from "hono/bun";
 import { ipRestriction } from "hono/ip-restriction";
 import { matchedRoutes, routePath } from "hono/route";
 import { RegExpRouter } from "hono/router/reg-exp-router";
@@ -31,6 +30,11 @@ import { publicDoor, siteDoors } from "../support/doors.ts";
 const folder = mkdtempSync(join(tmpdir(), "muon-routes-"));
 after(() => rmSync(folder, { recursive: true }));
 writeFileSync(join(folder, "index.html"), "home");
+
+// Hono's helpers for Bun do not load on other runtimes.
+const connectionOnBun = "Bun" in globalThis
+  ? (await import("hono/bun")).getConnInfo
+  : (c) => ({ remote: c.env.requestIP(c.req.raw) });
 
 const feeds = [];
 
@@ -281,6 +285,30 @@ test("getConnInfo knows the client, and believes only trusted proxies", async ()
     assert.deepEqual(await (await gateway.fetch(request, { peer: { address: "127.0.0.1:1" } })).json(), who);
   }
   assert.equal((await siteOf(newApp()).send("/orders/7", { headers })).status, 403);
+});
+
+test("the URL has the scheme that trusted proxies report, with the edition or forwardedProto", async () => {
+  @Service("modern", { edition: 2027 })
+  class Modern {}
+  const schemeOf = async (classes, options, told = "https") => {
+    const web = defineWeb({
+      app: new Hono().post("/url", async (c) => c.text(c.req.url + await c.req.text())),
+      ...options,
+    });
+    const init = { method: "POST", headers: { "x-forwarded-proto": told }, body: "!" };
+    const response = await edge(classes, { web, log: SILENT }).fetch(
+      new Request("http://localhost/url", init),
+    );
+    return (await response.text()).replace("://localhost/url!", "");
+  };
+  assert.equal(await schemeOf([Modern], { trustedProxies: 1 }), "https");
+  assert.equal(await schemeOf([Modern], { trustedProxies: 2 }), "https");
+  assert.equal(await schemeOf([Modern], { trustedProxies: 2 }, "http, https, http"), "https");
+  assert.equal(await schemeOf([Shop], { trustedProxies: 1, forwardedProto: true }), "https");
+  assert.equal(await schemeOf([Modern], { trustedProxies: 1 }, "https, http"), "http");
+  assert.equal(await schemeOf([Modern], {}), "http");
+  assert.equal(await schemeOf([Modern, Shop], { trustedProxies: 1 }), "http");
+  assert.equal(await schemeOf([Modern], { trustedProxies: 1, forwardedProto: false }), "http");
 });
 
 test("an edge that gets the c.env of a site still has its bindings", async () => {

@@ -1,9 +1,12 @@
 /** A service is told only of the rows that concern it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Hono } from "hono";
+import { z } from "zod";
 import { definitionOf, Method, Service, Subscribe } from "../../mod.ts";
 import { allow } from "../../os/mod.ts";
 import { openRowsOf } from "../../runtime/server/edition_rows.ts";
+import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";
 
 function rowsOf(name, classes, process = {}) {
@@ -46,6 +49,25 @@ test("the row of the edge concerns only a service with methods", () => {
   const process = { editionRows: ["closedEdge"] };
   assert.deepEqual(rowsOf("mailer", [Mailer], process), []);
   assert.equal(rowsOf("feed", [Feed], process).at(-1), "closedEdge: edge");
+});
+
+test("the row of spellings concerns only a path with a number or a boolean", () => {
+  @Service("items")
+  class Items {
+    @Method({ input: z.object({ id: z.int() }), http: "GET /items/:id" })
+    byNumber() {}
+
+    @Method({ input: z.object({ name: z.string(), limit: z.int() }), http: "GET /names/:name" })
+    byName() {}
+  }
+  assert.deepEqual(rowsOf("items", [Items]), ['pathSpelling: member "byNumber"']);
+});
+
+test("the row of the scheme concerns only an application behind trusted proxies", () => {
+  const rowsWith = (options) =>
+    rowsOf("mailer", [Mailer], { web: defineWeb({ app: new Hono(), ...options }) });
+  assert.deepEqual(rowsWith({ trustedProxies: 1 }), ["forwardedProto: web"]);
+  assert.deepEqual([...rowsWith({}), ...rowsWith({ trustedProxies: 1, forwardedProto: false })], []);
 });
 
 test("the rows of gRPC concern a service from a .proto file, and a process that asks for gRPC", () => {

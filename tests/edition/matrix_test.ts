@@ -35,6 +35,10 @@ const EXPECTED = {
     without: "serves its route, and another method responds with 200",
     with: "serves its route, and another method responds with 403",
   },
+  pathSpelling: {
+    without: "serves its route, and the number 01 with 200",
+    with: "serves its route, and the number 01 with 400",
+  },
   inheritedDeadline: { without: "gives its call 5 s", with: "passes its deadline on" },
   knownOptions: {
     without: "ignores the option",
@@ -57,6 +61,9 @@ const OF_GRPC = ["grpcReadiness", "grpcRetries", "grpcSpans"];
 /** This row changes only a document. `openapi_guards_test.ts` tests it at each door. */
 const OF_OPENAPI = ["listedErrors"];
 
+/** This row needs a site. `as_routes_test.ts` tests it. */
+const OF_WEB = ["forwardedProto"];
+
 async function observe(reach, row, column) {
   const name = nameOf(row, column);
   const send = await reach(name);
@@ -67,6 +74,11 @@ async function observe(reach, row, column) {
     assert.ok(response.ok, `${name} responds with ${response.status}: ${text}`);
     return JSON.parse(text || "null");
   }, { what: `an observation of ${name}` });
+  if (row === "pathSpelling") {
+    const response = await send(`/${name}/01`);
+    await response.text();
+    return `${seen}, and the number 01 with ${response.status}`;
+  }
   if (row !== "closedEdge") return seen;
   const init = { method: "POST", headers: { "content-type": "application/json" }, body: "{}" };
   const response = await send(`/${name}.Shop/Inner`, init);
@@ -75,7 +87,10 @@ async function observe(reach, row, column) {
 }
 
 test("the table of this test has each row of the edition", () => {
-  assert.deepEqual([...Object.keys(EXPECTED), ...OF_GRPC, ...OF_OPENAPI].sort(), Object.keys(ROWS).sort());
+  assert.deepEqual(
+    [...Object.keys(EXPECTED), ...OF_GRPC, ...OF_OPENAPI, ...OF_WEB].sort(),
+    Object.keys(ROWS).sort(),
+  );
 });
 
 const stack = new AsyncDisposableStack();

@@ -67,11 +67,11 @@ export function serveSocket(socket: MessageSocket, options: SocketOptions): void
   const { parameters: path, query, limits } = options;
   const messages = new PushIterator<Uint8Array>({ limit: MOST_WAITING });
   let held = 0;
-  const inputsFor = ({ input: schema }: ExposedMethod) =>
+  const inputsFor = ({ input: schema, hasOneSpelling }: ExposedMethod) =>
     new MappedStream(messages, (bytes) => {
       held -= bytes.length;
       const body = { bytes, contentType: null };
-      return inputOf({ input: schema }, { path, query, onlyFields: true, body }, limits);
+      return inputOf({ input: schema, hasOneSpelling }, { path, query, onlyFields: true, body }, limits);
     });
   const closed = new AbortController();
   let drained = Promise.withResolvers<void>();

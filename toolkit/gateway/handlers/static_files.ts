@@ -12,6 +12,7 @@ import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { assetsFolder } from "../static/assets_folder.ts";
 import { checkFolder, diskFolder, mayComeLater, statsOf } from "../static/disk_folder.ts";
 import { type Folder, FORBIDDEN_NAME } from "../static/folder.ts";
+import { redirectTo, spellingOf } from "../static/spelling.ts";
 
 /** Options of {@link staticFiles}. */
 export interface StaticFilesOptions {
@@ -66,10 +67,11 @@ export function staticFiles(
     async (asked) => {
       const { request: { method, headers }, upgrade } = asked;
       if (upgrade || (method !== "GET" && method !== "HEAD")) return undefined;
-      const own = await fileAt(files, asked);
+      const own = await fileAtOneSpelling(files, asked);
       const takesFallback = own === undefined && fallbackNames &&
         headers.get("accept")?.includes("text/html");
-      const file = takesFallback ? await files(fallbackNames, asked) : own;
+      // The name of the fallback is not in the request, so its spelling does not matter.
+      const file = takesFallback ? await files(fallbackNames, { ...asked, isWeb: false }) : own;
       if (file === undefined) return undefined;
       const answer = withDefaults(
         takesFallback ? { ...file, headers: { ...file.headers, vary: "accept" } } : file,
@@ -78,6 +80,14 @@ export function staticFiles(
       return method === "HEAD" ? headAnswer(answer) : answer;
     },
   );
+}
+
+async function fileAtOneSpelling(files: Folder, asked: Unrouted): Promise<BareAnswer | undefined> {
+  const file = await fileAt(files, asked);
+  const spelled = spellingOf(asked.path);
+  if (file === undefined || !asked.isWeb || spelled === asked.path) return file;
+  if (file.body instanceof ReadableStream) await file.body.cancel();
+  return redirectTo(spelled, asked);
 }
 
 /** For `/about`, tries `about` and `about/index.html`, and with `web` also `about.html`. */

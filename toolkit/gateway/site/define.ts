@@ -6,6 +6,7 @@
 
 import type { Context } from "hono";
 import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
+import { applies, commonEdition, type LeavesRows } from "../../../runtime/model/edition.ts";
 import {
   checkWeb,
   type LocalDoor,
@@ -48,6 +49,11 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   const web = {} as Web;
   // Not enumerable: `{ ...web, hosts }` must fail, and not ignore `hosts`.
   Object.defineProperty(web, OPEN_DOOR, { value: openDoor.bind(undefined, settings) });
+  if (settings.app !== undefined && settings.trustedProxies && settings.forwardedProto === undefined) {
+    Object.defineProperty(web, "editionRows", {
+      value: ["forwardedProto"] satisfies LeavesRows["editionRows"],
+    });
+  }
   SETTINGS.set(web, settings);
   return web;
 }
@@ -70,12 +76,20 @@ function openDoor(
   options: LocalDoorOptions,
 ): LocalDoor {
   const { app, expose, rate, trustedProxies = 0, timeout = WEB_TIMEOUT } = web;
+  const { forwardedProto = applies("forwardedProto", commonEdition(services)) } = web;
   const limits = limitsOf(options.limits);
   const backend = localBackend(services, { ...options, limits, exposure: exposureOf(expose), timeout });
   const admission = rate === undefined && trustedProxies === 0
     ? { admit: () => DIRECT }
     : new Admission({ rate, trustedProxies }, options.clock);
-  const site = new Site(web, { ...options, limits, backend, admission, handlers: [], trustedProxies });
+  const site = new Site({ ...web, forwardedProto }, {
+    ...options,
+    limits,
+    backend,
+    admission,
+    handlers: [],
+    trustedProxies,
+  });
   site.checkRoutes();
   for (const pattern of expose?.match(/[^\s,]+/g) ?? []) {
     if (matchesAny(pattern, backend.catalog.records)) continue;

@@ -6,9 +6,10 @@
  * @module
  */
 
+import { checkSpellings } from "../../../runtime/rest/path_spelling.ts";
 import { withVary } from "../../../runtime/transport/http/vary.ts";
 import { TAGGED_JSON } from "../../browser/tagged_json.ts";
-import { looseText, readRequestBody, refusal } from "../../serving/rest.ts";
+import { looseText, readRequestBody, refusal, Shape } from "../../serving/rest.ts";
 import type { ApiDoor, ApiDoorOptions } from "../api_door.ts";
 import { taggedJson, withRoomForBase64 } from "../browser_calls.ts";
 import { isTagged } from "../by_name.ts";
@@ -58,12 +59,16 @@ async function typedCall(
 ): Promise<Passage> {
   const { origin } = new URL(request.url);
   const { bytes } = await readRequestBody(request, { clock, limits: withRoomForBase64(limits) });
-  const { input } = await backend.choose(target);
+  const { input, hasOneSpelling } = await backend.choose(target);
+  const given = taggedJson(limits).decode(bytes);
   const { method, path, body } = asRoute(
     { ...target, input },
-    taggedJson(limits).decode(bytes),
+    given,
     backend.routes,
   );
+  if (hasOneSpelling) {
+    checkSpellings(given, backend.routes.match(method, path.split("?", 1)[0]!)!.parameters, Shape.of(input));
+  }
   const shown = rebuilt(request, {
     url: origin + withPrefix(prefix, path),
     method,

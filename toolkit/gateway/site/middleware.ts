@@ -34,7 +34,7 @@ import { methodPassage, type Passage, rebuilt, socketPassage, withoutBodyHeaders
 export interface MiddlewareOptions
   extends
     Pick<ApiDoorOptions, "backend" | "clock" | "limits" | "handlers">,
-    Pick<WebOptions, "metadata" | "trustedProxies"> {
+    Pick<WebOptions, "metadata" | "trustedProxies" | "forwardedProto"> {
   readonly app: HonoApp;
   readonly log: Logger;
   /** For `c.env.stopping`. @default {a signal that is never aborted} */
@@ -104,12 +104,24 @@ export class Middleware {
     return { response, upgrade: answer?.status === 101 && response.status === 204 ? answer : undefined };
   }
 
-  /** Returns a request whose URL Hono and the door read in the same way. */
+  /** Returns a request with the client's scheme, whose URL Hono and the door read in the same way. */
   #normalized(sent: Request): Request {
     // Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the dots, and the door would go on after `#`.
     const url = new URL(sent.url);
     url.hash = "";
+    if (this.#isForwardedHttps(sent)) url.protocol = "https:";
     return url.href === sent.url ? sent : rebuilt(sent, { url: url.href });
+  }
+
+  #isForwardedHttps(request: Request): boolean {
+    const { trustedProxies = 0, forwardedProto } = this.#options;
+    // Deno upgrades only the original request, which the application's own WebSockets therefore keep.
+    if (!forwardedProto || trustedProxies === 0 || wantsSocket(request) && !this.#match(request)) {
+      return false;
+    }
+    // Most proxies replace this header, and some add to it.
+    const schemes = request.headers.get("x-forwarded-proto")?.split(",") ?? [];
+    return /^\s*(?:https|wss)\s*$/i.test(schemes.at(-trustedProxies) ?? schemes[0] ?? "");
   }
 
   #passageOf(request: Request): Passage | Promise<Passage> {

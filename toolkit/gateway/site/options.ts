@@ -51,6 +51,12 @@ export interface WebOptions<C = Context> {
   readonly rate?: string | undefined;
   /** Number of proxies in front, whose `X-Forwarded-For` is trusted. @default {0} */
   readonly trustedProxies?: number | undefined;
+  /**
+   * Whether `c.req.url` has `https:` if the trusted proxies say so in `X-Forwarded-Proto`.
+   *
+   * @default {true if all classes of the process have the edition; false at a gateway}
+   */
+  readonly forwardedProto?: boolean | undefined;
 }
 
 /** A Hono application with any bindings, variables and routes. */
@@ -125,6 +131,7 @@ const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown
   errors: ["a function", (value) => typeof value === "function"],
   rate: ['a string, as "50/s"', (value) => typeof value === "string"],
   trustedProxies: ["a whole number", (value) => Number.isInteger(value) && value as number >= 0],
+  forwardedProto: ["true or false", (value) => typeof value === "boolean"],
 };
 
 /** @throws {TypeError | OptionError} If an option is unknown or wrong. */

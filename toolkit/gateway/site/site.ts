@@ -73,7 +73,7 @@ export class Site {
 
   /** @throws {TypeError} If the application has got a route after `defineWeb`. */
   constructor(web: WebOptions, options: SiteOptions) {
-    const { app, metadata, errors, prefix, timeout = WEB_TIMEOUT } = web;
+    const { app, metadata, errors, prefix, forwardedProto, timeout = WEB_TIMEOUT } = web;
     this.#options = options;
     if (app !== undefined) checkLastRoute(app);
     const cors = this.#cors = new Cors({
@@ -98,7 +98,8 @@ export class Site {
       reconnectStreams: options.reconnectStreams ?? true,
       errorAnswer: this.#errorAnswer,
     });
-    this.#middleware = app && new Middleware(this.door, { ...options, app, metadata, handlers });
+    this.#middleware = app &&
+      new Middleware(this.door, { ...options, app, metadata, handlers, forwardedProto });
     this.#ownRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#ownPaths = pathsOf(this.#ownRoutes);

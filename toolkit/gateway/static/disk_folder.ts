@@ -11,11 +11,14 @@ import { withConditions } from "../../../runtime/rest/conditional.ts";
 import { type ByteRange, withRange } from "../../../runtime/rest/ranges.ts";
 import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
 import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
+import { redirectTo, spellingOf } from "./spelling.ts";
 
 /** A file that may be served. */
 interface Entry {
   readonly path: string;
   readonly stats: Stats;
+  /** Whether the file system has another path for it, because of a link or of another spelling. */
+  readonly isAlias: boolean;
 }
 
 /** Bytes that are read at once. */
@@ -84,9 +87,18 @@ export function diskFolder(folder: string): Folder {
     tag.catch(() => tags.delete(key));
     return tag;
   };
-  return async (names, { request }) => {
+  return async (names, asked) => {
+    const { request } = asked;
     const file = await find(root, names);
     if (!file?.stats.isFile()) return undefined;
+    if (file.isAlias && asked.isWeb) {
+      const given = names.filter((name) => name !== "");
+      const listed = await listedNames(root, given);
+      if (listed === undefined) return undefined;
+      if (listed.some((name, at) => name !== given[at])) {
+        return redirectTo(spellingOf(`/${listed.map(encodeURIComponent).join("/")}`), asked);
+      }
+    }
     const { size } = file.stats;
     const headers = {
       "content-type": getMimeType(file.path, TYPES) ?? "application/octet-stream",
@@ -118,11 +130,30 @@ async function find(root: string, names: readonly string[]): Promise<Entry | und
     // On Windows, `.env` also has a short name without the dot: `ENV~1`.
     const isHidden = process.platform === "win32" &&
       relative(realRoot, realPath).split(sep).some((name) => FORBIDDEN_NAME.test(name));
-    return isInside && !isHidden ? { path, stats: await stat(path) } : undefined;
+    return isInside && !isHidden ? { path, stats: await stat(path), isAlias: realPath !== path } : undefined;
   } catch (error) {
     if (NO_FILE.includes((error as NodeJS.ErrnoException).code)) return undefined;
     throw error;
   }
+}
+
+/**
+ * Returns the names of a path as their folders list them; `undefined` if one is not listed, as a short name on Windows. The file
+ * systems of macOS and Windows also find `admin` as `ADMIN`, which has not passed the guard of `/admin/*`.
+ */
+async function listedNames(root: string, names: readonly string[]): Promise<readonly string[] | undefined> {
+  const { readdir } = process.getBuiltinModule("node:fs/promises");
+  const { join } = process.getBuiltinModule("node:path");
+  const folded = (name: string): string => name.normalize().toUpperCase();
+  const listed: string[] = [];
+  for (const name of names) {
+    // A folder may allow to open its files, but not to list them.
+    const all = await readdir(join(root, ...listed)).catch(() => [name]);
+    const found = all.includes(name) ? name : all.find((one) => folded(one) === folded(name));
+    if (found === undefined) return undefined;
+    listed.push(found);
+  }
+  return listed;
 }
 
 /** Returns an ETag that all replicas share. Reading a whole video would delay its first range, so its ends and its date count. */

@@ -1,0 +1,50 @@
+/**
+ * Gives a number in a path one spelling, so that a guard for `/users/1` cannot be passed with `/users/01`.
+ *
+ * @module
+ */
+
+import { isObject } from "../model/record/record.ts";
+import { type Shape, valuesOf } from "../model/schema/json_shape.ts";
+import { wrongField } from "./errors.ts";
+import { takesAnyText } from "./field_value.ts";
+
+const INTEGER = /^(?:0|-?[1-9]\d*)$/;
+
+/**
+ * Checks that each number and boolean which a path has given to an input is written as `String` writes it, and that each enum
+ * of protobuf has its name.
+ *
+ * @param path The decoded parameters of the path.
+ * @throws {MuonError} `invalid_argument` for another spelling.
+ */
+export function checkSpellings(input: unknown, path: Readonly<Record<string, string>>, whole: Shape): void {
+  if (!isObject(input)) return;
+  const shape = whole.narrowed(input);
+  for (const [name, text] of Object.entries(path)) {
+    const value = input[shape.nameOf(name)] ?? input[name];
+    const field = shape.field(name) ?? shape.others;
+    const problem = field && problemOf(text, value, field);
+    if (problem !== undefined) throw wrongField(name, `is a part of the path: ${problem}`);
+  }
+}
+
+function problemOf(text: string, value: unknown, shape: Shape): string | undefined {
+  if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") {
+    if (isEnum(shape)) return "write the name of the enum's value";
+    return String(value) === text ? undefined : `write it as ${value}`;
+  }
+  // The door leaves the digits of a 64-bit integer to the schema, which may also coerce other texts.
+  const isLeftToSchema = typeof value === "string" && takesNumber(shape) && !takesAnyText(shape) &&
+    !shape.members.some((member) => valuesOf(member)?.includes(text));
+  const isOtherSpelling = !Number.isNaN(Number(text)) && !INTEGER.test(text) && String(Number(text)) !== text;
+  return isLeftToSchema && isOtherSpelling ? "write the number in its shortest decimal form" : undefined;
+}
+
+function isEnum({ isProtobuf, members }: Shape): boolean {
+  return isProtobuf && members.some((member) => Array.isArray(member.enum));
+}
+
+function takesNumber({ types }: Shape): boolean {
+  return types.has("integer") || types.has("number") || types.has("bigint");
+}
