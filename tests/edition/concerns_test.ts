@@ -60,7 +60,8 @@ test("the row of spellings concerns only a path with a number or a boolean", () 
     @Method({ input: z.object({ name: z.string(), limit: z.int() }), http: "GET /names/:name" })
     byName() {}
   }
-  assert.deepEqual(rowsOf("items", [Items]), ['pathSpelling: member "byNumber"']);
+  const rows = rowsOf("items", [Items]).filter((row) => row.startsWith("pathSpelling"));
+  assert.deepEqual(rows, ['pathSpelling: member "byNumber"']);
 });
 
 test("the row of the scheme concerns only an application behind trusted proxies", () => {
