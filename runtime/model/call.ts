@@ -122,6 +122,9 @@ export interface Stream<T> extends AsyncIterable<T>, AsyncDisposable {
 /** A call that returns a stream. Iterate it directly, or await it to get a {@link Stream}. */
 export interface StreamCall<T> extends Stream<T>, PromiseLike<Stream<T>> {}
 
+/** The header that makes the request of a route a call of the browser's client. */
+export const TYPED_CALL_HEADER = "muon-call";
+
 /**
  * Names that a typed client does not use for endpoints. JavaScript and libraries call these members on any object: to
  * await, print or compare it, or to report that an application starts or stops (NestJS, Angular). Use `mesh.call` for

@@ -31,6 +31,8 @@ export interface InputTarget {
   readonly hasOneSpelling?: boolean | undefined;
   /** Whether a body is the whole input, although `body` names a field. @default {it never is} */
   readonly isWholeInput?: ((body: RequestBody, how: Reading) => boolean) | undefined;
+  /** Reads the input of a request that declares its own types. @default {the schema gives texts their types} */
+  readonly readInput?: ((parts: RequestParts, how: Reading) => unknown) | undefined;
 }
 
 /** The parts of a request. */
@@ -67,6 +69,9 @@ export function inputOf(
 ): Uint8Array {
   const shape = Shape.of(target.input);
   if (known !== undefined) return checked(known, { shape, limits });
+  if (target.readInput !== undefined) {
+    return checked(target.readInput({ path, query, body }, { shape, limits }), { shape, limits });
+  }
   if (body !== undefined && query === "" && target.isWholeInput?.(body, { shape, limits })) {
     return checked(decodeBody(body, { shape, limits }), { shape, limits });
   }

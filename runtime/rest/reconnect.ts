@@ -5,6 +5,7 @@
  * @module
  */
 
+import { TYPED_CALL_HEADER } from "../model/call.ts";
 import { errorReason, MuonError } from "../model/errors.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
 import type { BareAnswer, BareRequest } from "../system/host.ts";
@@ -26,7 +27,8 @@ export const RECONNECTING_EVENTS: StreamFormat = {
 
 /** Whether a request is as an `EventSource` sends it. */
 export function isEventSource({ method, headers }: BareRequest): boolean {
-  return method === "GET" && headers.get("accept")?.includes("text/event-stream") === true;
+  return method === "GET" && headers.get("accept")?.includes("text/event-stream") === true &&
+    headers.get(TYPED_CALL_HEADER) === null;
 }
 
 /** Turns a passing failure into a stream that ends at once. Any status but 200 would close an `EventSource` for good. */

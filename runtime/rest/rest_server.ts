@@ -4,6 +4,7 @@
  * @module
  */
 
+import { TYPED_CALL_HEADER } from "../model/call.ts";
 import { applies, editionIn } from "../model/edition.ts";
 import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
@@ -73,6 +74,8 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly reconnectStreams?: boolean | undefined;
   /** Whether a field must not have different values in the path, the query and the body. @default {false} */
   readonly refusesConflicts?: boolean | undefined;
+  /** Whether the routes also serve the typed client, which gets a value in another form. @default {false} */
+  readonly servesTypedCalls?: boolean | undefined;
 }
 
 /** What is known about a request, beside its own headers. */
@@ -171,7 +174,7 @@ export class RestServer<T extends RestTarget> {
         readonly match: RouteMatch<T>;
       },
   ): Promise<BareAnswer> | BareAnswer {
-    const { clock, refusesConflicts } = this.#options;
+    const { clock, refusesConflicts, servesTypedCalls } = this.#options;
     const limits = this.#limits;
     const { maxMessage, maxMetadata, window } = limits;
     const given = new CallHeaders(request.headers);
@@ -179,10 +182,15 @@ export class RestServer<T extends RestTarget> {
     const mark = path.indexOf("?");
     const query = mark < 0 ? "" : path.slice(mark + 1);
     const timeout = timeoutOf(given.timeout) ?? target.timeout;
+    const metadata = given.metadata(maxMetadata);
+    // Read as plain REST, the input could arrive changed.
+    if (target.readInput === undefined && metadata.has(TYPED_CALL_HEADER)) {
+      throw refusal("unimplemented", "the typed client needs the option web with the handler typedCalls");
+    }
     const head = {
       service: target.service,
       endpoint: target.endpoint,
-      metadata: withoutInternal(given.metadata(maxMetadata), without).with(added),
+      metadata: withoutInternal(metadata, without).with(added),
       contentType: JSON_TYPE,
       timeout: timeout ?? 0,
       idempotent: false,
@@ -214,6 +222,7 @@ export class RestServer<T extends RestTarget> {
       arrived: clock.now(),
       type: TYPE,
       isPublic: true,
+      hasOneForm: !servesTypedCalls && form.plain !== undefined,
       form: reconnects ? { ...form, stream: RECONNECTING_EVENTS } : form,
       maxMessage,
       maxMetadata,

@@ -24,6 +24,8 @@ export interface OutputTarget {
    * @default {the caller wants only the output, and gets 200 or 204 whatever the method chooses}
    */
   readonly statuses?: readonly number[] | undefined;
+  /** Is added to the `etag` of a response that has another form than usual. @default {it has the usual form} */
+  readonly variant?: string | undefined;
 }
 
 /** Returns what a client gets for the response of a call. */
@@ -34,6 +36,7 @@ export function routeAnswer(request: BareRequest, ofCall: BareAnswer, target: Ou
     answer = isBodiless(status) ? emptyAnswer(answer, status) : { ...answer, status };
   }
   if (onlyReads(request)) {
+    if (target.variant !== undefined) answer = withVariant(answer, target.variant);
     if (answer.status === 200 || answer.status === 206) answer = withConditions(request, answer);
     if (answer.status === 200 && target.download !== undefined) answer = withRange(request, answer);
   }
@@ -56,6 +59,13 @@ function statusFor(
   // After other HTTP methods, `location` may name what they have created.
   const redirects = status === 204 && headers.location !== undefined && onlyReads(request);
   return statuses[0] ?? (redirects ? 302 : status);
+}
+
+/** A browser revalidates what it has cached for a URL even if `Vary` does not fit, and would keep the other form. */
+function withVariant(answer: BareAnswer, variant: string): BareAnswer {
+  const { etag } = answer.headers;
+  if (etag === undefined) return answer;
+  return { ...answer, headers: { ...answer.headers, etag: etag.replace(/"?$/, `-${variant}$&`) } };
 }
 
 /** Metadata that is not ASCII travels as an encoded word, which no browser follows. */

@@ -4,10 +4,12 @@
  * @module
  */
 
-import { RESERVED_MEMBERS } from "../../runtime/model/call.ts";
+import { RESERVED_MEMBERS, TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
 import { CallError, IdempotentCallError, isStream, silenceError, valuesOf } from "./response.ts";
+import { type MethodRoute, ROUTES_PATH, STALE_ROUTE, TAGGED_OUTPUT } from "./route_form.ts";
+import { type Named, routeRequest, type Written } from "./route_request.ts";
 import { TIMEOUT_PATH, timeoutIn, unlessSilent } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
 import { type CallToken, tokensOf } from "./tokens.ts";
@@ -60,9 +62,11 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
   if (typeof service !== "string" || !options?.url) {
     throw new TypeError(`createClient needs a service and a URL, as createClient("shop", { url: "/api" })`);
   }
-  checkOptions(options, ["url", "token", "timeout", "metadata", "credentials", "fetch"]);
+  checkOptions(options, ["url", "token", "timeout", "metadata", "credentials", "fetch", "routes"]);
   const base = `${options.url}`.replace(/\/$/, "");
-  const client = { ...options, tokenForCall: tokensOf(options) };
+  const { methods } = named as NamedContract<T>;
+  const declared = methods || options.routes ? { ...methods } as RouteList : undefined;
+  const client = { ...options, base, declared, tokenForCall: tokensOf(options) };
   return new Proxy({}, {
     get: (plain, member) =>
       typeof member !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(member)
@@ -73,20 +77,26 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
             own,
             metadata: { ...own?.metadata },
             input,
-            url: `${base}/${service}/${member}`,
-            timeoutUrl: `${base}${TIMEOUT_PATH}?${new URLSearchParams({ service, method: member })}`,
+            named: { service, method: member },
           }),
   }) as Client<T>;
 }
 
+/** The routes of a service, by the names of its methods. */
+type RouteList = Record<string, MethodRoute | undefined>;
+
 interface Caller extends ClientOptions {
+  /** The URL, without a slash at its end. */
+  readonly base: string;
+  /** The routes of the contract that are not known to be stale; `undefined` if the client calls by name. */
+  readonly declared: RouteList | undefined;
+  /** The routes that the site has listed. */
+  listed?: Promise<RouteList> | undefined;
   readonly tokenForCall: (stopped: Promise<never>) => CallToken;
 }
 
 interface Call extends CallOptions {
-  readonly url: string;
-  /** Where the gateway says how long the call may take. */
-  readonly timeoutUrl: string;
+  readonly named: Named;
   readonly input: unknown;
   /** The options as they were given. */
   readonly own: CallOptions;
@@ -101,7 +111,8 @@ function checkOptions(options: unknown, names: readonly string[]): void {
 
 /** Only the response says whether a method streams, so the result is both a promise and a stream. */
 function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
-  const { url, signal, timeout = client.timeout ?? Infinity } = asked;
+  const { named, signal, timeout = client.timeout ?? Infinity } = asked;
+  const url = `${client.base}/${client.declared ? "" : `${named.service}/${named.method}`}`;
   const control = new AbortController();
   const stopped = new Promise<never>((_, reject) => {
     control.signal.addEventListener("abort", () => reject(control.signal.reason));
@@ -121,7 +132,7 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
   const timer = timeout <= MAX_TIMER ? setTimeout(late, timeout) : undefined;
   const fail = (cause: unknown): never => {
     // A browser does not say whether CORS was the cause. For a path on the page's own site, CORS plays no part.
-    const cors = /^\/[^/]/.test(url) ? "" : ", and the gateway's --api_cors";
+    const cors = /^\/(?!\/)/.test(url) ? "" : ", and the gateway's --api_cors";
     const detail = `the connection to ${url} has failed: check the network${cors}`;
     stop(cause instanceof CallError ? cause : new CallError("unavailable", detail, { cause }));
     throw control.signal.reason;
@@ -180,11 +191,9 @@ interface Opened {
 
 async function open(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
   sendable("the call", () => checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey"]));
-  const body = sendable("the input", () => JSON.stringify(tag(asked.input)));
+  const input = sendable("the input", () => tag(asked.input));
   const attempt = async (token: string | undefined) => {
-    asked.signal!.throwIfAborted();
-    const request = sendable("the call", () => requestOf(client, { ...asked, body, token }));
-    const response = await send(client, request, { ...asked, body });
+    const response = await responseTo(client, { ...asked, input, token });
     const rest = valuesOf(response);
     return { first: await rest.next(), rest, streams: isStream(response) };
   };
@@ -207,15 +216,59 @@ async function open(client: Caller, asked: Call, stopped: Promise<never>): Promi
   }
 }
 
+/** One try of a call. Its input is tagged. */
+interface Attempt extends Call {
+  readonly token: string | undefined;
+}
+
+/** Sends a call by its name, or at its route. If the route turns out to be stale, the site is asked for it, once. */
+async function responseTo(client: Caller, asked: Attempt, isRepeat?: boolean): Promise<Response> {
+  const { named, input } = asked;
+  const { service, method } = named;
+  if (!client.declared) {
+    const path = `/${service}/${method}`;
+    return send(client, asked, { method: "POST", path, body: JSON.stringify(input), type: TAGGED_JSON });
+  }
+  const route = client.declared[method] ?? (await (client.listed ??= askRoutes(client, asked)))[method] ?? {};
+  const response = await send(client, asked, sendable("the input", () => routeRequest(named, route, input)));
+  const mark = response.headers.get(TYPED_CALL_HEADER);
+  if (mark === TAGGED_OUTPUT) return response;
+  // Also without the mark: a proxy may have refused a path that the method has no longer.
+  client.listed = undefined;
+  if (mark === STALE_ROUTE && !isRepeat) {
+    await response.text();
+    client.declared[method] = undefined;
+    return responseTo(client, asked, true);
+  }
+  // The dates of a plain response would be texts.
+  if (response.ok) throw new CallError("internal", "the response is not from the handler typedCalls");
+  return response;
+}
+
+/** Other calls wait for this request, too, so it has neither the signal nor the timeout of its call. */
+async function askRoutes(client: Caller, { named, token, metadata }: Attempt): Promise<RouteList> {
+  const path = `${ROUTES_PATH}?${new URLSearchParams(named)}`;
+  try {
+    const sent = send(client, { token, metadata, named } as Attempt, { method: "GET", path });
+    return (await valuesOf(await sent).next()).value as RouteList;
+  } catch (error) {
+    client.listed = undefined;
+    throw error;
+  }
+}
+
 /** Sends a request. If its call has no timeout, the gateway is asked whether a late response may still come. */
-function send(client: Caller, request: Request, asked: Call & { readonly body: string }): Promise<Response> {
-  const { credentials = "same-origin" } = client;
+function send(client: Caller, asked: Attempt, written: Written): Promise<Response> {
+  asked.signal?.throwIfAborted();
+  const request = sendable("the call", () => requestOf(client, asked, written));
+  const { base, credentials = "same-origin" } = client;
+  const timeoutUrl = `${base}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
   const fetchResponse = client.fetch ?? fetch;
   const response = fetchResponse(request);
   if ((asked.own?.timeout ?? client.timeout) !== undefined) return response;
   return unlessSilent(response, silenceError, async (waited) => {
-    const told = await fetchResponse(new Request(asked.timeoutUrl, { signal: asked.signal!, credentials }));
-    return waited < await timeoutIn(told) + asked.body.length / SLOWEST_UPLOAD;
+    const told = await fetchResponse(new Request(timeoutUrl, { signal: asked.signal!, credentials }));
+    return waited < await timeoutIn(told) + (written.body?.length ?? 0) / SLOWEST_UPLOAD;
   });
 }
 
@@ -229,10 +282,16 @@ function sendable<T>(what: string, make: () => T): T {
 
 function requestOf(
   client: Caller,
-  asked: Call & { readonly body: string; readonly token: string | undefined },
+  asked: Attempt,
+  { method, path, body, type, note }: Written,
 ): Request {
-  const { url, body, token, signal, timeout = Infinity, idempotencyKey } = asked;
-  const headers = new Headers({ "content-type": TAGGED_JSON, accept: "application/json, text/event-stream" });
+  const { token, signal, timeout = Infinity, idempotencyKey } = asked;
+  // A response to plain REST varies by `Accept`, so a cache does not give it to a call at a route.
+  const headers = new Headers({
+    accept: `${note ? `${TAGGED_JSON}, ` : ""}application/json, text/event-stream`,
+  });
+  if (type) headers.set("content-type", type);
+  if (note) headers.set(TYPED_CALL_HEADER, note);
   // The error of `Headers` would show the token.
   if (token && !PLAIN.test(token)) throw new TypeError("the token must be printable ASCII");
   if (token) headers.set("authorization", `Bearer ${token}`);
@@ -250,7 +309,10 @@ function requestOf(
   if (!(timeout > 0)) throw new TypeError("timeout must be more than 0");
   if (timeout <= MAX_TIMER) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
   const { credentials = "same-origin" } = client;
-  const request = new Request(url, { method: "POST", headers, body, signal: signal!, credentials });
+  const request = new Request(
+    client.base + path,
+    { method, headers, body, signal, credentials } as RequestInit,
+  );
   // Browsers drop some headers without an error, such as `cookie`.
   const lost = metadata.find(([key]) => NO_METADATA.test(key.toLowerCase()) || !request.headers.has(key));
   if (lost) throw new TypeError(`${lost[0]} cannot be a key of metadata`);

@@ -9,6 +9,9 @@ import { type Status, STATUSES, statusOf } from "../../runtime/model/status.ts";
 import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
 import { untag } from "./tagged_json.ts";
 
+/** The statuses for a body, a URL and headers that are too large. */
+const TOO_LARGE: readonly number[] = [413, 414, 431];
+
 /** What a {@link CallError} has beside its status and text. */
 export interface CallErrorOptions {
   /** Machine-readable information, such as the fields that a schema has refused. @default {none} */
@@ -68,7 +71,7 @@ export async function* valuesOf(response: Response): AsyncGenerator<unknown, voi
     if (response.ok && text !== "") return yield valueOf(text);
     const { status } = response;
     throw errorOf(text) ?? new CallError(
-      status === 502 ? "unavailable" : status === 413 ? "resource_exhausted" : statusOf(status),
+      status === 502 ? "unavailable" : TOO_LARGE.includes(status) ? "resource_exhausted" : statusOf(status),
       `the response is not from a muon gateway: HTTP ${status}, ${type || "no content type"}`,
     );
   }

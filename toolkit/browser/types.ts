@@ -44,6 +44,13 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
     | string
     | ((asked: { readonly renew: boolean }) => string | undefined | PromiseLike<string | undefined>)
     | undefined;
+  /**
+   * Whether the client asks the site for the routes of its service, and sends each call as the request of its route. The
+   * site needs the handler `typedCalls`. A client of a contract always uses routes.
+   *
+   * @default {false: each call is `POST /SERVICE/METHOD`}
+   */
+  readonly routes?: boolean | undefined;
   /** `include` sends cookies to a gateway of another origin. @default {"same-origin"} */
   readonly credentials?: "omit" | "same-origin" | "include";
   /** Sends the requests. @default {the global `fetch`} */

@@ -6,6 +6,7 @@
 
 import type { Logger } from "../../runtime/system/log.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
+import type { CallNote } from "../browser/route_form.ts";
 import { pagePolicyOf } from "../serving/page_policy.ts";
 import {
   type Answer,
@@ -16,6 +17,7 @@ import {
   joinVary,
   MuonError,
   pageHeaders,
+  pathOf,
   pathOfUrl,
   type ProxyAnswer,
   readFields,
@@ -29,10 +31,11 @@ import {
   wrongMethod,
 } from "../serving/rest.ts";
 import { notAvailable } from "./absences.ts";
-import { isTagged } from "./by_name.ts";
+import { isFromTypedClient, isTagged } from "./by_name.ts";
 import { withDefaults } from "./default_headers.ts";
 import { type GatewayHandler, pathsOfHandler, type Unrouted } from "./handler.ts";
 import { browserCalls, methodsWithoutRoutes } from "./handlers/exposed_methods.ts";
+import { typedCalls } from "./handlers/typed_calls.ts";
 import {
   MethodCalls,
   type MethodCallsOptions,
@@ -42,6 +45,7 @@ import {
 } from "./method_calls.ts";
 import { withoutPrefix, withPrefix } from "./prefix.ts";
 import { type ExposedMethod, namePathOf } from "./routes.ts";
+import { isFor, noteOf, refuseAstray } from "./typed_call.ts";
 
 /** Options of {@link ApiDoor}. */
 export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id">, Pick<Unrouted, "auth"> {
@@ -82,23 +86,28 @@ export class ApiDoor {
   /** The path below which methods are served, or `""`. */
   readonly prefix: string;
   readonly #options: ApiDoorOptions;
+  readonly #servesTypedCalls: boolean;
 
   constructor(options: ApiDoorOptions) {
     this.#options = options;
     this.prefix = options.prefix ?? "";
-    this.calls = new MethodCalls(options);
+    this.#servesTypedCalls = options.handlers.includes(typedCalls);
+    this.calls = new MethodCalls({ ...options, servesTypedCalls: this.#servesTypedCalls });
     this.front = new FrontDoor<ExposedMethod, ApiArrival>({
       routes: {
         match: (method, path, request) => this.match(method, path, request),
         call: (visit, match) => this.#call(visit, match),
       },
+      // A typed call that has missed its method must not reach a handler that serves any path.
       otherwise: async (visit) =>
-        await this.#askHandlers(visit).catch((error) => {
-          if (!(error instanceof MuonError)) {
-            options.log?.error("a handler failed", { path: visit.path, error });
-          }
-          throw error;
-        }) ?? this.#unserved(visit),
+        this.isAstray(visit.request)
+          ? refuseAstray(visit, options.backend)
+          : await this.#askHandlers(visit).catch((error) => {
+            if (!(error instanceof MuonError)) {
+              options.log?.error("a handler failed", { path: visit.path, error });
+            }
+            throw error;
+          }) ?? this.#unserved(visit),
     }, { ...options, id: ID });
   }
 
@@ -119,6 +128,11 @@ export class ApiDoor {
     const { isWeb } = this.#options;
     // The browser's client calls by name, and `/orders/cancel` must not be taken for the route `/orders/:id`.
     if (isTagged(request)) return undefined;
+    const note = this.#noteOf(request);
+    if (note !== undefined) {
+      const match = note.http === "" ? undefined : this.routeAt(method, path);
+      return isFor(note, match?.target) ? match : undefined;
+    }
     return isWeb && wantsSocket(request) && this.streamAt(path) || this.routeAt(method, path);
   }
 
@@ -150,7 +164,25 @@ export class ApiDoor {
     return found.find((match) => match.target.method.metadata.stream === "true");
   }
 
-  #call(visit: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>, named?: NamedCall): Answer {
+  #noteOf(request: BareRequest): CallNote | undefined {
+    return this.#servesTypedCalls ? noteOf(request) : undefined;
+  }
+
+  /** Whether a request is a typed call that does not lead to the method that it names. */
+  isAstray(request: BareRequest): boolean {
+    const note = this.#noteOf(request);
+    if (note === undefined) return false;
+    const path = pathOf(request);
+    return note.http === ""
+      ? request.method !== "POST" || !isFor(note, this.namedAt(path))
+      : this.match(request.method, path, request) === undefined;
+  }
+
+  #call(visit: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>, asked?: NamedCall): Answer {
+    const note = asked?.input === undefined ? this.#noteOf(visit.request) : undefined;
+    const named = note !== undefined && isFor(note, match.target)
+      ? { caller: "browser", note } as const
+      : asked;
     if (!this.#options.isWeb) return this.calls.call(visit, match, named);
     const { request } = visit;
     const { target } = match;
@@ -263,14 +295,25 @@ export class ApiDoor {
     const methods = tagged || below === undefined ? [] : routes.methodsOf(below);
     if (methods.length > 0) return wrongMethod(visit, methods, ID);
     if (!tagged) visit.arrival.unserved?.();
-    const forTyped = this.#options.handlers.includes(browserCalls)
-      ? "; its service has not started, or the method has neither a route nor an entry in expose"
-      : "; web needs the handler browserCalls";
-    const forWeb = tagged ? forTyped : "";
+    const forWeb = isFromTypedClient(request) ? `; ${this.#hintForTypedClient(request, path)}` : "";
     const hint = isWeb ? forWeb : "; /openapi.json has what is";
     throw new MuonError("not_found", `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`, {
       id: ID,
     });
+  }
+
+  #hintForTypedClient(request: BareRequest, path: string): string {
+    const byName = isTagged(request) && this.#options.handlers.includes(browserCalls);
+    if (!byName && !this.#servesTypedCalls) {
+      const forNames = isTagged(request) ? "browserCalls, or for a client that knows the routes " : "";
+      return `web needs the handler ${forNames}typedCalls`;
+    }
+    if (withoutPrefix(this.prefix, path) === undefined) {
+      return `the client's url must end with ${this.prefix}`;
+    }
+    return byName || this.namedAt(path) === undefined
+      ? "its service has not started, or the method has neither a route nor an entry in expose"
+      : "the method has a route, so give createClient a contract or the option routes: true";
   }
 }
 

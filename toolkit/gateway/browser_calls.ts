@@ -107,7 +107,8 @@ export function taggedJson(limits: Required<Limits>): Marshal {
   };
 }
 
-function untagged(input: unknown): unknown {
+/** @throws {MuonError} `invalid_argument` if a tag is wrong. */
+export function untagged(input: unknown): unknown {
   try {
     return untag(input);
   } catch (error) {

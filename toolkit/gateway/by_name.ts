@@ -4,10 +4,12 @@
  * @module
  */
 
+import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import type { Reading } from "../../runtime/rest/body.ts";
+import { ROUTES_PATH } from "../browser/route_form.ts";
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
-import { type BareRequest, isJson, jsonIn, type RequestBody } from "../serving/rest.ts";
+import { type BareRequest, isJson, jsonIn, pathOf, type RequestBody } from "../serving/rest.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Who calls by name: the typed client of a page, a program at a sidecar, or any other client of a gateway. */
@@ -27,9 +29,16 @@ export function calledByName(method: ExposedMethod, caller: NameCaller): Exposed
   };
 }
 
-/** Whether a request is a call of the typed client. */
+/** Whether a request is a call of a typed client that knows no routes. */
 export function isTagged({ method, headers }: BareRequest): boolean {
-  return method === "POST" && headers.get("content-type") === TAGGED_JSON;
+  return method === "POST" && headers.get("content-type") === TAGGED_JSON &&
+    headers.get(TYPED_CALL_HEADER) === null;
+}
+
+/** Whether a request comes from the typed client: as a call by name, as a call at a route, or for the routes. */
+export function isFromTypedClient(request: BareRequest): boolean {
+  return request.headers.get(TYPED_CALL_HEADER) !== null || isTagged(request) ||
+    pathOf(request).endsWith(ROUTES_PATH);
 }
 
 /** Whether a body is a JSON object with the fields of the input. Any other body still goes to the field of `body`. */

@@ -24,6 +24,7 @@ import { methodTimeouts } from "./browser_calls.ts";
 import type { GatewayCatalog, GatewayHandler } from "./handler.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
+import { typedCalls } from "./handlers/typed_calls.ts";
 import { queuedRequests, queueFor } from "./queued_calls.ts";
 import type { Routes } from "./routes.ts";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
@@ -67,7 +68,7 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly log?: Logger;
   /** Clock. @default {that of the runtime} */
   readonly clock?: Clock;
-  /** Serve requests that no route matches, tried in order. @default {[exposedMethods, openApiDocument]} */
+  /** Serve requests that no route matches, tried in order. @default {[exposedMethods, openApiDocument, typedCalls]} */
   readonly handlers?: readonly GatewayHandler[];
   /** Called when the exposed methods have changed, and once at the start. */
   readonly changed?: ((routes: Routes) => void) | undefined;
@@ -171,7 +172,7 @@ export async function openGateway(
   } = options;
   const { authorize, rate = web?.rate, trustedProxies = web?.trustedProxies ?? 0, reconnectStreams } =
     options;
-  const { handlers = web === undefined ? [exposedMethods, openApiDocument] : [] } = options;
+  const { handlers = web === undefined ? [exposedMethods, openApiDocument, typedCalls] : [] } = options;
   const clock = options.clock ?? (await systemOfRuntime()).clock;
   const limits = limitsOf(options.limits);
   const exposure = typeof expose === "object" ? expose : exposureOf(expose);

@@ -6,6 +6,7 @@
 
 import type { Clock } from "../../plugin.ts";
 import type { Page } from "../../runtime/system/cors.ts";
+import type { CallNote } from "../browser/route_form.ts";
 import {
   type Answer,
   type Arrival,
@@ -34,6 +35,7 @@ import type { Passed } from "./handler.ts";
 import { headWithToken, requestWithToken } from "./query_token.ts";
 import type { ExposedMethod } from "./routes.ts";
 import { serveSocket } from "./sockets.ts";
+import { readTyped, typedHeaders } from "./typed_call.ts";
 
 /** Options of {@link MethodCalls}. */
 export interface MethodCallsOptions {
@@ -47,6 +49,8 @@ export interface MethodCallsOptions {
   readonly reconnectStreams?: boolean | undefined;
   /** Whether a field must not have different values in the path, the query and the body. @default {false} */
   readonly refusesConflicts?: boolean | undefined;
+  /** Whether the routes also serve the typed client. @default {false} */
+  readonly servesTypedCalls?: boolean | undefined;
 }
 
 /** Who has sent a request. */
@@ -55,11 +59,13 @@ export interface Sender extends Arrival {
   readonly metadata?: Readonly<Record<string, string | undefined>> | undefined;
 }
 
-/** How a method is called, if not at its route. */
+/** How a method is called, if not by plain REST at its route. */
 export interface NamedCall {
   readonly caller: NameCaller;
   /** The input. @default {what the query and the body of the request have} */
   readonly input?: unknown;
+  /** What the request says about itself, if it is a typed call of this method. */
+  readonly note?: CallNote | undefined;
 }
 
 /** A call that waits for its WebSocket. */
@@ -82,8 +88,9 @@ export class MethodCalls {
   constructor(options: MethodCallsOptions) {
     const { clock, limits, backend: { accept }, reconnectStreams, refusesConflicts } = this.#options =
       options;
-    this.#server = new RestServer({ clock, limits, accept, reconnectStreams, refusesConflicts });
-    this.#browserServer = new RestServer({ clock, limits: withRoomForBase64(limits), accept });
+    const shared = { clock, accept, servesTypedCalls: options.servesTypedCalls };
+    this.#server = new RestServer({ ...shared, limits, reconnectStreams, refusesConflicts });
+    this.#browserServer = new RestServer({ ...shared, limits: withRoomForBase64(limits) });
   }
 
   /** Calls a method over HTTP. It neither throws nor rejects. */
@@ -92,16 +99,19 @@ export class MethodCalls {
     { target: method, parameters }: RouteMatch<ExposedMethod>,
     named?: NamedCall,
   ): Answer {
-    const { arrival, headers } = visit;
+    const { arrival } = visit;
+    const note = named?.note;
+    const headers = note === undefined ? visit.headers : typedHeaders(visit.headers);
     const request = this.withToken(visit, method.streams && isEventSource(visit.request), method);
     const refused = (error: unknown): Answer => refuse(request, error, { headers });
     const answer = ({ added: metadata, without, recheck }: Passed): Answer => {
       const call = (chosen: ExposedMethod): Answer => {
-        const target = named === undefined ? chosen : calledByName(chosen, named.caller);
+        const called = named === undefined ? chosen : calledByName(chosen, named.caller);
+        const target = note === undefined ? called : readTyped(called, note);
         return (target.tagged ? this.#browserServer : this.#server).answer(request, {
           peer: arrival.peer,
           match: { target: recheck === undefined ? target : { ...target, recheck }, parameters },
-          contentType: target.tagged ? "application/json" : undefined,
+          contentType: target.tagged && note === undefined ? "application/json" : undefined,
           headers,
           metadata,
           without,

@@ -19,6 +19,7 @@ export type { GatewayHandler, Unrouted } from "./handler.ts";
 export { docsPage } from "./handlers/docs_page.ts";
 export { events, type EventsOptions } from "./handlers/events.ts";
 export { exposedMethods } from "./handlers/exposed_methods.ts";
+export { typedCalls } from "./handlers/typed_calls.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "./handlers/openapi.ts";
 export type { OpenApiErrors } from "./handlers/openapi_errors.ts";
 export { proxy, type ProxyOptions } from "./handlers/proxy.ts";

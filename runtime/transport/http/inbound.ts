@@ -49,6 +49,8 @@ export interface HttpCallOptions {
   readonly gzip?: boolean;
   /** As {@link IncomingCall.isPublic}. @default {false} */
   readonly isPublic?: boolean;
+  /** Whether every caller that reads a single value gets it in the same form. @default {false} */
+  readonly hasOneForm?: boolean;
   /** Which responses the caller can read. */
   readonly form: AnswerForm;
   /** Writes an error in Connect's format. @default {errorJson} */
@@ -129,7 +131,8 @@ export class HttpCall implements IncomingCall {
   }
 
   #respond(answer: BareAnswer): void {
-    this.#answer = withVary(withCookies(answer, this.#header), this.#options.request.method);
+    const { request, hasOneForm = false } = this.#options;
+    this.#answer = withVary(withCookies(answer, this.#header), request.method, hasOneForm && !this.begun);
     this.#asked?.resolve(this.#answer);
   }
 

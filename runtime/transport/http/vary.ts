@@ -21,10 +21,14 @@ export function joinVary(first: string | undefined, second: string): string {
 /**
  * Completes `Vary` in the response of a call, if caches may keep it. The response depends on who calls, unless its
  * `cache-control` allows all callers to share it.
+ *
+ * @param hasOneForm Whether the response is a single value that every caller gets in this form.
  */
-export function withVary(answer: BareAnswer, method: string): BareAnswer {
+export function withVary(answer: BareAnswer, method: string, hasOneForm: boolean = false): BareAnswer {
   if (method !== "GET" && method !== "HEAD") return answer;
   const { headers } = answer;
   const names = FOR_EVERYONE.test(headers["cache-control"] ?? "") ? BY_FORMAT : BY_FORMAT_AND_CALLER;
+  // Some caches, such as Hono's, keep no response that has the header at all.
+  if (hasOneForm && names === BY_FORMAT && headers.vary === undefined) return answer;
   return { ...answer, headers: { ...headers, vary: joinVary(headers.vary, names) } };
 }

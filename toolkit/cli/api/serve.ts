@@ -14,6 +14,7 @@ import { type ListedGateway, openGateway } from "../../gateway/gateway.ts";
 import { docsPage } from "../../gateway/handlers/docs_page.ts";
 import { exposedMethods } from "../../gateway/handlers/exposed_methods.ts";
 import { openApiDocument } from "../../gateway/handlers/openapi.ts";
+import { typedCalls } from "../../gateway/handlers/typed_calls.ts";
 import { rpc } from "../../gateway/handlers/rpc.ts";
 import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
 import { staticFiles } from "../../gateway/handlers/static_files.ts";
@@ -113,7 +114,7 @@ async function start(
     "--api_static dist --api_static_fallback index.html",
   );
   const handlers: GatewayHandler[] = web === undefined
-    ? [exposedMethods, ...files, openApiDocument, docsPage]
+    ? [exposedMethods, ...files, openApiDocument, docsPage, typedCalls]
     : [...files];
   if (flags.enable_rpc) handlers.unshift(rpc);
   const { api_handler: name, api_namespace: namespace, api_topics: topics } = flags;

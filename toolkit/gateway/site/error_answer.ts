@@ -11,7 +11,7 @@ import { issuesOf } from "../../../runtime/rest/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { redact } from "../../../runtime/system/redact.ts";
 import { type BareAnswer, type DoorPolicy, isPromise, JSON_CODEC, pathOf } from "../../serving/rest.ts";
-import { isTagged } from "../by_name.ts";
+import { isFromTypedClient } from "../by_name.ts";
 import type { ErrorResponse, WebOptions } from "./options.ts";
 
 /** Returns the step of a door that applies {@link WebOptions.errors}. If the hook fails, the client gets muon's form. */
@@ -20,7 +20,7 @@ export function errorAnswerBy(
   log: Logger,
 ): DoorPolicy["errorAnswer"] {
   return (answer, request) => {
-    if (isTagged(request)) return answer;
+    if (isFromTypedClient(request)) return answer;
     const error = answer.error!;
     const { method } = request;
     const path = pathOf(request);

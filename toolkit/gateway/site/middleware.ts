@@ -6,6 +6,7 @@
  */
 
 import type { Context } from "hono";
+import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
 import { statusOf } from "../../../runtime/model/status.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import {
@@ -18,7 +19,7 @@ import {
   routeMethod,
 } from "../../serving/rest.ts";
 import { type ApiArrival, type ApiDoor, type ApiDoorOptions, wantsSocket } from "../api_door.ts";
-import { isTagged } from "../by_name.ts";
+import { isFromTypedClient, isTagged } from "../by_name.ts";
 import { forwardedAddress } from "../client_address.ts";
 import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
@@ -28,7 +29,14 @@ import { imitation } from "./imitation.ts";
 import { type Dispatch, type MatchedRoute, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
-import { methodPassage, type Passage, rebuilt, socketPassage, withoutBodyHeaders } from "./passage.ts";
+import {
+  methodPassage,
+  type Passage,
+  rebuilt,
+  socketPassage,
+  untypedPassage,
+  withoutBodyHeaders,
+} from "./passage.ts";
 
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
@@ -77,7 +85,7 @@ export class Middleware {
   /** Responds to a request whose host is ours. */
   async respond(sent: Request, arrival: SiteArrival): Promise<SiteResponse> {
     const { app, log, trustedProxies = 0, stopping = new AbortController().signal } = this.#options;
-    const tagged = isTagged(sent);
+    const tagged = isFromTypedClient(sent);
     let passage: Passage;
     try {
       passage = await this.#passageOf(this.#normalized(sent));
@@ -98,7 +106,7 @@ export class Middleware {
       }),
     );
     const { answer } = exchange;
-    if (tagged && response.status >= 300 && response.status !== answer?.status) {
+    if (tagged && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
       return { response: await forTypedClient(response, answer === undefined) };
     }
     return { response, upgrade: answer?.status === 101 && response.status === 204 ? answer : undefined };
@@ -157,15 +165,18 @@ export class Middleware {
     if (request === shown || await isCopy?.(request)) return this.#dispatchOf(request, outer);
     const isSocket = arrival.isUpgrade === true && request.headers.has("upgrade") &&
       this.#door.streamAt(pathOf(request)) !== undefined;
+    const isAstray = this.#door.isAstray(request);
     const passage = isSocket
       ? socketPassage(request, request.method)
+      : isAstray
+      ? untypedPassage(request)
       : this.#plainPassage(request, this.#match(request));
     const exchange: Exchange = { passage, arrival, streams: new OpenStreams() };
     return {
       ...this.#dispatchOf(request, exchange),
       finish: (response) =>
         ending(exchange, response).finally(() => {
-          if (isSocket || isTagged(request) && isTagged(shown)) {
+          if (isSocket || !isAstray && isFromTypedClient(request) && isFromTypedClient(shown)) {
             outer.answer = exchange.answer ?? outer.answer;
           }
         }),
@@ -276,8 +287,7 @@ async function forTypedClient(response: Response, notProcessed: boolean): Promis
     id: "muon.api",
     code,
   });
-  return Response.json({ ...error.toJSON(), notProcessed }, {
-    status: code,
-    headers: withoutBodyHeaders(response.headers),
-  });
+  const headers = withoutBodyHeaders(response.headers);
+  headers.append("vary", TYPED_CALL_HEADER);
+  return Response.json({ ...error.toJSON(), notProcessed }, { status: code, headers });
 }

@@ -2,9 +2,9 @@
  * The settings of a site, for one process, a gateway and the edge alike.
  *
  * ```ts
- * import { browserCalls, defineWeb, openApiDocument, staticFiles } from "@muon/muon/web";
+ * import { defineWeb, openApiDocument, staticFiles, typedCalls } from "@muon/muon/web";
  *
- * const web = defineWeb({ hosts: ["shop.example"], handlers: [browserCalls, openApiDocument, staticFiles("dist")] });
+ * const web = defineWeb({ hosts: ["shop.example"], handlers: [typedCalls, openApiDocument, staticFiles("dist")] });
  * await run(Shop, { web, publicAddress: "127.0.0.1:8080" });
  * ```
  *
@@ -18,6 +18,7 @@ export { browserCalls } from "../handlers/exposed_methods.ts";
 export { openApiDocument, openApiHandler, type OpenApiOptions } from "../handlers/openapi.ts";
 export type { OpenApiErrors } from "../handlers/openapi_errors.ts";
 export { staticFiles, type StaticFilesOptions } from "../handlers/static_files.ts";
+export { typedCalls } from "../handlers/typed_calls.ts";
 export { type ConnInfo, getConnInfo } from "./conn_info.ts";
 export { defineWeb } from "./define.ts";
 export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";

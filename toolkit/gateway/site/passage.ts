@@ -4,6 +4,7 @@
  * @module
  */
 
+import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
 import { hasBody } from "../../../runtime/rest/body.ts";
 import type { ProxyAnswer } from "../../serving/rest.ts";
 
@@ -31,6 +32,17 @@ export function methodPassage(request: Request): Passage {
     return passed;
   };
   return { shown: request, forDoor, spare };
+}
+
+/** Returns the passage of a middleware's own request to another method, into which it has copied the headers of a typed call. */
+export function untypedPassage(request: Request): Passage {
+  const passage = methodPassage(request);
+  const forDoor = async (passed: Request): Promise<Request> => {
+    const headers = new Headers(passed.headers);
+    headers.delete(TYPED_CALL_HEADER);
+    return rebuilt(await passage.forDoor(passed), { headers });
+  };
+  return { ...passage, forDoor };
 }
 
 /** Returns the passage of a WebSocket, which the middleware sees with the HTTP method of its route. */

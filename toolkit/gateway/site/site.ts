@@ -26,6 +26,7 @@ import {
 import { ApiDoor, type ApiDoorOptions } from "../api_door.ts";
 import { methodTimeouts } from "../browser_calls.ts";
 import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
+import { typedCalls } from "../handlers/typed_calls.ts";
 import { belowPrefix, withPrefix } from "../prefix.ts";
 import type { ExposedMethod } from "../routes.ts";
 import { errorAnswerBy } from "./error_answer.ts";
@@ -84,7 +85,9 @@ export class Site {
       methods: HTTP_METHODS.join(", "),
     });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
-    if (handlers.includes(browserCalls)) handlers.unshift(belowPrefix(methodTimeouts(timeout)));
+    if (handlers.includes(browserCalls) || handlers.includes(typedCalls)) {
+      handlers.unshift(belowPrefix(methodTimeouts(timeout)));
+    }
     this.#errorAnswer = errors && errorAnswerBy(errors, options.log);
     this.door = new ApiDoor({
       ...options,

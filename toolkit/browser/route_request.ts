@@ -1,0 +1,112 @@
+/**
+ * Writes an input as the request of its method's route. `route_form.ts` describes the result.
+ *
+ * @module
+ */
+
+import {
+  type CallNote,
+  isText,
+  type MethodRoute,
+  plainOf,
+  tagOf,
+  TAGS_IN_BODY,
+  textsOf,
+} from "./route_form.ts";
+import { untag } from "./tagged_json.ts";
+
+/** The body of a request. */
+interface Content {
+  readonly body?: string | Uint8Array | undefined;
+  readonly type?: string | undefined;
+}
+
+/** What differs between the requests for an input. */
+export interface Written extends Content {
+  readonly method: string;
+  /** Path and query, below the client's URL. */
+  readonly path: string;
+  /** The value of the header `muon-call`. @default {the call is sent by its name} */
+  readonly note?: string | undefined;
+}
+
+/** A method of a service. */
+export type Named = Pick<CallNote, "service" | "method">;
+
+type Fields = Record<string, unknown>;
+
+/** Most characters that the header says about a body. Proxies limit a header to 8 kB. */
+const LONGEST_NOTE = 2_000;
+
+/**
+ * Returns the request of a route for an input.
+ *
+ * @param input The result of `tag`.
+ * @throws {TypeError | URIError} If the route cannot carry the input.
+ */
+export function routeRequest(named: Named, { http = "", body = "" }: MethodRoute, input: unknown): Written {
+  const [method, pattern] = (http || `POST /${named.service}/${named.method}`).split(" ") as [string, string];
+  const rest: Fields = { ...isObject(input) && input };
+  const noted: [name: string, value: unknown][] = [];
+  let tags = "";
+  const refuse = (needed: string): never => {
+    throw new TypeError(`${method} ${pattern} needs ${needed}`);
+  };
+  const take = (name: string): unknown => {
+    // Protobuf lets a route say `user_id` for the field `userId`.
+    const key = name in rest ? name : name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+    const value = rest[key];
+    delete rest[key];
+    return value;
+  };
+  const inUrl = (name: string, value: unknown): readonly string[] => {
+    if (!isText(value) || tagOf(value)) noted.push([name, value]);
+    return textsOf(value).map(encodeURIComponent);
+  };
+  const asJson = (value: unknown): Content => {
+    let skipped = 0;
+    let json = JSON.stringify(value, (_, part) => {
+      if (tagOf(part)) [tags, skipped] = [tags + skipped + tagOf(part), 0];
+      else skipped++;
+      return plainOf(part);
+    });
+    tags &&= tags + skipped;
+    if (tags.length > LONGEST_NOTE) [tags, json] = [TAGS_IN_BODY, JSON.stringify(value)];
+    return { body: json, type: "application/json" };
+  };
+  const asField = (value: unknown): Content => {
+    const file: Fields = { ...isObject(value) && value };
+    const data = Object.keys(file).find((key) => tagOf(file[key]) === "b");
+    const content = data ? file[data] : value;
+    const isBytes = tagOf(content) === "b";
+    const empty = data ? { ...file, [data]: "~b" } : isBytes ? "~b" : "";
+    const isRaw = isBytes || isText(content) && !tagOf(content) && !/\p{Cs}/u.test(content);
+    if (!isRaw || JSON.stringify(empty).length > LONGEST_NOTE) return asJson(value);
+    noted.push([body, empty]);
+    const type = (file.contentType ?? file.type) as string || "application/octet-stream";
+    return { body: untag(content) as string | Uint8Array, type };
+  };
+
+  const path = pattern.replace(/\/:(\w+)/g, (_, name: string) => {
+    const value = take(name) ?? "";
+    const [text] = inUrl(name, value);
+    if (typeof value === "object" || /^\.{0,2}$/.test(text!)) {
+      refuse(`a ${name} that can be a part of a path`);
+    }
+    return `/${text}`;
+  });
+  const hasQuery = body || /GET|DELETE/.test(method);
+  const isValue = !isObject(input) && input !== "~";
+  if (isValue && (body || method === "GET")) refuse("an object");
+  const content = isValue ? asJson(input) : body ? asField(take(body)) : hasQuery ? {} : asJson(rest);
+  const query = Object.entries(hasQuery ? rest : {}).flatMap(([name, value]) =>
+    inUrl(name, value).map((text) => `${encodeURIComponent(name)}=${text}`)
+  ).join("&");
+  const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(noted));
+  const note = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;
+  return { ...content, method, path: path + (query && `?${query}`), note };
+}
+
+function isObject(value: unknown): value is Fields {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}

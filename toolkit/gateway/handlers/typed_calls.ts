@@ -1,0 +1,43 @@
+/**
+ * The handler for the typed client of `@muon/muon/browser`.
+ *
+ * @module
+ */
+
+import { onlyReads } from "../../../runtime/rest/body.ts";
+import { type MethodRoute, ROUTES_PATH } from "../../browser/route_form.ts";
+import { tag } from "../../browser/tagged_json.ts";
+import { isTagged } from "../by_name.ts";
+import { type GatewayHandler, withPaths } from "../handler.ts";
+import { belowPrefix } from "../prefix.ts";
+import type { Routes } from "../routes.ts";
+import { httpOf } from "../typed_call.ts";
+
+/**
+ * Serves the typed client of `@muon/muon/browser`. A call of a method with a route is that route's own request, so the
+ * method has one path, and proxies, caches and middleware treat the call as any other request. The client needs a contract
+ * or the option `routes` for such a method.
+ */
+export const typedCalls: GatewayHandler = belowPrefix(withPaths(
+  [`GET ${ROUTES_PATH}`],
+  ({ request, path, query, routes, call }) => {
+    if (onlyReads(request) && path === ROUTES_PATH) {
+      return {
+        status: 200,
+        headers: { "content-type": "application/json", "cache-control": "no-store" },
+        body: JSON.stringify(tag(routesOf(routes, Object.fromEntries(query()).service))),
+      };
+    }
+    // A client that knows no routes calls by name.
+    const method = isTagged(request) ? routes.named(path) : undefined;
+    return method !== undefined && method.route === undefined ? call(method) : undefined;
+  },
+));
+
+/** The client calls a method that is not listed by its name, so the list does not tell the names of those. */
+function routesOf({ methods }: Routes, name: string | undefined): Readonly<Record<string, MethodRoute>> {
+  return Object.fromEntries(
+    methods.filter(({ service, route, body }) => service === name && (route ?? body) !== undefined)
+      .map((method) => [method.member, { http: httpOf(method), body: method.body }]),
+  );
+}
