@@ -4,7 +4,7 @@
 // test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
+import { access, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -105,6 +105,29 @@ test("an attached debugger does not hold up a save, and can attach again", async
   await ready(2);
   assert.ok(Date.now() - saved < 15_000, "the old process was only killed at the timeout");
   (await attach()).close();
+});
+
+test("after SIGKILL, a service stops gracefully, and a process that ignores SIGTERM is killed", async (t) => {
+  // The system closes the connection of a process when that ends.
+  const connections = [];
+  const server = createServer((socket) => connections.push(socket.resume().on("error", () => {})));
+  await once(server.listen(0, "127.0.0.1"), "listening");
+  t.after(() => {
+    for (const socket of connections) socket.destroy();
+    server.close();
+  });
+  const connect = `const net = await import("node:net");
+    const socket = net.connect(${server.address().port}, "127.0.0.1").on("close", () => process.exit());`;
+  const { muon, cwd, ready } = await dev(t, {
+    "muon.json": JSON.stringify({ dev: { files: ["*_main.ts"], no_web: true } }),
+    "a_main.ts": `${service({}, connect)} (await import("node:fs")).writeFileSync("stopped", "");`,
+    "b_main.ts": `process.on("SIGTERM", () => {}); ${connect}`,
+  });
+  await ready(1);
+  await until(() => connections.length === 2);
+  muon.signal("SIGKILL");
+  await until(() => connections.every((socket) => socket.destroyed));
+  await access(join(cwd, "stopped"));
 });
 
 test("each file keeps a debugger port of its own", () => {

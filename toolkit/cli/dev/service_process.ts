@@ -14,6 +14,7 @@ import { askToStop, killProcess, stoppable } from "../../process/child_process.t
 import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
 import { inheritedVariables } from "./env_files.ts";
 import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
+import { endWithThisProcess } from "./watchdog.ts";
 
 /** How muon, the runtimes and their debuggers say that a port is taken. */
 const PORT_TAKEN = /EADDRINUSE|AddrInUse|(?:address is|address already|port \d+) in use/i;
@@ -71,6 +72,7 @@ export class ServiceProcess {
         stdio: ["ignore", output, "pipe"],
       })
     );
+    endWithThisProcess(child);
     this.portTaken = new Promise((resolve) => {
       let text = "";
       child.stderr?.on("data", (chunk: Uint8Array) => {
