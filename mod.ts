@@ -30,7 +30,7 @@ import { connectMesh } from "./runtime/service/connect.ts";
 import type { Mesh } from "./runtime/mesh/mesh.ts";
 import type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
 import type { OwnFlags } from "./runtime/model/custom_flags.ts";
-import type { Service as ServiceInterface } from "./runtime/service/service.ts";
+import type { FetchHandler, Service as ServiceInterface } from "./runtime/service/service.ts";
 import { ServiceCore } from "./runtime/service/service_core.ts";
 
 /**
@@ -68,6 +68,24 @@ export function createService<const F extends OwnFlags = Record<never, never>>(
   options: ServiceOptions<F> = {},
 ): Service {
   return new ServiceCore(assembler, options);
+}
+
+/**
+ * Returns a function that serves a service inside another server, such as Express or AWS Lambda. It serves what the public
+ * port would serve, and needs no port. Call this before the start.
+ *
+ * @throws {MuonError} `failed_precondition` if the service has been started.
+ *
+ * @example
+ * ```ts
+ * const service = createService().handle(Greeter);
+ * const handler = fetchHandler(service);
+ * await service.start();
+ * Deno.serve((request, { remoteAddr }) => handler(request, { clientAddress: remoteAddr.hostname }));
+ * ```
+ */
+export function fetchHandler(service: Service): FetchHandler {
+  return ServiceCore.fetchHandlerOf(service);
 }
 
 /**
@@ -134,6 +152,7 @@ export const Service: typeof serviceDecorator = serviceDecorator;
 // Not an alias: TypeScript could not name one in the declarations of a library that exports a service.
 export interface Service extends ServiceInterface {}
 
+export type { FetchHandler, FetchOptions } from "./runtime/service/service.ts";
 export { type Contract, contract } from "./decorators/contract.ts";
 export { Intercept } from "./decorators/intercept.ts";
 export { Method } from "./decorators/method.ts";

@@ -11,6 +11,7 @@ import {
   pascalCase,
   timeoutProblem,
 } from "../runtime/model/definition.ts";
+import { ENDLESS } from "../runtime/model/endless.ts";
 import { errorsProblem } from "../runtime/model/error_options.ts";
 import { parseHttpRoute, withHttpOptions } from "../runtime/model/http_route.ts";
 import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
@@ -23,6 +24,7 @@ export const CALL_OPTIONS = [
   "errors",
   "idempotent",
   "readOnly",
+  "endless",
   "timeout",
   "http",
   "body",
@@ -76,6 +78,8 @@ export function endpointOf(
   }
   let { metadata } = options;
   problems.try(() => metadata = withHttpOptions(options), `${at}: `);
+  problems.add(endlessProblem(options), `${at}: `);
+  if (options.endless === true) metadata = { ...metadata, [ENDLESS]: "true" };
   return compact({
     name,
     member,
@@ -91,6 +95,15 @@ export function endpointOf(
     metadata: metadata === undefined ? undefined : Object.freeze({ ...metadata }),
     interceptors: readInterceptors(options, { at, problems }),
   });
+}
+
+function endlessProblem({ endless = false, kind, download }: MethodOptions): string | undefined {
+  if (endless === false) return undefined;
+  if (endless !== true) return "endless must be true or false";
+  if (kind === "unary" || kind === "client") {
+    return `endless needs a stream as the output, but kind is "${kind}"`;
+  }
+  return download ? "a download cannot be endless, because its reader cannot connect again" : undefined;
 }
 
 /** Checks the option `interceptors`, and returns a copy of the list. */

@@ -92,6 +92,13 @@ export interface MethodOptions<
    * @default {"server" for an async generator, else each call shows it}
    */
   readonly kind?: K;
+  /**
+   * Whether its stream never ends by itself, as live prices. A stop then ends the stream at once, and its reader calls the
+   * method again, which starts from the beginning.
+   *
+   * @default {false: a stop waits for the stream, up to `stopTimeout`}
+   */
+  readonly endless?: boolean;
   /** Timeout of a call in ms, if the caller sets none. @default {the caller's} */
   readonly timeout?: number;
   /** Description for people and tools. @default {none} */

@@ -14,6 +14,7 @@
 import { Values } from "../model/context.ts";
 import type { Kind } from "../model/definition.ts";
 import { applies } from "../model/edition.ts";
+import { isEndOfEndless, ONE_STREAM } from "../model/endless.ts";
 import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -35,8 +36,9 @@ import type { CallPlan } from "./client_core.ts";
 import { whileSending } from "./inputs.ts";
 import type { MadeCall } from "./made_calls.ts";
 import { PassedInput } from "./passed_input.ts";
-import { canceled } from "./pending_call.ts";
+import { canceled, PendingCall } from "./pending_call.ts";
 import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
+import { type OpenedStream, ReopenedStream } from "./reopened_stream.ts";
 import { FailedAttempts, isUnavailableInGrpc, mayRetry } from "./retries.ts";
 import { choosesNode, type Route, whereOf } from "./target.ts";
 
@@ -57,6 +59,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   /** What the record of the last picked node says about the endpoint. */
   #route: Route | undefined = undefined;
   #failed: FailedAttempts | undefined = undefined;
+  /** Takes the place of the attempt's stream, if the method is endless. */
+  #reopened: ReopenedStream | undefined = undefined;
   /** Settles the promise that `run` returned to the call's interceptors. */
   #outcome: PromiseWithResolvers<unknown> | undefined = undefined;
   /** Whether the call has the default timeout only because no node has declared the endpoint yet. */
@@ -173,7 +177,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   /** Makes attempts until one succeeds or no retry is allowed. The call's interceptors run around this. */
   run(): Promise<unknown> {
     this.#check("A call's interceptor", this.#outcome !== undefined);
-    this.#current = this.#failed = undefined;
+    this.#current = this.#failed = this.#reopened = undefined;
     const { filters, weights } = this;
     this.#plan.added = filters === undefined && weights === undefined ? undefined : { filters, weights };
     const { promise } = this.#outcome = Promise.withResolvers();
@@ -305,6 +309,10 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   /** Repeats a failed attempt while that is allowed and may help. Throws the error of the last attempt. */
   async #retry(thrown: unknown): Promise<unknown> {
     for (;;) {
+      if (isEndOfEndless(thrown) && this.#reopens && this.ended === undefined) {
+        this.#current!.end(canceled());
+        return this.#reopen(undefined);
+      }
       await this.#beforeRetry(this.ended ?? MuonError.from(thrown, { id: "muon.client" }));
       this.attempt++;
       this.#current = undefined;
@@ -375,12 +383,38 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     return (failure.notProcessed ? this.#failed?.doubt ?? failure : failure).at(this.#where);
   }
 
+  /** Whether the method is called again after a stop. An input that is a stream cannot be sent twice. */
+  get #reopens(): boolean {
+    return this.#route?.endless === true && !this.#passed.isStream &&
+      !(ONE_STREAM in (this.#plan.options ?? {}));
+  }
+
+  /** Each further call is like a retry: it has the first input, and the call's interceptors see one stream. */
+  #reopen(first: OpenedStream | undefined): ReopenedStream {
+    const { client, options } = this.#plan;
+    const input = this.#passed.copy();
+    const own = { ...options, metadata: this.metadata, [ONE_STREAM]: true };
+    const call = (): PendingCall => {
+      const pending = new PendingCall(() => {});
+      const plan = { ...this.#plan, client: { ...client, aroundCall: undefined }, span: undefined };
+      const next = new ClientCall({ ...plan, input: input(), options: own, pending });
+      pending.cancelWith(next);
+      next.start();
+      return pending;
+    };
+    return this.#reopened = new ReopenedStream(first, { client, call });
+  }
+
   #settle(attempts: Promise<unknown>): void {
     attempts.then((output) => this.#resolve(output), (error) => this.#reject(error));
   }
 
   /** The attempts have succeeded. The call's interceptors get the output first. */
   #resolve(output: unknown): void {
+    const answers = this.#current?.answers;
+    if (answers !== undefined && this.#reopens && this.#reopened === undefined && isStream(output)) {
+      output = this.#reopen({ ...answers, items: output });
+    }
     const outcome = this.#outcome;
     this.#outcome = undefined;
     if (outcome === undefined) this.#deliver(output);
@@ -399,7 +433,8 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   #deliver(output: unknown): void {
     this.#passed.forget();
     const { client, pending } = this.#plan;
-    const { answers, answered, header, trailer = Metadata.EMPTY } = this.#current ?? {};
+    const { answered, header, trailer = Metadata.EMPTY } = this.#current ?? {};
+    const answers = this.#reopened ?? this.#current?.answers;
     if (answers === undefined || !isStream(output)) {
       answers?.cancel(canceled());
       if (pending.settled) return;
@@ -442,6 +477,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
   cancel(error: MuonError): void {
     if (!this.#life.abort(error)) return;
     this.#current?.cancel(error);
+    this.#reopened?.cancel(error);
     this.#lose(error);
   }
 

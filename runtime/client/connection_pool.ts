@@ -398,6 +398,11 @@ export class ConnectionPool implements AsyncDisposable {
     await Promise.all([...this.#all].map(({ connection }) => connection.drain(signal)));
   }
 
+  /** Whether the pool has been disposed. */
+  get isClosed(): boolean {
+    return this.#closed;
+  }
+
   /** Closes all connections. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;

@@ -5,6 +5,7 @@
  */
 
 import { RESERVED_HANDLER } from "../model/definition.ts";
+import { ENDLESS } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import { IDEMPOTENCY_KEY, KEY_REQUIRED } from "../model/idempotency.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -172,12 +173,13 @@ function recordIn(body: Uint8Array, name: string): ServiceRecord | undefined {
 }
 
 function endpointRecordOf(method: MethodOptions): EndpointRecord {
-  const { name, member, kind = "", idempotent, once, requiresKey, timeout } = method;
+  const { name, member, kind = "", idempotent, once, requiresKey, endless, timeout } = method;
   const metadata = {
     member,
     kind,
     idempotent: String(idempotent),
     timeout: String(timeout ?? ""),
+    [ENDLESS]: String(endless),
     [IDEMPOTENCY_KEY]: requiresKey === true ? KEY_REQUIRED : String(once),
   };
   return { name, request: null, response: null, metadata };

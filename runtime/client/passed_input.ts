@@ -43,6 +43,14 @@ export class PassedInput extends PassedValue<EncodedInput> {
     return kept.body;
   }
 
+  /** Returns a function that gives the input as it was sent, also after the call has forgotten it. */
+  copy(): () => unknown {
+    this.keep();
+    const { body, encoding } = this.kept!;
+    const kept = { body: new Uint8Array(body), encoding, isSent: false };
+    return this.value === undefined ? () => undefined : () => this.decode(kept);
+  }
+
   override forget(): void {
     if (this.kept !== undefined) release(this.kept.body);
     super.forget();

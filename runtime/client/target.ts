@@ -7,6 +7,7 @@
 import { type Marshal, type OnDroppedKey, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { readingNativeTypes } from "../codec/native_types.ts";
+import { isEndless } from "../model/endless.ts";
 import type { Endpoint } from "../model/endpoint.ts";
 import { grpcMethodOf, packageOf } from "../model/proto_file.ts";
 import type { CallOptions } from "../model/call.ts";
@@ -42,6 +43,8 @@ export interface Route {
   readonly requiresKey: boolean;
   /** Which side streams, if known. */
   readonly kind: Kind | undefined;
+  /** Whether the method has declared its stream endless. @default {false} */
+  readonly endless?: boolean;
   /** Timeout of a call in ms, if the definition sets one. */
   readonly timeout: number | undefined;
   /** Whether a record or a definition contains the endpoint. */
@@ -111,6 +114,7 @@ export class Target {
         keyed: false,
         requiresKey: false,
         kind: defined.kind,
+        ...isEndless(defined.metadata) && { endless: true },
         timeout: defined.timeout,
         listed: true,
       };
@@ -139,7 +143,12 @@ export class Target {
     if (route === undefined) {
       route = this.#lookUp(record);
       if (this.#known !== undefined) {
-        route = { ...this.#known, keyed: route.keyed, requiresKey: route.requiresKey };
+        route = {
+          ...this.#known,
+          keyed: route.keyed,
+          requiresKey: route.requiresKey,
+          ...route.endless && { endless: true },
+        };
       }
       if (isUnlisted(record) && this.#needsRecord) route = { ...route, provisional: true };
       this.#routes.set(record, route);
@@ -254,6 +263,7 @@ export class Target {
       requiresKey: found.metadata[IDEMPOTENCY_KEY] === KEY_REQUIRED,
       // Go Micro's records only say whether an endpoint streams, and its streams are bidirectional.
       kind: isKind(kind) ? kind : stream === "true" ? "bidi" : undefined,
+      ...isEndless(found.metadata) && { endless: true },
       timeout: timeout === undefined || !(Number(timeout) > 0) ? undefined : Number(timeout),
       listed: true,
     };

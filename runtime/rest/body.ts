@@ -24,6 +24,9 @@ const MULTIPART_TYPE = /^multipart\/form-data\s*(?:;|$)/i;
 /** Longest delay that a timer supports, in ms. */
 const MAX_TIMER = 2 ** 31 - 1;
 
+/** A bridge from `node:http` cannot tell these causes apart. */
+const CUT_OFF = "the body ended too early, or a parser in front of muon, such as express.json(), has read it";
+
 /** The body of a request. */
 export interface RequestBody {
   /** Its bytes, decompressed. */
@@ -123,7 +126,7 @@ function received(
         resolve,
         (error) =>
           reject(
-            error instanceof MuonError ? error : refusal("invalid_argument", "the body ended too early"),
+            error instanceof MuonError ? error : refusal("invalid_argument", CUT_OFF),
           ),
       )
       .finally(() => timer?.cancel());

@@ -6,6 +6,7 @@
 
 import { TYPED_CALL_HEADER } from "../model/call.ts";
 import { applies, editionIn } from "../model/edition.ts";
+import { isEndless } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
 import { Shape } from "../model/schema/json_shape.ts";
@@ -47,18 +48,21 @@ export interface RestTarget extends InputTarget, OutputTarget {
   readonly timeout?: number | undefined;
   /** Whether pages of any site may use its route. @default {false} */
   readonly crossSite?: boolean | undefined;
+  /** Whether its stream never ends by itself. An `EventSource` then connects again at every door. @default {false} */
+  readonly endless?: boolean | undefined;
 }
 
 /** Returns the options of a route that an endpoint has in its metadata. */
 export function routeOptions(
   metadata: Readonly<Record<string, string>>,
-): Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite" | "hasOneSpelling"> {
+): Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite" | "hasOneSpelling" | "endless"> {
   return {
     body: metadata[HTTP_BODY],
     bodyIsValue: WORKFLOW in metadata,
     statuses: declaredStatuses(metadata),
     crossSite: metadata[HTTP_CROSS_SITE] === "true",
     hasOneSpelling: applies("pathSpelling", editionIn(metadata)),
+    endless: isEndless(metadata),
   };
 }
 
@@ -210,7 +214,8 @@ export class RestServer<T extends RestTarget> {
     const waits = known === undefined && hasBody(request);
     const input = waits ? undefined : inputWith({ bytes: EMPTY, contentType: given.contentType });
     const form = formOf(TYPE, given.accept);
-    const reconnects = this.#options.reconnectStreams && form.stream === SERVER_SENT_EVENTS &&
+    const reconnects = (this.#options.reconnectStreams || target.endless) &&
+      form.stream === SERVER_SENT_EVENTS &&
       request.method === "GET";
     this.#calls++;
     const options: HttpCallOptions = {

@@ -18,6 +18,7 @@ import { responseOf } from "../system/response.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
 import { ID } from "./errors.ts";
+import { withRetryIfEndless } from "./reconnect.ts";
 import { RestServer, type RestTarget, routeOptions, ROUTES_ONLY } from "./rest_server.ts";
 import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
 import { type DoorPolicy, FrontDoor, routeMethod, wrongMethod } from "./front_door.ts";
@@ -113,7 +114,11 @@ export function serviceRoutes(
     routes: {
       match,
       call: ({ request, arrival: { peer }, page, headers }, match) =>
-        server.answer(requestWithCookieToken(request, page), { peer, match, headers }),
+        withRetryIfEndless(
+          server.answer(requestWithCookieToken(request, page), { peer, match, headers }),
+          request,
+          match.target,
+        ),
     },
     otherwise: (visit) => wrongMethod(visit, table.methodsOf(visit.path), ID),
   }, {

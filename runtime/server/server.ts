@@ -12,6 +12,7 @@ import type { Marshal } from "../codec/codec.ts";
 import { type Clock, outsideOfTime, type Timer } from "../system/clock.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
+import { isEndless } from "../model/endless.ts";
 import { type Entropy, uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
 import { isPromise, isStream } from "../util/async.ts";
@@ -29,6 +30,7 @@ import { asksForOptions, replyWithOptions } from "./method_options.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
 import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
 import { asReply, isOfInnerCall, typeDetails } from "./reply_error.ts";
+import type { RunningStream, RunningStreams } from "./running_streams.ts";
 import { type Carrier, type Outgoing, ServerCall, type ServerCallHost } from "./server_call.ts";
 import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
 import { sendStream, unencodable } from "./stream_output.ts";
@@ -68,6 +70,8 @@ export interface ServerOptions {
   readonly recorder?: SpanRecorder | undefined;
   /** Aborted when the service stops. @default {never} */
   readonly stopping?: AbortSignal;
+  /** Learns of the streams, for the stop. @default {the server never stops} */
+  readonly streams?: RunningStreams;
   /** Random numbers for trace ids, and for the ids of errors whose text is only in the log. */
   readonly entropy: Entropy;
 }
@@ -112,7 +116,7 @@ export function createServer(options: ServerOptions): Server {
 
 /** As {@link createServer}, for a bundle that may leave out protobuf. */
 export function createServerWith(options: ServerOptions, loadProtobuf: LoadProtobuf): Server {
-  const { clock, log, platform = {}, recorder, inScope, queue } = options;
+  const { clock, log, platform = {}, recorder, inScope, queue, streams } = options;
   const maxConcurrentCalls = options.maxConcurrentCalls ?? Infinity;
   if (!(maxConcurrentCalls >= 1)) {
     throw new RangeError(`maxConcurrentCalls must be from 1: the current value is ${maxConcurrentCalls}`);
@@ -200,6 +204,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     },
   ): void {
     const { head } = call;
+    if (isEndless(entry.definition.metadata)) streams?.add(call, endlessStreamOf(call, entry));
     const tap = entry.internal ? undefined : recorder?.payloads?.tap(plain, head.endpoint);
     const marshal: Marshal = tap ?? plain;
     let context: ServerCall | undefined;
@@ -249,6 +254,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       else void streamContext(stream, call, entry, answered);
       return;
     }
+    streams?.delete(call);
     let body: Uint8Array | string;
     try {
       // If both the codec and the transport support text, this avoids a conversion to bytes and back.
@@ -267,6 +273,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   async function stream(call: IncomingCall, entry: TableEntry, answered: Answered): Promise<void> {
     const { marshal, started, context, output } = answered;
     const checks = context.values.get(RECHECKS).length > 0 ? repeatGuards(call, context) : undefined;
+    if (!entry.internal) streams?.add(call, nameOf(entry));
     try {
       const sent = await sendStream(call, { context, marshal, output: output as AsyncIterable<unknown> });
       outcomes.beforeAnswer(call, context);
@@ -278,6 +285,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
       fail(call, entry, { error, started, context });
     } finally {
       checks?.cancel();
+      streams?.delete(call);
     }
   }
 
@@ -297,6 +305,7 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
   }
 
   function fail(call: IncomingCall, entry: TableEntry, { error, started, context }: Failed): void {
+    streams?.delete(call);
     const over = call.over || (call.deadline !== undefined && clock.now() >= call.deadline - SLACK);
     const service = entry.service.name;
     const failure = asReply(error, { entry, over });
@@ -392,6 +401,21 @@ function endingSoon({ peer, deadline, arrived, traceparent, signal }: IncomingCa
   const later = new AbortController();
   clock.after(0, () => later.abort(signal.reason));
   return { peer, deadline, arrived, traceparent, signal: later.signal };
+}
+
+function nameOf({ service, definition }: TableEntry): RunningStream {
+  return { service: service.name, endpoint: definition.name };
+}
+
+function endlessStreamOf(call: IncomingCall, entry: TableEntry): RunningStream {
+  return {
+    ...nameOf(entry),
+    end(error) {
+      // The log and the metrics must not show a failure at each deployment.
+      if (!call.over) call.watcher?.ended("canceled", error.detail);
+      stopCall(call, error);
+    },
+  };
 }
 
 /** What a handler returned, and what is needed to send it. */

@@ -15,7 +15,7 @@ export interface Site extends Handled {
   readonly endpoint: EndpointDefinition;
   /** Whether the node is on the edge, where it consists of isolates that share no memory. */
   readonly edge: boolean;
-  /** Whether the middleware of the option `web` may get a request first. @default {false} */
+  /** Whether a middleware, of the option `web` or of another server, may get a request first. @default {false} */
   readonly web?: boolean;
 }
 

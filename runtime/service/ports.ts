@@ -15,11 +15,13 @@ import { isLoopback } from "../system/host_port.ts";
 import { notFoundLogger } from "../server/not_found.ts";
 import { createOps, type OpsOptions } from "../server/ops.ts";
 import { drainAll, until } from "../mesh/phases.ts";
-import { type PublicPort, servePublic } from "./public_port.ts";
+import type { MeshCore } from "../mesh/mesh_core.ts";
+import type { FetchDoor } from "./fetch_door.ts";
+import { servePublic } from "./public_port.ts";
 import type { DeclaredRoutes } from "../rest/service_routes.ts";
 import { createRoutes, routesFirst, routesOr, type RoutesProtocol } from "./routes.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import { type LocalDoorOptions, OPEN_DOOR } from "../rest/web.ts";
+import { type LocalDoor, type LocalDoorOptions, OPEN_DOOR } from "../rest/web.ts";
 import { scoped } from "../system/scopes.ts";
 
 import type { ServiceRuntimeOptions } from "./start_options.ts";
@@ -32,6 +34,8 @@ export interface PortsOptions {
   readonly accept: CallHandler;
   /** Returns the options of `/healthz`, `/readyz` and `/metrics`. */
   readonly ops: () => OpsOptions;
+  /** Takes the work that a request leaves behind. */
+  readonly mesh: Pick<MeshCore, "waitUntil">;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
   /** Called for everything that was opened. The caller closes it, also after a failed start. */
@@ -42,11 +46,14 @@ export interface PortsOptions {
 export class Ports {
   /** The routes of `service.app`, for the dashboard. */
   appRoutes: readonly string[] = [];
+  /** Serves the requests of `fetchHandler`. */
+  fetchDoor: FetchDoor | undefined;
   readonly #options: PortsOptions;
   readonly #listeners: Listener[] = [];
   readonly #protocols: ServedProtocol[] = [];
-  /** Calls the methods for the public port. */
-  #rest: ServedProtocol | undefined;
+  /** Call the methods for the public port and for `fetchHandler`. */
+  readonly #doors: ServedProtocol[] = [];
+  #web: LocalDoor | undefined;
   #publicPaths: readonly string[] = [];
   readonly #started = Promise.withResolvers<void>();
   #host: Host | undefined;
@@ -133,10 +140,11 @@ export class Ports {
       http2,
       this.#protocols.filter((one) => !needsHttp2(one)),
     ].flat();
+    let app: RoutesProtocol | undefined;
     if (mounted.length > 0 || routes.length > 0 || open !== undefined) {
       if (options.ops !== false) mounted.push(createOps(ops()));
-      const declared = open === undefined ? undefined : await this.#declaredRoutes(open);
-      const app = routes.length === 0 ? undefined : await createRoutes(routes, {
+      const declared = open === undefined ? undefined : await this.#declaredRoutes(isLoopback(open.hostname));
+      app = routes.length === 0 ? undefined : await createRoutes(routes, {
         log,
         stopping,
         before: [mounted, declared ?? []].flat(),
@@ -171,6 +179,7 @@ export class Ports {
       own(this.#host);
       for (const protocol of mounted.flatMap((one) => routesFirst(one, app))) this.#host.mount(protocol);
     }
+    if (this.#options.how.hasFetchHandler) this.fetchDoor = await this.#openFetchDoor(app);
     const listens = this.#host?.addresses[0] ?? this.#listeners[0]?.address;
     this.#address = options.advertise ??
       (listens === undefined ? undefined : advertisedAddress(listens, { platform, log }));
@@ -202,10 +211,23 @@ export class Ports {
     };
   }
 
-  async #declaredRoutes({ hostname }: PublicPort): Promise<DeclaredRoutes | undefined> {
+  async #declaredRoutes(local: boolean): Promise<DeclaredRoutes | undefined> {
     if (this.#options.how.options.web !== undefined || !declareRoutes(this.#services)) return undefined;
     const { serviceRoutes } = await import("../rest/service_routes.ts");
-    return this.#rest = serviceRoutes(this.#services, { ...this.#doorOptions, local: isLoopback(hostname) });
+    const declared = serviceRoutes(this.#services, { ...this.#doorOptions, local });
+    this.#doors.push(declared);
+    return declared;
+  }
+
+  async #openFetchDoor(app: RoutesProtocol | undefined): Promise<FetchDoor> {
+    const { mesh, stopping, how: { components: { log, inScope } } } = this.#options;
+    const { FetchDoor } = await import("./fetch_door.ts");
+    // Only the other server knows who can reach it, and by which names.
+    const protocols = this.#web === undefined
+      ? this.#publicProtocols(await this.#declaredRoutes(false), app)
+      : [];
+    const waitUntil = (work: Promise<unknown>): void => mesh.waitUntil(work);
+    return new FetchDoor({ served: this.#web ?? protocols, log, stopping, waitUntil, inScope });
   }
 
   #publicProtocols(
@@ -224,7 +246,8 @@ export class Ports {
         "with web, only the service's own port serves service.app: move public routes to the app of web",
       );
     }
-    const door = this.#rest = web[OPEN_DOOR](this.#services, { ...this.#doorOptions, stopping });
+    const door = this.#web = web[OPEN_DOOR](this.#services, { ...this.#doorOptions, stopping });
+    this.#doors.push(door);
     this.#publicPaths = door.paths;
     return [{ ...door, fetch: scoped(inScope, door.fetch!), upgrade: scoped(inScope, door.upgrade!) }];
   }
@@ -242,18 +265,17 @@ export class Ports {
 
   /** Refuses new calls. Resolves when all others are over, or at the signal. */
   async drainCalls(signal: AbortSignal): Promise<void> {
-    const rest = this.#rest === undefined ? [] : [this.#rest];
     // Calls that cross GOAWAY on the network are still served: not every gRPC client retries a refused one.
     const told = until(signal, this.#host?.goAway?.() ?? Promise.resolve()).catch(() => {});
     const protocols = this.#protocols.map((protocol) =>
       needsHttp2(protocol) ? { drain: () => told.then(() => protocol.drain(signal)) } : protocol
     );
-    await drainAll([...protocols, ...this.#listeners, ...rest], signal);
+    await drainAll([...protocols, ...this.#listeners, ...this.#doors], signal);
   }
 
   /** Stops accepting connections on the public port. Resolves when the existing ones are closed, or at the signal. */
   async drainPublic(signal: AbortSignal): Promise<void> {
-    await this.#public?.drain(signal);
+    await Promise.all([this.#public?.drain(signal), this.fetchDoor?.drain(signal)]);
   }
 
   /** The same for the service's own port. */

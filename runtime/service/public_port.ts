@@ -5,6 +5,7 @@
  */
 
 import type { ConnectionTimes } from "../system/connection_times.ts";
+import { errorReason } from "../model/errors.ts";
 import type { Limits } from "../model/policy.ts";
 import type { Host, Protocol, TlsOptions } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
@@ -84,7 +85,12 @@ export async function servePublic(
     return host;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
-    throw new StartError(error.message.replaceAll("--server_address", "--public_address"), { cause: error });
+    const sharing = errorReason(error) === "address_in_use" && !address.reusePort
+      ? "; if processes should share the port, as the workers of node:cluster, start each with --public_reuse_port"
+      : "";
+    throw new StartError(error.message.replaceAll("--server_address", "--public_address") + sharing, {
+      cause: error,
+    });
   }
 }
 

@@ -139,3 +139,24 @@ export interface Service extends Mesh {
    */
   readonly deadLetters: DeadLetters & LegacyDeadLetters;
 }
+
+/** What the server in front of a {@link FetchHandler} knows about a request. */
+export interface FetchOptions {
+  /**
+   * The client's IP address, with or without a port. It becomes `ctx.peer.address`, and rate limits count by it.
+   *
+   * @default {none: all such clients count as one, and the log has a warning}
+   */
+  readonly clientAddress?: string | undefined;
+}
+
+/** Serves a service inside another server. `fetchHandler` creates it. */
+export interface FetchHandler {
+  /** Responds as the public port would. Before the start, and from the stop on, the response is 503. */
+  (request: Request, options?: FetchOptions): Promise<Response>;
+  /**
+   * Resolves when the service has no work of `waitUntil` and of detached contexts left, whichever request has begun it.
+   * Await it after the response if the platform freezes the process. It never rejects.
+   */
+  idle(): Promise<void>;
+}

@@ -51,7 +51,7 @@ import { Origins } from "../config/setting_source.ts";
 import { UsageError } from "../config/usage_error.ts";
 import type { Routes } from "./routes.ts";
 import { checkWaiting } from "./wait_for.ts";
-import type { Service, SubscribeToOptions } from "./service.ts";
+import type { FetchHandler, FetchOptions, Service, SubscribeToOptions } from "./service.ts";
 import { checkWeb } from "../rest/web.ts";
 
 /** Implements {@link Service}. */
@@ -59,9 +59,12 @@ export class ServiceCore implements Service {
   readonly #assembler: Assembler;
   readonly #options: ServiceOptions;
   readonly #handled: Handled[] = [];
+  /** The same, before their shortcuts were installed. */
+  readonly #given: Handled[] = [];
   readonly #subscribed: Subscribed[] = [];
   readonly #routes: Routes[] = [];
   readonly #life: Lifecycle;
+  #hasFetchHandler = false;
 
   /** @param settings Flags and variables that a command has read already. */
   constructor(assembler: Assembler, given: ServiceOptions, settings?: Settings) {
@@ -78,10 +81,32 @@ export class ServiceCore implements Service {
     this.#options = options;
     this.#life = new Lifecycle({
       assembler,
-      declared: { options, handled: this.#handled, subscribed: this.#subscribed, routes: this.#routes },
+      declared: {
+        options,
+        handled: this.#handled,
+        subscribed: this.#subscribed,
+        routes: this.#routes,
+        hasFetchHandler: () => this.#hasFetchHandler,
+      },
       service: this,
       settings,
     });
+  }
+
+  /** Implements `fetchHandler`. It is no member, which the fakes and subtypes of programs would lack. */
+  static fetchHandlerOf(service: Service): FetchHandler {
+    if (!(service instanceof ServiceCore)) {
+      throw new TypeError("fetchHandler takes the result of createService");
+    }
+    service.#mustBeIdle("fetchHandler");
+    service.#hasFetchHandler = true;
+    service.#handled.splice(0, Infinity, ...service.#given.map((given) => service.#withShortcuts(given)));
+    const life = service.#life;
+    const fetch = async (request: Request, options?: FetchOptions): Promise<Response> =>
+      await life.parts?.fetchDoor?.fetch(request, options) ??
+        (await import("./fetch_door.ts")).unavailable(request, service.#notOpen().detail);
+    const idle = async (): Promise<void> => await life.parts?.mesh.waited(new AbortController().signal);
+    return Object.assign(fetch, { idle });
   }
 
   handle(target: object, implementation?: object): this {
@@ -91,8 +116,16 @@ export class ServiceCore implements Service {
       this.#assembler.checkUnusedDecorators?.(handled.definition, implementation);
     }
     checkMergeable(handled.definition, this.#handled.map(({ definition }) => definition));
-    this.#handled.push(withShortcuts(handled, { edge: false, web: this.#options.web !== undefined }));
+    this.#handled.push(this.#withShortcuts(handled));
+    this.#given.push(handled);
     return this;
+  }
+
+  #withShortcuts(handled: Handled): Handled {
+    return withShortcuts(handled, {
+      edge: false,
+      web: this.#options.web !== undefined || this.#hasFetchHandler,
+    });
   }
 
   subscribe(

@@ -10,6 +10,7 @@ import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { CallQueue } from "../server/overload/call_queue.ts";
+import { RunningStreams } from "../server/running_streams.ts";
 import { createServer, type Server } from "../server/server.ts";
 import { offerPacking } from "../transport/muon_v1/packing.ts";
 import type { CallHandler } from "../transport/transport.ts";
@@ -30,6 +31,7 @@ import { Records } from "./debug_records.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 import { OwnRecords } from "./own_records.ts";
 import { serviceMetrics } from "./service_metrics.ts";
+import type { FetchDoor } from "./fetch_door.ts";
 import { Ports } from "./ports.ts";
 import { Readiness } from "./readiness.ts";
 import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
@@ -65,6 +67,7 @@ export class ServiceRuntime {
   readonly #ports: Ports;
   readonly #subscriptions: Subscriptions;
   readonly #queue: CallQueue | undefined;
+  readonly #streams: RunningStreams;
   readonly #storedQueues: StoredQueues;
   readonly #backlog: Backlog;
   readonly #jobStats: JobStats[] = [];
@@ -125,6 +128,7 @@ export class ServiceRuntime {
     });
     // A handler takes no time on a virtual clock.
     this.#queue = (options.overloadQueue ?? !clock.virtual) ? new CallQueue(system) : undefined;
+    this.#streams = new RunningStreams({ clock, log });
     this.server = createServer({
       clock,
       platform: system.platform,
@@ -137,6 +141,7 @@ export class ServiceRuntime {
       queue: this.#queue,
       namespace: namedNamespace(components.registry, options.registry),
       stopping: this.#stopping.signal,
+      streams: this.#streams,
       entropy: system.entropy,
       recorder,
       debug: {
@@ -191,7 +196,7 @@ export class ServiceRuntime {
     Object.assign(noteAndAccept, this.server.accept);
     const accept = this.readiness.hasChecks ? noteAndAccept : this.server.accept;
     offerPacking(accept);
-    this.#ports = new Ports({ ...shared, accept, ops: () => this.#ops });
+    this.#ports = new Ports({ ...shared, accept, ops: () => this.#ops, mesh: this.mesh });
     this.#subscriptions = new Subscriptions({
       ...shared,
       outgoing: this.mesh,
@@ -226,6 +231,11 @@ export class ServiceRuntime {
   /** What that port serves, as `GET /orders/:id`. */
   get publicPaths(): readonly string[] {
     return this.#ports.publicPaths;
+  }
+
+  /** Serves the requests of `fetchHandler`; `undefined` without one, and until the service listens. */
+  get fetchDoor(): FetchDoor | undefined {
+    return this.#ports.fetchDoor;
   }
 
   /** Names of the protocols that the service speaks. */
@@ -348,6 +358,7 @@ export class ServiceRuntime {
       signal.addEventListener("abort", () => this.#queue?.close(), { once: true });
       const drained = this.#ports.drainCalls(signal);
       // Connected callers know by now that this node stops. If their stream ends, they retry on another node.
+      this.#streams.stop(signal);
       this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
       const calls = phases.do("calls finished", async () => {
         await drained;

@@ -43,6 +43,8 @@ export interface ServiceRuntimeOptions {
   readonly handled: readonly Handled[];
   /** The user's own routes. */
   readonly routes: readonly Routes[];
+  /** Whether another server hands over requests. @default {false} */
+  readonly hasFetchHandler?: boolean;
   /** Returns the state of the service, for `Debug.Health`, `/healthz` and `/readyz`. */
   readonly health: () => string;
 }
@@ -57,6 +59,8 @@ export interface Declared {
   readonly subscribed: readonly Subscribed[];
   /** The program's own routes. */
   readonly routes: readonly Routes[];
+  /** Returns whether the program has called `fetchHandler`. @default {it has not} */
+  readonly hasFetchHandler?: () => boolean;
 }
 
 /** What a service starts with. */
@@ -86,6 +90,12 @@ export function startOptions(
   const hasRoutes = options.web !== undefined || declared.routes.length > 0 ||
     declareRoutes(declared.handled.map(({ definition }) => definition));
   const open = publicPort(options, { tls, hasRoutes, origins });
+  const hasFetchHandler = declared.hasFetchHandler?.() === true;
+  if (hasFetchHandler && !hasRoutes) {
+    throw new TypeError(
+      'fetchHandler has nothing to serve: add http: "GET /users/:id" to a method, or set the option web',
+    );
+  }
   checkTimes(options, origins);
   const warnings = checkTls(system, { tls: options.tls, origins });
   const handled = servedBy(declared, { ...options, named: settings.options.name, origins });
@@ -101,6 +111,7 @@ export function startOptions(
       ...(readTls === undefined ? {} : { readTls }),
       handled,
       routes: declared.routes,
+      hasFetchHandler,
     },
     warnings,
   };

@@ -7,6 +7,8 @@
 import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
 import { toNode } from "../../os/nodes/places.ts";
 import type { Clock } from "../../plugin.ts";
+import { endOfEndless, isEndOfEndless, ONE_STREAM } from "../../runtime/model/endless.ts";
+import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import {
   headersForRoute,
@@ -44,6 +46,8 @@ export interface ForwardOptions {
   readonly timeout?: number | undefined;
   /** Clock for {@link FIRST_EVENT}, and for the `recheck` of a method. @default {neither applies} */
   readonly clock?: Clock;
+  /** Learns of the streams, for the stop. @default {the mesh reopens an endless stream, and its reader does not notice} */
+  readonly streams?: RunningStreams;
 }
 
 /** Longest timeout that a caller from outside can ask for, in ms, unless the method's own timeout is longer. */
@@ -56,9 +60,12 @@ export const FIRST_EVENT = 500;
 /** The headers of a response for a service that is away. */
 const RETRY_SOON = Metadata.from({ "retry-after": String(RETRY_AFTER) });
 
+/** The reader connects again itself, so that its new call passes the middleware, and is admitted anew. */
+const READER_REOPENS = { [ONE_STREAM]: true } as CallOptions;
+
 /** Creates the function that handles the gateway's calls. */
 export function forwarder(options: ForwardOptions): Forward {
-  const { mesh, clock, log, limits = LIMITS } = options;
+  const { mesh, clock, log, streams, limits = LIMITS } = options;
   const json = jsonWithin(limits);
   const outputs = jsonForOutputs(limits);
   const tagged = taggedJson(limits);
@@ -74,6 +81,7 @@ export function forwarder(options: ForwardOptions): Forward {
       ...(target.node && toNode(target.node)),
       ...(target.weights && { weights: target.weights }),
       ...(!target.tagged && askingForJson(mesh)),
+      ...(streams && target.endless && READER_REOPENS),
     };
     const value = target.tagged
       ? tagged.decode(call.body!)
@@ -102,10 +110,12 @@ export function forwarder(options: ForwardOptions): Forward {
       call.stop(target.tagged ? withProgress(error, { target, metadata }) : error);
     const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
     let checks = target.streams ? beginChecks() : undefined;
+    if (target.streams || target.endless) streams?.add(call, streamOf(target, stop));
     const respond = async (output: unknown) => {
       passHeader(await sent.header);
       if (!isStream(output)) return call.reply(encode(output), withoutInternal(await sent.trailer));
       checks ??= beginChecks();
+      streams?.add(call, streamOf(target, stop));
       call.begin();
       for await (const item of output) {
         if (call.over) return;
@@ -114,8 +124,12 @@ export function forwarder(options: ForwardOptions): Forward {
       const trailer = await sent.trailer;
       call.end(withoutInternal(trailer).with([...trailer].filter(([key]) => key === ENDED_BY_STOP)));
     };
-    sent.then(respond).then(() => checks?.cancel(), (thrown) => {
+    const ended = () => {
       checks?.cancel();
+      streams?.delete(call);
+    };
+    sent.then(respond).then(ended, (thrown) => {
+      ended();
       const { header, trailer } = MuonError.from(thrown);
       const visible = loggedForOutside(thrown, { ...options, target });
       const error = target.tagged
@@ -130,6 +144,12 @@ export function forwarder(options: ForwardOptions): Forward {
   };
 }
 
+/** A call may reach any version of its method, so the gateway's stop ends it only if all are endless. */
+function streamOf(target: ExposedMethod, end: (error: MuonError) => void): RunningStream {
+  const { service, endpoint, versions = [target] } = target;
+  return { service, endpoint, end: versions.every(({ endless }) => endless) ? end : undefined };
+}
+
 /** Whether a call has found no node that serves, as while the registry still lists a node that has crashed. */
 function isAway(thrown: unknown): boolean {
   const { status, answered, notProcessed, header } = MuonError.from(thrown);
@@ -138,14 +158,18 @@ function isAway(thrown: unknown): boolean {
 
 /** Creates the function that handles the gateway's calls over WebSockets. */
 export function socketForwarder(options: ForwardOptions): (call: SocketCall) => Promise<void> {
-  const { mesh, limits = LIMITS } = options;
+  const { mesh, streams, limits = LIMITS } = options;
   const [json, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
   return async ({ target, metadata, input, signal, send }) => {
     const decode = (bytes: Uint8Array): unknown =>
       withNativeTypes(Shape.of(target.input), json.decode(bytes));
+    const stopped = new AbortController();
+    const call = {};
+    streams?.add(call, streamOf(target, (error) => stopped.abort(error)));
     const how = {
       metadata,
-      signal,
+      signal: target.endless ? AbortSignal.any([signal, stopped.signal]) : signal,
+      ...streams && target.endless && READER_REOPENS,
       ...patienceFor(target),
       ...target.weights && { weights: target.weights },
       ...askingForJson(mesh),
@@ -156,7 +180,9 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
         if (item !== undefined) await send(jsonOfOutput(item, outputs));
       }
     } catch (error) {
-      throw loggedForOutside(error, { ...options, target });
+      throw loggedForOutside(stopped.signal.reason ?? error, { ...options, target });
+    } finally {
+      streams?.delete(call);
     }
   };
 }
@@ -175,6 +201,7 @@ function loggedForOutside(
   thrown: unknown,
   { log, details, target: { service, member } }: ForwardOptions & { readonly target: ExposedMethod },
 ): MuonError {
+  if (isEndOfEndless(thrown)) return endOfEndless();
   const error = MuonError.from(thrown);
   const outside = errorForOutside(error, service, { details });
   // A deadline may be the caller's own, and so is an input that was refused here.

@@ -29,6 +29,7 @@ import { queuedRequests, queueFor } from "./queued_calls.ts";
 import type { Routes } from "./routes.ts";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import type { Web } from "../../runtime/rest/web.ts";
+import { RunningStreams } from "../../runtime/server/running_streams.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import { ApiDoor, refuseUpgrade } from "./api_door.ts";
 import { MeshBackend } from "./mesh_backend.ts";
@@ -90,7 +91,7 @@ export interface Gateway extends AsyncDisposable {
   takesSocket(path: string): boolean;
   /** Calls the method at a path over a WebSocket: each message is a value as JSON, in both directions. */
   socket(socket: MessageSocket, peer: Peer, head: RequestHead): void;
-  /** Waits for running calls. At the signal, ends the streams that are still open. */
+  /** Ends the endless streams, and waits for the other calls. At the signal, ends the streams that are still open. */
   drain(signal: AbortSignal): Promise<void>;
 }
 
@@ -183,8 +184,10 @@ export async function openGateway(
   const queue = options.overloadQueue === false ? undefined : await queueFor(clock);
   // A request waits only once: before the middleware if there is some, and otherwise before it is passed on.
   const inTurn = queue && web?.app && queuedRequests(queue, clock);
+  const streams = new RunningStreams({ clock, log });
   const backend = new MeshBackend({
     mesh,
+    streams,
     clock,
     queue: inTurn === undefined ? queue : undefined,
     log,
@@ -244,6 +247,7 @@ export async function openGateway(
     },
     async drain(signal) {
       stopping.abort();
+      streams.stop(signal);
       // The door does not know the requests that still wait before the middleware.
       if (inTurn !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
       await door.calls.drain(signal);

@@ -5,6 +5,7 @@
  */
 
 import type { Clock } from "../../plugin.ts";
+import { withRetryIfEndless } from "../../runtime/rest/reconnect.ts";
 import type { Page } from "../../runtime/system/cors.ts";
 import type { CallNote } from "../browser/route_form.ts";
 import {
@@ -94,7 +95,11 @@ export class MethodCalls {
   }
 
   /** Calls a method over HTTP. It neither throws nor rejects. */
-  call(
+  call(visit: Visit<Sender>, match: RouteMatch<ExposedMethod>, named?: NamedCall): Answer {
+    return withRetryIfEndless(this.#call(visit, match, named), visit.request, match.target);
+  }
+
+  #call(
     visit: Visit<Sender>,
     { target: method, parameters }: RouteMatch<ExposedMethod>,
     named?: NamedCall,

@@ -17,6 +17,7 @@ import {
   utf8,
 } from "../serving/rest.ts";
 import { type ExposedMethod, takesStream } from "./routes.ts";
+import { isEndOfEndless } from "../../runtime/model/endless.ts";
 import { EMPTY } from "../../runtime/util/bytes.ts";
 
 /** Bytes that may wait to be sent before the next value is read. */
@@ -25,6 +26,9 @@ const WINDOW = 262_144;
 const MOST_WAITING = 1_000;
 /** The same for their bytes, in messages of the largest size. */
 const MOST_HELD = 16;
+
+/** The close code "Service Restart", after which a client should connect again. */
+const RESTART = 1012;
 
 /** A call over a socket. Its values are JSON. */
 export interface SocketCall extends Admitted {
@@ -106,7 +110,8 @@ export function serveSocket(socket: MessageSocket, options: SocketOptions): void
     socket.close(1000);
   };
   options.admitted.then(
-    (admitted) => run(admitted).catch((error) => end(MuonError.from(error), 1011)),
+    (admitted) =>
+      run(admitted).catch((error) => end(MuonError.from(error), isEndOfEndless(error) ? RESTART : 1011)),
     (error) => end(MuonError.from(error), 1008),
   );
 }

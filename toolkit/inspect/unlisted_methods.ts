@@ -11,6 +11,7 @@ import { HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_STATUS } from "../../ru
 import { GUARDS } from "../../runtime/model/guard_description.ts";
 import { jsonHash, schemaHash } from "../../runtime/model/schema/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/record/value_record.ts";
+import { ENDLESS } from "../../runtime/model/endless.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
 import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 
@@ -63,6 +64,7 @@ export function metadataOf(
     download,
     httpStatus,
     crossSite,
+    endless,
   }: EndpointDescription,
 ): EndpointRecord["metadata"] {
   return {
@@ -77,5 +79,6 @@ export function metadataOf(
     ...download && { [HTTP_DOWNLOAD]: "true" },
     ...httpStatus && { [HTTP_STATUS]: String(httpStatus) },
     ...crossSite && { [HTTP_CROSS_SITE]: "true" },
+    ...endless && { [ENDLESS]: "true" },
   };
 }

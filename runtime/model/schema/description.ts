@@ -7,6 +7,7 @@
 import { utf8 } from "../../util/bytes.ts";
 import type { EndpointDefinition } from "../definition.ts";
 import type { GuardDescription } from "../guard_description.ts";
+import { isEndless } from "../endless.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD } from "../http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../idempotency.ts";
 import { MESH_ONLY } from "../workflow.ts";
@@ -26,6 +27,8 @@ export interface EndpointDescription {
   readonly once?: boolean;
   /** Whether it refuses calls without such a key. @default {false} */
   readonly requiresKey?: boolean;
+  /** Whether its stream never ends by itself. @default {false} */
+  readonly endless?: boolean;
   /** Whether it changes nothing. @default {false} */
   readonly readOnly?: boolean;
   /** Whether it takes calls whose token is not valid. @default {false} */
@@ -74,8 +77,11 @@ export interface ErrorDescription {
 export const ONLY_OPTIONS = "muon-only-options";
 
 /** What a client must know to call an endpoint. */
-export interface MethodOptions
-  extends Pick<EndpointDescription, "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey"> {
+export interface MethodOptions extends
+  Pick<
+    EndpointDescription,
+    "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey" | "endless"
+  > {
   /** Timeout of a call in ms, as in a record. Only a response to {@link ONLY_OPTIONS} has it. @default {none} */
   readonly timeout?: string;
 }
@@ -89,6 +95,7 @@ export function describeOptions(endpoint: EndpointDefinition): MethodOptions {
     idempotent: endpoint.idempotent,
     ...(honoursKeys(endpoint.metadata) ? { once: true } : {}),
     ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === KEY_REQUIRED ? { requiresKey: true } : {}),
+    ...(isEndless(endpoint.metadata) ? { endless: true } : {}),
   };
 }
 

@@ -10,6 +10,7 @@ import { concat, utf8 } from "../../util/bytes.ts";
 import { accepts, qualityOf } from "./headers.ts";
 import type { StreamFormat } from "./stream_format.ts";
 import { trailerRecord } from "./stream_protocol.ts";
+import { isEndOfEndless } from "../../model/endless.ts";
 import { ENDED_BY_STOP } from "../../model/http_response.ts";
 
 const EVENTS = "text/event-stream";
@@ -31,7 +32,8 @@ export const SERVER_SENT_EVENTS: StreamFormat = {
   end({ error, trailer }, errorText) {
     const { [ENDED_BY_STOP]: _, ...trailers } = trailerRecord(trailer);
     const data = error === undefined ? JSON.stringify(trailers) : errorText(error);
-    return utf8(`event: ${error === undefined ? "end" : "error"}\nid: ${LAST_EVENT}\ndata: ${data}\n\n`);
+    const next = isEndOfEndless(error) ? "retry: 1000" : `id: ${LAST_EVENT}`;
+    return utf8(`event: ${error === undefined ? "end" : "error"}\n${next}\ndata: ${data}\n\n`);
   },
 };
 

@@ -1,0 +1,126 @@
+/**
+ * The stream of an endless method as its reader sees it: when a stop has ended it, the method is called again.
+ *
+ * @module
+ */
+
+import { isEndOfEndless } from "../model/endless.ts";
+import { MuonError } from "../model/errors.ts";
+import type { Metadata } from "../model/metadata.ts";
+import type { Stream } from "../model/call.ts";
+import { untilAborted } from "../util/async.ts";
+import type { ClientCore } from "./client_core.ts";
+import { type Answers, canceled, type PendingCall } from "./pending_call.ts";
+
+/** The longest pause before a call, in ms. Its length is random, so that the readers of a node do not all call at once. */
+const PAUSE = 1_000;
+/** How long the reader waits for a node, in ms. The only node of a service may be restarting. */
+const PATIENCE = 60_000;
+
+/** The response of one call. */
+export interface OpenedStream extends Pick<Stream<unknown>, "trailer" | "cancel"> {
+  /** Its items, as the interceptors of the attempt have returned them. */
+  readonly items: AsyncIterable<unknown>;
+  /** Returns the metadata that comes before the first item. */
+  readonly header: () => Promise<Metadata>;
+}
+
+/** Joins the streams of several calls. Its header is that of the first, and its trailer that of the last. */
+export class ReopenedStream implements Answers {
+  readonly #client: ClientCore;
+  readonly #call: () => PendingCall;
+  readonly #canceled = new AbortController();
+  readonly #trailer = Promise.withResolvers<Metadata>();
+  readonly #first: Promise<OpenedStream>;
+  readonly #items: AsyncGenerator<unknown, void>;
+  #current: Pick<OpenedStream, "cancel"> | undefined;
+
+  /**
+   * @param first `undefined` if the stop has come before the first item.
+   * @param how `call` calls the method again, for one stream.
+   */
+  constructor(
+    first: OpenedStream | undefined,
+    { client, call }: { readonly client: ClientCore; readonly call: () => PendingCall },
+  ) {
+    this.#client = client;
+    this.#call = call;
+    this.#first = first === undefined ? this.#reopen() : Promise.resolve(this.#follow(first));
+    this.#first.catch(this.#trailer.reject);
+    // The reader gets the error from its loop, and need not read the trailer.
+    this.#trailer.promise.catch(() => {});
+    this.#items = this.#read();
+  }
+
+  readonly header = async (): Promise<Metadata> => await (await this.#first).header();
+
+  get trailer(): Promise<Metadata> {
+    return this.#trailer.promise;
+  }
+
+  cancel(error: MuonError): void {
+    this.#canceled.abort(error);
+    this.#current?.cancel(error);
+    this.#trailer.reject(error);
+  }
+
+  [Symbol.asyncIterator](): AsyncIterator<unknown> {
+    return {
+      next: () => this.#items.next(),
+      // A generator would first wait for its next item, which may never come.
+      return: () => {
+        this.cancel(canceled());
+        return this.#items.return();
+      },
+    };
+  }
+
+  async *#read(): AsyncGenerator<unknown, void> {
+    try {
+      for (let opened = await this.#first;; opened = await this.#reopen()) {
+        try {
+          return yield* opened.items;
+        } catch (error) {
+          if (!isEndOfEndless(error)) throw error;
+        }
+      }
+    } catch (error) {
+      this.cancel(MuonError.from(error));
+      throw error;
+    }
+  }
+
+  async #reopen(): Promise<OpenedStream> {
+    const { system: { clock, random }, connections } = this.#client;
+    const { signal } = this.#canceled;
+    const latest = clock.now() + PATIENCE;
+    for (;;) {
+      const pause = Promise.withResolvers<void>();
+      const timer = clock.after(Math.ceil(random.next() * PAUSE), pause.resolve, { background: false });
+      await untilAborted(pause.promise, signal).finally(() => timer.cancel());
+      signal.throwIfAborted();
+      const call = this.#current = this.#call();
+      try {
+        await call;
+        return this.#follow({
+          items: call,
+          header: () => call.header,
+          trailer: call.trailer,
+          cancel: (reason) => call.cancel(reason),
+        });
+      } catch (error) {
+        const { status, notProcessed } = MuonError.from(error);
+        const mayPass = status === "unavailable" || status === "resource_exhausted" && notProcessed;
+        if (!mayPass || connections.isClosed || clock.now() >= latest) throw error;
+      }
+    }
+  }
+
+  #follow(opened: OpenedStream): OpenedStream {
+    this.#current = opened;
+    opened.trailer.then(this.#trailer.resolve, (error) => {
+      if (!isEndOfEndless(error)) this.#trailer.reject(error);
+    });
+    return opened;
+  }
+}

@@ -1,0 +1,114 @@
+/**
+ * Serves the requests that another server hands over, in the same way as the public port.
+ *
+ * @module
+ */
+
+import { MuonError } from "../model/errors.ts";
+import { until } from "../mesh/phases.ts";
+import { isEventSource, withRetry } from "../rest/reconnect.ts";
+import { refuse } from "../rest/rest_server.ts";
+import type { LocalDoor } from "../rest/web.ts";
+import { notFoundLogger } from "../server/not_found.ts";
+import { DESTINATIONS } from "../server/shortcuts.ts";
+import type { Peer, Protocol, RequestHead } from "../system/host.ts";
+import type { Logger } from "../system/log.ts";
+import type { RunInContext } from "../system/platform.ts";
+import { failed, ProtocolRouter, toResponse } from "../system/protocol_router.ts";
+import { pathOfUrl } from "../system/request_path.ts";
+import { responseOf } from "../system/response.ts";
+import { scoped } from "../system/scopes.ts";
+import type { FetchOptions } from "./service.ts";
+
+/** Options of {@link FetchDoor}. */
+export interface FetchDoorOptions {
+  /** The door of the option `web`, or else the protocols that serve routes. */
+  readonly served: LocalDoor | readonly Protocol[];
+  /** Log. */
+  readonly log: Logger;
+  /** Aborted when the service stops. */
+  readonly stopping: AbortSignal;
+  /** Keeps the service running until some work has ended. It must not reject. */
+  readonly waitUntil: (work: Promise<unknown>) => void;
+  /** Runs each request in a new async context. @default {none} */
+  readonly inScope: RunInContext | undefined;
+}
+
+/** Responds to web requests, without a port. */
+export class FetchDoor {
+  readonly #options: FetchDoorOptions;
+  readonly #router: ProtocolRouter;
+  readonly #responses = new Set<Promise<Response>>();
+  #hasWarned = false;
+
+  constructor(options: FetchDoorOptions) {
+    const { served, log } = this.#options = options;
+    this.#router = new ProtocolRouter({ onUnserved: notFoundLogger(log) });
+    for (const protocol of "respond" in served ? [this.#protocolOf(served)] : served) {
+      this.#router.mount(protocol);
+    }
+  }
+
+  /** Responds to a request. */
+  async fetch(request: Request, options: FetchOptions | undefined): Promise<Response> {
+    if (this.#options.stopping.aborted) return unavailable(request, "this node stops");
+    const peer = { address: this.#addressIn(options) };
+    // A middleware of the other server may tell tenants apart by the host, so a cache must know it.
+    DESTINATIONS.set(peer, { url: request.url, host: request.headers.get("host") });
+    const response = this.#respond(request, peer);
+    this.#responses.add(response);
+    return await response.finally(() => this.#responses.delete(response));
+  }
+
+  /** Resolves when each request has its response, or at the signal. */
+  async drain(signal: AbortSignal): Promise<void> {
+    await until(signal, Promise.all(this.#responses)).catch(() => {});
+  }
+
+  async #respond(request: Request, peer: Peer): Promise<Response> {
+    const { method, url, headers } = request;
+    const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
+    const protocol = this.#router.http(head);
+    if (protocol === undefined) return toResponse(this.#router.notFound(head));
+    try {
+      return await protocol.fetch(request, peer);
+    } catch (error) {
+      this.#options.log.error("protocol failed", { protocol: protocol.name, error });
+      return toResponse(failed(head, protocol));
+    }
+  }
+
+  /** Lets the work that a middleware passes to `c.executionCtx.waitUntil` count as that of the service. */
+  #protocolOf(door: LocalDoor): Protocol {
+    const { log, inScope } = this.#options;
+    const waitUntil = (work: Promise<unknown>): void =>
+      this.#options.waitUntil(
+        Promise.resolve(work).catch((error) => log.error("a route failed after its response", { error })),
+      );
+    return {
+      name: door.name,
+      matches: () => true,
+      fetch: scoped(inScope, (request: Request, peer: Peer) => door.respond(request, { peer, waitUntil })),
+    };
+  }
+
+  #addressIn(options: FetchOptions | undefined): string {
+    const address = options?.clientAddress;
+    if (typeof address === "string") return address;
+    if (!this.#hasWarned) {
+      this.#options.log.warn(
+        "a request has come without the client's address, so all such clients share one rate limit: " +
+          "call the handler as handler(request, { clientAddress })",
+      );
+    }
+    this.#hasWarned = true;
+    return "";
+  }
+}
+
+/** Returns the response of a service that does not run. The other server does, so an `EventSource` would take 503 as final. */
+export function unavailable(request: Request, why: string): Response {
+  const error = new MuonError("unavailable", why, { id: "muon.service", notProcessed: true });
+  const answer = refuse(request, error, { headers: { "retry-after": "1" } });
+  return responseOf(isEventSource(request) ? withRetry(answer) : answer);
+}
