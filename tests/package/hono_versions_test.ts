@@ -117,6 +117,40 @@ await service.stop();
 const OF_HONO_4 =
   "/a object\n/ object\n/ number\n/b object\n/items/:id /items/*,/items/:id\n[]\n/c undefined\n";
 
+/** Methods as routes of the application. The helper `routePath` came with Hono 4.8. */
+const AS_ROUTES = `
+import { createService, Method, MuonError, Service, SILENT } from "@muon/muon";
+import { defineWeb, getConnInfo } from "@muon/muon/web";
+import { Hono } from "hono";
+
+@Service("shop")
+class Shop {
+  @Method({ http: "GET /items/:id" })
+  item({ id }: { id: string }) {
+    if (id === "lost") throw new MuonError("not_found", "lost");
+    return id;
+  }
+}
+
+const helpers = "hono/route";
+const { routePath } = await import(helpers).catch(() => ({ routePath: (c: any) => c.req.routePath }));
+const log = { ...SILENT, child: () => log, warn: (text: string) => console.log(/basePath/.exec(text)?.[0]) };
+for (const prefix of [undefined, "/api"]) {
+  const app: Hono = new Hono().basePath("/api");
+  app.use("*", async (c, next) => {
+    if (c.req.path.endsWith("lost")) console.log(await (await app.request("/api/items/7", {}, c.env)).text());
+    await next();
+    console.log(routePath(c, -1), getConnInfo(c).remote.address, String(c.error?.message.includes("lost")));
+  });
+  const web = defineWeb({ app, prefix });
+  const site = createService({ registry: "memory", broker: "memory", publicAddress: "127.0.0.1:0", log, web }).handle(Shop);
+  await site.start();
+  if (prefix) await (await fetch("http://" + site.publicAddress + "/api/items/lost")).text();
+  await site.stop();
+}
+`;
+const OF_AS_ROUTES = 'basePath\n/api/items/:id 127.0.0.1 undefined\n"7"\n/api/items/:id 127.0.0.1 true\n';
+
 const OF_ROUTES = "200 * string\n418 * tea\n500 * Internal Server Error\n";
 const OF_WEB = `${OF_ROUTES}200 * "7"
 404 * no such page
@@ -141,6 +175,8 @@ for (
     await project.write("routes.ts", PROGRAM);
     await project.sh(`node "${TSC}"`);
     assert.equal(await project.sh(`${run} routes.ts`), EXPECTED);
+    await project.write("as_routes.ts", AS_ROUTES);
+    assert.equal(await project.sh(`${run} as_routes.ts`), OF_AS_ROUTES);
     await project.write("for_hono_4.mjs", FOR_HONO_4);
     assert.equal(await project.sh(`${run} for_hono_4.mjs`), OF_HONO_4);
     if (version === "5") {
