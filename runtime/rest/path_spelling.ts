@@ -30,6 +30,7 @@ export function checkSpellings(input: unknown, path: Readonly<Record<string, str
 }
 
 function problemOf(text: string, value: unknown, shape: Shape): string | undefined {
+  if (isCoercible(value, shape)) return "it must have the type of its field";
   if (typeof value === "number" || typeof value === "bigint" || typeof value === "boolean") {
     if (isEnum(shape)) return "write the name of the enum's value";
     return String(value) === text ? undefined : `write it as ${value}`;
@@ -39,6 +40,18 @@ function problemOf(text: string, value: unknown, shape: Shape): string | undefin
     !shape.members.some((member) => valuesOf(member)?.includes(text));
   const isOtherSpelling = !Number.isNaN(Number(text)) && !INTEGER.test(text) && String(Number(text)) !== text;
   return isLeftToSchema && isOtherSpelling ? "write the number in its shortest decimal form" : undefined;
+}
+
+/** The typed client declares the type of a value, and a schema may then coerce `true` to 1, or a date to its ms. */
+function isCoercible(value: unknown, shape: Shape): boolean {
+  if (shape.isAny || takesAnyText(shape)) return false;
+  const { types } = shape;
+  if (typeof value === "number" || typeof value === "bigint") {
+    return types.has("boolean") && !takesNumber(shape);
+  }
+  const type = value === null ? "null" : value instanceof Date ? "Date" : typeof value;
+  return ["null", "Date", "boolean"].includes(type) && !types.has(type) &&
+    (takesNumber(shape) || types.has("boolean"));
 }
 
 function isEnum({ isProtobuf, members }: Shape): boolean {

@@ -16,7 +16,7 @@ import { Method, Service, SILENT } from "../../mod.ts";
 import { message } from "../../protobuf/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
-import { browserCalls, defineWeb, staticFiles } from "../../toolkit/gateway/site/mod.ts";
+import { browserCalls, defineWeb, staticFiles, typedCalls } from "../../toolkit/gateway/site/mod.ts";
 import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
 import { publicDoor, siteDoors } from "../support/doors.ts";
 import { NEEDS_POSIX } from "../support/systems.ts";
@@ -176,7 +176,10 @@ test("with the edition, a method gets exactly the route and the value that its g
 });
 
 test("every door asks for the one spelling, also of a typed call and a WebSocket", async () => {
-  await using site = await siteDoors([Modern], defineWeb({ app: new Hono(), handlers: [browserCalls] }));
+  await using site = await siteDoors(
+    [Modern],
+    defineWeb({ app: new Hono(), handlers: [browserCalls, typedCalls] }),
+  );
   await site.each(async ({ send, address }) => {
     assert.match((await send("GET /int/01")).text, /"code":400.*id is a part of the path: write it as 1/);
     for (const path of ["/flag/1", "/long/01", "/big/-0", "/level/1"]) {
@@ -185,9 +188,18 @@ test("every door asks for the one spelling, also of a typed call and a WebSocket
     for (const path of ["/int/-1", "/long/9007199254740993", "/text/01", "/either/0x", "/level/LEVEL_HIGH"]) {
       assert.equal((await send(`GET ${path}`)).text, `"${path}"`);
     }
-    const typed = createClient("shop", { url: `http://${address}` });
-    assert.equal(await typed.coerced({ id: 1 }), "/coerced/1");
-    await assert.rejects(typed.coerced({ id: "01" }), { status: "invalid_argument" });
+    for (const routes of [false, true]) {
+      const typed = createClient("shop", { url: `http://${address}`, routes });
+      assert.equal(await typed.coerced({ id: 1 }), "/coerced/1");
+      assert.equal(await typed.big({ id: -1n }), "/big/-1");
+      assert.equal(await typed.flag({ id: true }), "/flag/true");
+      assert.equal(await typed.long({ oneInt64: 1n }), "/long/1");
+      for (const id of ["01", true, new Date(1)]) {
+        await assert.rejects(typed.coerced({ id }), { detail: /^id is a part of the path/ }, String(id));
+      }
+      await assert.rejects(typed.flag({ id: 1 }), { detail: /^id is a part of the path/ });
+      await assert.rejects(typed.long({ oneInt64: "01" }), { detail: /^one_int64 is a part of the path/ });
+    }
   });
   const socket = new WebSocket(`ws://${site.doors.public.address}/live/01`, "json");
   await once(socket, "open");

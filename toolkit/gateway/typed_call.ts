@@ -48,7 +48,7 @@ export function httpOf({ route }: ExposedMethod): string | undefined {
 export function readTyped(method: ExposedMethod, note: CallNote): ExposedMethod {
   return {
     ...method,
-    readInput: (parts, how) => typedInput(note, parts, how),
+    readInput: (parts, how) => typedInput(note, parts, { ...how, hasOneSpelling: method.hasOneSpelling }),
     variant: TAGGED_OUTPUT,
   };
 }

@@ -9,7 +9,8 @@
 import { isObject } from "../../runtime/model/record/record.ts";
 import type { Reading } from "../../runtime/rest/body.ts";
 import { wrongField } from "../../runtime/rest/errors.ts";
-import type { RequestParts } from "../../runtime/rest/input.ts";
+import type { InputTarget, RequestParts } from "../../runtime/rest/input.ts";
+import { checkSpellings } from "../../runtime/rest/path_spelling.ts";
 import { type CallNote, TAGS_IN_BODY, textsOf } from "../browser/route_form.ts";
 import { tag } from "../browser/tagged_json.ts";
 import {
@@ -35,7 +36,7 @@ type Field = readonly [name: string, value: unknown];
 export function typedInput(
   note: CallNote,
   { path = {}, query = "", body }: RequestParts,
-  how: Reading,
+  how: Reading & Pick<InputTarget, "hasOneSpelling">,
 ): unknown {
   const declared = untagged(decoded(utf8(note.fields), how));
   const noted = new Map(isObject(declared) ? Object.entries(declared) : []);
@@ -59,6 +60,7 @@ export function typedInput(
   }
   for (const name of noted.keys()) throw wrongField(name, "has not arrived in the path or the query");
   checkEachOnce(fields, how);
+  if (how.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, how.shape);
   return tag(declared === undefined && fields.length === 0 ? undefined : Object.fromEntries(fields));
 }
 
