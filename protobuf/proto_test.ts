@@ -227,3 +227,11 @@ test("misuse of proto and @Service(definition) is reported with what to do", asy
   // @ts-expect-error: it needs message()
   assert.throws(() => topic("item.added", ItemSchema), /use message/);
 });
+
+test("a stream can be declared endless, and a single output cannot", () => {
+  const { endpoints } = proto(Shop, { methods: { watch: { endless: true } } });
+  assert.deepEqual(endpoints.filter(({ metadata }) => metadata?.muon_endless).map(({ member }) => member), [
+    "watch",
+  ]);
+  assert.throws(() => proto(Shop, { methods: { getItem: { endless: true } } }), /endless needs a stream/);
+});

@@ -245,3 +245,6 @@ export interface Credentials {
   /** Called when a node responds with `unauthenticated`, so that a cached token can be renewed. @default {nothing} */
   refused?(): void;
 }
+
+/** The id of the error with which a stop ends the stream of an endless method. */
+export const ENDLESS_ID = "muon.endless";

@@ -5,15 +5,13 @@
  * @module
  */
 
+import { ENDLESS_ID } from "./call.ts";
 import { MuonError } from "./errors.ts";
 
 /** Key of an endpoint's metadata that is `true` with the option `endless`. */
 export const ENDLESS = "muon_endless";
 
-/** The id of that error. The client for browsers has the same text. */
-export const ENDLESS_ID = "muon.endless";
-
-/** A call option with which the caller gets that error. Otherwise the client calls again by itself. */
+/** A call option with which the caller gets the error of {@link endOfEndless}. Otherwise the client calls again by itself. */
 export const ONE_STREAM: unique symbol = Symbol("one stream");
 
 /** Whether the metadata of an endpoint declares its stream endless. */

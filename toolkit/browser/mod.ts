@@ -7,6 +7,7 @@
 import { RESERVED_MEMBERS, TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
+import { type Opened, reopening } from "./reopen.ts";
 import { CallError, IdempotentCallError, isStream, silenceError, valuesOf } from "./response.ts";
 import { type MethodRoute, ROUTES_PATH, STALE_ROUTE, TAGGED_OUTPUT } from "./route_form.ts";
 import { type Named, routeRequest, type Written } from "./route_request.ts";
@@ -182,18 +183,16 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
   return Object.assign(result, stream);
 }
 
-/** A response whose first value has been read. */
-interface Opened {
-  readonly first: IteratorResult<unknown, void>;
-  readonly rest: AsyncIterator<unknown, void>;
-  readonly streams: boolean;
-}
-
 async function open(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
   sendable("the call", () => checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey"]));
   const input = sendable("the input", () => tag(asked.input));
+  return await reopening(() => openOnce(client, { ...asked, input }, stopped), stopped);
+}
+
+/** Makes the call, and repeats it once if a new token may help. Its input is tagged. */
+async function openOnce(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
   const attempt = async (token: string | undefined) => {
-    const response = await responseTo(client, { ...asked, input, token });
+    const response = await responseTo(client, { ...asked, token });
     const rest = valuesOf(response);
     return { first: await rest.next(), rest, streams: isStream(response) };
   };

@@ -5,6 +5,7 @@
  */
 
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
+import { ENDLESS_ID } from "../../runtime/model/call.ts";
 import { type Status, STATUSES, statusOf } from "../../runtime/model/status.ts";
 import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
 import { untag } from "./tagged_json.ts";
@@ -48,6 +49,9 @@ export class CallError extends Error {
 
 /** The error of a call whose method may run twice. */
 export class IdempotentCallError extends CallError {}
+
+/** The error with which a stop ends the stream of an endless method. */
+export class EndOfEndless extends CallError {}
 
 /** Creates the error for a connection on which nothing arrives. */
 export function silenceError(): CallError {
@@ -137,8 +141,9 @@ function unreadable(cause?: unknown): CallError {
 /** Returns `undefined` if the text is not an error of the gateway. */
 function errorOf(text: string): CallError | undefined {
   try {
-    const { status, detail, details, notProcessed, idempotent } = JSON.parse(text);
+    const { status, detail, details, notProcessed, idempotent, id } = JSON.parse(text);
     if (!STATUSES.includes(status) || typeof detail !== "string") return undefined;
+    if (id === ENDLESS_ID) return new EndOfEndless(status, detail);
     return new (idempotent === true ? IdempotentCallError : CallError)(status, detail, {
       details,
       notProcessed,
