@@ -55,6 +55,7 @@ export async function* recordingOf(
       calls: only(item?.calls, isSpan),
       spans: only(item?.spans, isSpan),
       lines: only(item?.lines, isLine),
+      ...Array.isArray(item?.requests) && { requests: item.requests },
     };
   }
 }

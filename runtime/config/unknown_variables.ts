@@ -10,7 +10,7 @@ import { TRACE_PAYLOADS } from "../model/span.ts";
 import { PARENT_TERMINAL } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { STOP_FILE } from "../system/stop_file.ts";
-import { UNDER_DEV } from "../system/under_dev.ts";
+import { HANDOVER, UNDER_DEV } from "../system/under_dev.ts";
 import { distance } from "../util/suggest.ts";
 import { FLAGS } from "./flag_table.ts";
 
@@ -24,7 +24,7 @@ export const COMMAND_VARIABLES: RegExp =
   /^(?:api|web|sidecar|healthcheck|proxy|mcp|bot|slack|discord|enable|stats)_/;
 
 /** The variables that the `muon` command sets for the processes that it starts, besides those of flags. */
-const SET_BY_MUON: readonly string[] = [PARENT_TERMINAL, STOP_FILE, TRACE_PAYLOADS, UNDER_DEV];
+const SET_BY_MUON: readonly string[] = [HANDOVER, PARENT_TERMINAL, STOP_FILE, TRACE_PAYLOADS, UNDER_DEV];
 
 /** Matches the settings that only tests and their tools read. */
 const TEST_SETTINGS = /^(?:test_.*|seed|mutate|require_backends)$/;

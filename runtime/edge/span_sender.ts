@@ -21,7 +21,7 @@ const TIMEOUT = 2_000;
 const PAUSE = 30_000;
 
 /** A span as it is sent: without how its node was picked. */
-export type SentSpan = Omit<Span, "attempts" | "decision" | "payload">;
+export type SentSpan = Omit<Span, "attempts" | "decision" | "payload" | "account">;
 
 /** Options of {@link SpanSender}. */
 export interface SpanSenderOptions {

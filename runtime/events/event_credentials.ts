@@ -6,7 +6,7 @@
  */
 
 import type { InSequence } from "../broker/broker.ts";
-import { hasToken } from "../model/authorization.ts";
+import { ACCOUNT, hasToken, type VerifiedAccount } from "../model/authorization.ts";
 import { type ValueKey, valueKey } from "../model/context.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -20,18 +20,7 @@ import { isPromise } from "../util/async.ts";
  */
 export const ACCOUNT_HEADER = "Micro-Verified-Account";
 
-/** An account whose token was verified. */
-export interface VerifiedAccount {
-  /** Its id. */
-  readonly id: string;
-  /** What its token permits. */
-  readonly scopes: readonly string[];
-  /** The claims of its token. */
-  readonly claims: Readonly<Record<string, unknown>>;
-}
-
-/** The account that a guard has found for a call or an event. */
-export const ACCOUNT: ValueKey<VerifiedAccount | undefined> = valueKey("account", undefined);
+export { ACCOUNT, type VerifiedAccount };
 
 /** Whether a guard ignores the caller's token. Forwarding that token then gives an event no account, and no error. */
 export const IS_TOKEN_IGNORED: ValueKey<boolean> = valueKey("token ignored", false);

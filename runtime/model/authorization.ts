@@ -4,6 +4,21 @@
  * @module
  */
 
+import { type ValueKey, valueKey } from "./context.ts";
+
+/** An account whose token was verified. */
+export interface VerifiedAccount {
+  /** Its id. */
+  readonly id: string;
+  /** What its token permits. */
+  readonly scopes: readonly string[];
+  /** The claims of its token. */
+  readonly claims: Readonly<Record<string, unknown>>;
+}
+
+/** The account that a guard has found for a call or an event. */
+export const ACCOUNT: ValueKey<VerifiedAccount | undefined> = /* @__PURE__ */ valueKey("account", undefined);
+
 /** Name of the cookie with a token. With this prefix, browsers let no other subdomain set it. */
 export const TOKEN_COOKIE = "__Host-muon-token";
 

@@ -48,6 +48,32 @@ export interface Span {
   readonly decision?: Decision;
   /** Input and output of a handler, if the process records them and the reader asks for them. */
   readonly payload?: Readonly<Record<"input" | "output", RecordedValues>>;
+  /** Id of the account that a guard has found. It is there under the same conditions as the payload. */
+  readonly account?: string;
+}
+
+/** An HTTP request to a site. Its query, its headers and its body are never recorded. */
+export interface RecordedRequest {
+  /** Tells it apart from all other requests. */
+  readonly id: string;
+  /** When it arrived, in ms since the epoch. */
+  readonly start: number;
+  /** Time until its response began, in ms. */
+  readonly ms: number;
+  /** Its HTTP method. */
+  readonly verb: string;
+  /** Its path. */
+  readonly path: string;
+  /** HTTP status of its response. */
+  readonly status: number;
+  /** The service that it was for. @default {it has reached no method} */
+  readonly service?: string | undefined;
+  /** The method of that service, as on a typed client. */
+  readonly member?: string | undefined;
+  /** Who has sent it, as far as the gateway knows. @default {not known} */
+  readonly account?: string | undefined;
+  /** Id of the trace of its call. @default {not known} */
+  readonly trace?: string | undefined;
 }
 
 /** The variable with which `muon dev` makes its processes record inputs and outputs. */
@@ -81,6 +107,8 @@ export interface PayloadRecorder {
   tap(codec: ValueCodec, endpoint: string): PayloadTap;
   /** Adds a value that passes no such codec to the payload of a span. */
   add(span: OpenSpan, side: "input" | "output", value: unknown): void;
+  /** Notes the account of a call. */
+  addAccount(span: OpenSpan, id: string): void;
 }
 
 /** What only OpenTelemetry gets of a span. */
@@ -179,7 +207,7 @@ export interface RecentRequest {
   readonly follow?: boolean;
   /** How long a stream that continues collects before each item, in ms. @default {100} */
   readonly interval?: number;
-  /** Whether `spans` have their {@link Span.payload}. @default {false} */
+  /** Whether `spans` have their {@link Span.payload}, and items their {@link Recent.requests}. @default {false} */
   readonly payloads?: boolean;
 }
 
@@ -199,4 +227,6 @@ export interface Recent {
   readonly spans: readonly Span[];
   /** The latest 1,000 log lines. */
   readonly lines: readonly RecordedLine[];
+  /** The latest 300 requests to the process's site, if it records payloads and the reader asks for them. @default {none} */
+  readonly requests?: readonly RecordedRequest[];
 }

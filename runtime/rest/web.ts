@@ -8,6 +8,7 @@
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { MessageSocket } from "../system/host.ts";
+import type { RequestRecorder } from "../tracing/requests.ts";
 import type { ServedProtocol } from "../transport/transport.ts";
 import type { Arrival } from "./front_door.ts";
 import type { ServiceRoutesOptions } from "./service_routes.ts";
@@ -25,6 +26,8 @@ export interface Web {
 export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
   /** Aborted when the service stops. @default {it never stops} */
   readonly stopping?: AbortSignal;
+  /** Records the requests, under `muon dev`. @default {nothing is recorded} */
+  readonly requests?: RequestRecorder | undefined;
   /** The interceptors of the whole process, whose guards the door describes. @default {none} */
   readonly interceptors?: readonly Interceptor[] | undefined;
 }

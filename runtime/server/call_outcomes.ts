@@ -5,6 +5,7 @@
  * @module
  */
 
+import { ACCOUNT } from "../model/authorization.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { isError, MuonError, type Status } from "../model/errors.ts";
 import type { SpanEnd, SpanRecorder } from "../model/span.ts";
@@ -97,7 +98,7 @@ export class CallOutcomes {
     const declared = how?.declared;
     if (declared !== undefined) stats.declared.set(declared, (stats.declared.get(declared) ?? 0) + 1);
     if (context.span !== undefined) {
-      context.span.end(declared === undefined ? undefined : { detail: declared });
+      this.#endSpan(context, declared === undefined ? undefined : { detail: declared });
     } else if (ms > this.#slow && how?.items === undefined && !internal) this.#record(context, { ms });
     const log = this.#log;
     if (log.verbose) {
@@ -124,7 +125,7 @@ export class CallOutcomes {
     if (!early) {
       entry.stats.fail(status, ms);
       const end = { status, detail: withCauses(detail, error) };
-      if (context?.span !== undefined) context.span.end(end);
+      if (context?.span !== undefined) this.#endSpan(context, end);
       else if (!entry.internal) this.#record(context ?? callerOf(call), { ...end, ms });
     }
     // A call that ended early is already logged, but its handler may have failed for another reason.
@@ -156,7 +157,7 @@ export class CallOutcomes {
     stats.fail(status, ms);
     // A tool that follows `Debug.Recent` always ends by canceling its call.
     if (internal && status === "canceled") return context.span?.end();
-    if (context.span !== undefined) context.span.end({ status, detail });
+    if (context.span !== undefined) this.#endSpan(context, { status, detail });
     else this.#record(context, { status, detail, ms });
     this.#log.failed(status, `${service} ${endpoint}`, () => ({
       ...this.#log.fields(callerIn(context), { status, ms }),
@@ -185,6 +186,13 @@ export class CallOutcomes {
   /** Logs the failures that were counted but not logged yet. */
   flushLog(): void {
     this.#log.flush();
+  }
+
+  #endSpan({ span, values }: ServerCall, how: SpanEnd | undefined): void {
+    const payloads = this.#recorder?.payloads;
+    const account = payloads && values.get(ACCOUNT);
+    if (account !== undefined) payloads!.addAccount(span!, account.id);
+    span!.end(how);
   }
 
   /** Records a call that has no span. */

@@ -24,6 +24,7 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import { type LocalDoor, type LocalDoorOptions, OPEN_DOOR } from "../rest/web.ts";
 import { scoped } from "../system/scopes.ts";
 
+import { RequestRecorder } from "../tracing/requests.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 
 /** Options of {@link Ports}. */
@@ -196,11 +197,11 @@ export class Ports {
 
   get #doorOptions(): LocalDoorOptions {
     const { accept, how } = this.#options;
-    const { system: { clock }, components: { log }, options: { cors = [], limits, reconnectStreams } } = how;
-    const { interceptors } = how.options;
+    const { system, components: { log, recorder } } = how;
+    const { cors = [], limits, reconnectStreams, interceptors } = how.options;
     const advertised = (): string | undefined => this.#address;
     return {
-      clock,
+      clock: system.clock,
       log,
       limits: limitsOf(limits),
       accept,
@@ -208,6 +209,7 @@ export class Ports {
       advertised,
       reconnectStreams,
       interceptors,
+      requests: recorder?.payloads && new RequestRecorder(system, (request) => recorder.request(request)),
     };
   }
 

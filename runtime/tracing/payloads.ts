@@ -13,12 +13,15 @@ import { PayloadText } from "./payload_text.ts";
 const KEPT = 500;
 /** Most characters of an input, and of an output. */
 const LONGEST = 8_000;
+const LONGEST_ACCOUNT = 200;
 /** Most spans in one item of `Debug.Recent`, so that it stays below the largest message. */
 const BATCH = 20;
 /** A bare text has no field name that marks it as a credential, so the name of the method must tell. */
 const ABOUT_LOGIN = /log_?(?:in|out)|sign_?(?:in|up|out)|auth(?!ors?\b)|session|refresh|verify/i;
 
-type Texts = Readonly<Record<"input" | "output", PayloadText>>;
+interface Texts extends Readonly<Record<"input" | "output", PayloadText>> {
+  account?: string;
+}
 
 /** The payloads of a process. */
 export class Payloads implements PayloadRecorder {
@@ -49,9 +52,14 @@ export class Payloads implements PayloadRecorder {
     this.#keep(span, texts);
   }
 
+  addAccount(span: OpenSpan, id: string): void {
+    const texts = this.#kept.get(idOf(span));
+    if (texts !== undefined) texts.account = id.slice(0, LONGEST_ACCOUNT);
+  }
+
   /** Adds the payloads to the spans in a stream of `Debug.Recent`. */
   async *addedTo(recent: AsyncIterable<Recent>): AsyncGenerator<Recent, void> {
-    for await (const { calls, spans, lines } of recent) {
+    for await (const { spans, ...others } of recent) {
       for (let at = 0; at < spans.length; at += BATCH) {
         yield {
           calls: [],
@@ -59,15 +67,19 @@ export class Payloads implements PayloadRecorder {
           spans: spans.slice(at, at + BATCH).map((span) => this.#withPayload(span)),
         };
       }
-      yield { calls, lines, spans: [] };
+      yield { ...others, spans: [] };
     }
   }
 
   #withPayload(span: Span): Span {
     const texts = this.#kept.get(span.id ?? "");
-    return texts === undefined
-      ? span
-      : { ...span, payload: { input: { ...texts.input }, output: { ...texts.output } } };
+    if (texts === undefined) return span;
+    const { input, output, account } = texts;
+    return {
+      ...span,
+      payload: { input: { ...input }, output: { ...output } },
+      ...account !== undefined && { account },
+    };
   }
 
   #keep(span: OpenSpan, texts: Texts): void {

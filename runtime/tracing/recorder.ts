@@ -10,6 +10,7 @@ import type {
   Recent,
   RecentRequest,
   RecordedLine,
+  RecordedRequest,
   Span,
   SpanEnd,
   SpanRecorder,
@@ -26,7 +27,7 @@ import type { OpenTelemetry, TelemetryOptions, TelemetrySpan } from "./open_tele
 import type { Payloads } from "./payloads.ts";
 
 /** How many of each are kept. */
-const KEPT = { calls: 256, spans: 10_000, lines: 1_000 } as const;
+const KEPT = { calls: 256, spans: 10_000, lines: 1_000, requests: 300 } as const;
 /** A call that takes longer is kept even if its trace is not sampled, in ms. */
 const SLOW = 500;
 /** Most entries of each kind in one item of the stream, so that it stays below the largest message. */
@@ -43,12 +44,16 @@ const REGISTERED = Symbol.for("opentelemetry.js.api.1");
 export async function registeredTelemetry(
   how: Parameters<typeof OpenTelemetry.load>[0],
 ): Promise<OpenTelemetry | undefined> {
+  return hasTelemetry() ? await (await import("./open_telemetry.ts")).OpenTelemetry.load(how) : undefined;
+}
+
+/** Whether the program has registered a tracer with OpenTelemetry. */
+export function hasTelemetry(): boolean {
   // deno-lint-ignore muon/globals -- the only place where it can be seen without importing the package
   const { [REGISTERED]: registered } = globalThis as {
     readonly [REGISTERED]?: { readonly trace?: unknown };
   };
-  if (registered?.trace === undefined) return undefined;
-  return await (await import("./open_telemetry.ts")).OpenTelemetry.load(how);
+  return registered?.trace !== undefined;
 }
 
 /** What {@link Recorder} needs of the system. */
@@ -72,6 +77,7 @@ export class Recorder implements SpanRecorder {
     spans: new Ring<Span | EndedSpan>(KEPT.spans),
     /** As JSON, because the fields may change later. */
     lines: new Ring<string>(KEPT.lines),
+    requests: new Ring<RecordedRequest>(KEPT.requests),
   };
   readonly #share: number;
   /** How many traces begin until one is sampled. Counting down is cheaper than a random number for each. */
@@ -208,25 +214,43 @@ export class Recorder implements SpanRecorder {
     this.#wake();
   }
 
+  /** Records a request to the site of this process. */
+  request(request: RecordedRequest): void {
+    this.#rings.requests.add(request);
+    this.#wake();
+  }
+
   /**
    * Returns what was recorded, as `Debug.Recent` does.
    *
    * @param signal Ends a stream that follows.
    */
   async *recent(
-    { what = ["calls", "spans", "lines"], trace, latest = Infinity, follow = false, interval = COLLECT }:
-      RecentRequest,
+    {
+      what = ["calls", "spans", "lines"],
+      trace,
+      latest = Infinity,
+      follow = false,
+      interval = COLLECT,
+      payloads,
+    }: RecentRequest,
     signal: AbortSignal,
   ): AsyncGenerator<Recent, void> {
-    const { calls, spans, lines } = this.#rings;
+    const { calls, spans, lines, requests } = this.#rings;
     const before = (ring: Ring<unknown>) => Math.max(0, ring.added - latest);
-    const seen = { calls: before(calls), spans: before(spans), lines: before(lines) };
+    const seen = {
+      calls: before(calls),
+      spans: before(spans),
+      lines: before(lines),
+      requests: before(requests),
+    };
     const news = <T>(kind: keyof typeof seen, ring: Ring<T>): readonly T[] => {
-      const items = what.includes(kind) ? ring.since(seen[kind]) : [];
+      const items = (kind === "requests" ? payloads : what.includes(kind)) ? ring.since(seen[kind]) : [];
       seen[kind] = ring.added;
       return items;
     };
-    const ofTrace = (item: Span | RecordedLine) => trace === undefined || item.trace === trace;
+    const ofTrace = (item: Span | RecordedLine | RecordedRequest) =>
+      trace === undefined || item.trace === trace;
     let isFirst = true;
     for (;;) {
       this.#changed ??= Promise.withResolvers();
@@ -235,13 +259,19 @@ export class Recorder implements SpanRecorder {
         calls: news("calls", calls).filter(ofTrace),
         spans: news("spans", spans).map(complete).filter(ofTrace),
         lines: news("lines", lines).map((line): RecordedLine => JSON.parse(line)).filter(ofTrace),
+        requests: news("requests", requests).filter(ofTrace),
       };
-      const most = Math.max(all.calls.length, all.spans.length, all.lines.length);
+      const most = Math.max(...Object.values(all).map(({ length }) => length));
       // The first item comes at once, even if it is empty: the caller's timeout ends with it.
       for (let at = 0; at < most || isFirst; at += BATCH) {
         isFirst = false;
         const part = <T>(items: readonly T[]) => items.slice(at, at + BATCH);
-        yield { calls: part(all.calls), spans: part(all.spans), lines: part(all.lines) };
+        yield {
+          calls: part(all.calls),
+          spans: part(all.spans),
+          lines: part(all.lines),
+          ...all.requests.length > at && { requests: part(all.requests) },
+        };
       }
       if (!follow) return;
       try {

@@ -9,6 +9,7 @@ import { TAGGED_JSON } from "../browser/tagged_json.ts";
 import { createGateway, type GatewayOptions } from "./gateway.ts";
 import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { rpc } from "./handlers/rpc.ts";
+import { defineWeb } from "./site/mod.ts";
 
 const AWAY = "503, again in 1";
 const BY_NAME: RequestInit = { method: "POST", headers: { "content-type": TAGGED_JSON }, body: "{}" };
@@ -70,6 +71,16 @@ test("unknown paths get 503 until an expected service has run", async () => {
   assert.deepEqual([await api.ask("/who"), await api.ask("/nothing")], ["a", "404"]);
   await assert.rejects(open(nodes, { expect: ["shop.*"] }), TypeError);
   await assert.rejects(open(nodes, { expect: "billing" as never }), /must be an array/);
+});
+
+test("with a prefix, a missing file gets 404 while a service is expected", async () => {
+  await using nodes = new BillingNodes();
+  await using api = await open(nodes, {
+    expect: ["billing"],
+    web: defineWeb({ prefix: "/api", hosts: ["api"] }),
+    handlers: [],
+  });
+  assert.deepEqual([await api.ask("/api/who"), await api.ask("/assets/old.js")], [AWAY, "404"]);
 });
 
 test("a running service takes over the route of a service that is away", async () => {

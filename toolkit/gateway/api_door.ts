@@ -6,6 +6,7 @@
 
 import type { Logger } from "../../runtime/system/log.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
+import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { CallNote } from "../browser/route_form.ts";
 import { pagePolicyOf } from "../serving/page_policy.ts";
 import {
@@ -44,6 +45,7 @@ import {
   type Sender,
 } from "./method_calls.ts";
 import { withoutPrefix, withPrefix } from "./prefix.ts";
+import { recordedAdmission } from "./recorded_requests.ts";
 import { type ExposedMethod, namePathOf } from "./routes.ts";
 import { isFor, noteOf, refuseAstray } from "./typed_call.ts";
 
@@ -55,6 +57,8 @@ export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id
   readonly isWeb?: boolean;
   /** The path below which methods are served. @default {none} */
   readonly prefix?: string | undefined;
+  /** Learns who calls what, under `muon dev`. @default {nothing is recorded} */
+  readonly requests?: RequestRecorder | undefined;
   /** Gets the errors of handlers whose text the client does not get. @default {none} */
   readonly log?: Logger;
 }
@@ -92,7 +96,12 @@ export class ApiDoor {
     this.#options = options;
     this.prefix = options.prefix ?? "";
     this.#servesTypedCalls = options.handlers.includes(typedCalls);
-    this.calls = new MethodCalls({ ...options, servesTypedCalls: this.#servesTypedCalls });
+    const { admission, requests } = options;
+    this.calls = new MethodCalls({
+      ...options,
+      admission: requests === undefined ? admission : recordedAdmission(admission, requests),
+      servesTypedCalls: this.#servesTypedCalls,
+    });
     this.front = new FrontDoor<ExposedMethod, ApiArrival>({
       routes: {
         match: (method, path, request) => this.match(method, path, request),

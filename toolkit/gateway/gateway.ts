@@ -26,12 +26,14 @@ import { exposedMethods } from "./handlers/exposed_methods.ts";
 import { openApiDocument } from "./handlers/openapi.ts";
 import { typedCalls } from "./handlers/typed_calls.ts";
 import { queuedRequests, queueFor } from "./queued_calls.ts";
+import { recording } from "./recorded_requests.ts";
 import type { Routes } from "./routes.ts";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import type { Web } from "../../runtime/rest/web.ts";
 import { RunningStreams } from "../../runtime/server/running_streams.ts";
+import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { ApiDoor, refuseUpgrade } from "./api_door.ts";
+import { type ApiArrival, ApiDoor, refuseUpgrade } from "./api_door.ts";
 import { MeshBackend } from "./mesh_backend.ts";
 import { settingsOf } from "./site/define.ts";
 import { WEB_TIMEOUT } from "./site/options.ts";
@@ -149,6 +151,8 @@ export interface CommandRules {
   readonly refusesEmbedding?: boolean;
   /** Replaces the `timeout` of `web`, in ms. @default {that option applies} */
   readonly webTimeout?: number | undefined;
+  /** Records the requests, under `muon dev`. @default {nothing is recorded} */
+  readonly requests?: RequestRecorder | undefined;
   /** The value of `--api_auth`, for the OpenAPI document. @default {none} */
   readonly auth?: string | undefined;
 }
@@ -159,7 +163,7 @@ const UNKNOWN: Peer = { address: "" };
 /** As {@link createGateway}, for a command. */
 export async function openGateway(
   options: GatewayOptions,
-  { hosts, refusesEmbedding, webTimeout, auth }: CommandRules,
+  { hosts, refusesEmbedding, webTimeout, auth, requests }: CommandRules,
 ): Promise<ListedGateway> {
   const settings = options.web && settingsOf(options.web);
   const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
@@ -199,7 +203,7 @@ export async function openGateway(
     changed,
   });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
-  const shared = { backend, admission, clock, limits, reconnectStreams, auth };
+  const shared = { backend, admission, clock, limits, reconnectStreams, auth, requests };
   const stopping = new AbortController();
   const site = web &&
     new Site(web, {
@@ -221,7 +225,13 @@ export async function openGateway(
     readsQueryToken: authorize !== undefined,
     handlers: [methodTimeouts(options.defaultTimeout), ...handlers],
   });
-  const front = site ?? door.front;
+  const front = site ?? {
+    answer: recording(
+      requests,
+      (request: BareRequest, arrival: ApiArrival) => door.front.answer(request, arrival),
+      ({ status }) => status,
+    ),
+  };
   // With `web`, a WebSocket comes through `upgrade`, which runs the middleware first.
   const streamAt = (path: string): ReturnType<ApiDoor["streamAt"]> =>
     site === undefined ? door.streamAt(path.split("?", 1)[0]!) : undefined;

@@ -5,9 +5,9 @@
  */
 
 import type { CommandLine } from "../process/command_line.ts";
-import type { Description, EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { type Description, type EndpointRecord, MuonError, type ServiceRecord } from "../../plugin.ts";
 import { memberOf, methodsOf } from "../cli/services.ts";
-import { typeText, valueText } from "../cli/view/type.ts";
+import { typeText } from "../cli/view/type.ts";
 import { describeNodes } from "../inspect/describe_nodes.ts";
 import { schemaOf } from "../inspect/value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
@@ -43,8 +43,8 @@ export class Descriptions {
       const key = keyOf(record);
       if (this.#known.has(key) || this.#asked.has(key) || this.#asked.size >= AT_ONCE) continue;
       this.#asked.add(key);
-      void this.#ask(record).then((details) => {
-        this.#known.set(key, details);
+      void this.#ask(record).then(({ details, isFinal }) => {
+        if (isFinal) this.#known.set(key, details);
         this.#asked.delete(key);
       });
     }
@@ -54,7 +54,7 @@ export class Descriptions {
   async of(name: string): Promise<readonly VersionDetails[]> {
     const records = this.#records.filter((record) => record.name === name);
     return await Promise.all(
-      records.map(async (record) => this.#known.get(keyOf(record)) ?? await this.#ask(record)),
+      records.map(async (record) => this.#known.get(keyOf(record)) ?? (await this.#ask(record)).details),
     );
   }
 
@@ -68,13 +68,21 @@ export class Descriptions {
     return undefined;
   }
 
-  async #ask(record: ServiceRecord): Promise<VersionDetails> {
+  /** `isFinal` is false if a node did not respond, as while it restarts. The record says much less than the node. */
+  async #ask(
+    record: ServiceRecord,
+  ): Promise<{ readonly details: VersionDetails; readonly isFinal: boolean }> {
     const mesh = await this.#line.mesh();
+    let isFinal = true;
     const { description } = await describeNodes(record, async ([node]) => {
       const options = { ...callTo(node!), timeout: PATIENCE };
       // Go Micro's nodes have no such endpoint.
       const found = await mesh.call<Description>(record.name, "Debug.Describe", undefined, options).catch(
-        () => undefined,
+        (thrown) => {
+          const { status } = MuonError.from(thrown);
+          if (status === "unavailable" || status === "deadline_exceeded") isFinal = false;
+          return undefined;
+        },
       );
       return Array.isArray(found?.endpoints) ? found : undefined;
     });
@@ -82,7 +90,7 @@ export class Descriptions {
     const described = list(description?.endpoints);
     const subscriptions = list(description?.subscriptions);
     const uses = Array.isArray(description?.uses) ? description.uses.map(String) : [];
-    return {
+    const details = {
       version: record.version,
       methods: methodsOf([withMethods(record, description)]).map((method) =>
         detailsOf(method, described.find(({ name }) => name === method.name))
@@ -94,6 +102,7 @@ export class Descriptions {
       })),
       uses,
     };
+    return { details, isFinal };
   }
 }
 
@@ -112,8 +121,8 @@ function detailsOf(method: EndpointRecord, described: Schema | undefined): Metho
     description: typeof described?.description === "string" ? described.description : "",
     reads: reads(method),
     input: Object.keys(input).length === 0 ? null : input,
-    takes: described === undefined ? valueText(request) : typeText(described.input),
-    returns: described === undefined ? valueText(response) : typeText(described.output),
+    takes: typeText(input),
+    returns: typeText(described === undefined ? schemaOf(response) : described.output),
   };
 }
 

@@ -144,6 +144,8 @@ export interface Trace {
 
 /** A call or an event as one process saw it. */
 export interface SpanView {
+  /** Id of the account that a guard has found, under `muon dev`. */
+  readonly account?: string;
   readonly kind: "client" | "server" | "producer" | "consumer";
   readonly id?: string;
   readonly parent?: string;

@@ -22,6 +22,7 @@ import type { Line, Point, ServiceView, Update } from "./model.ts";
 import { KeptPayloads } from "./payloads.ts";
 import { KEPT, Series } from "./rates.ts";
 import { Recordings } from "./recordings.ts";
+import { KeptRequests } from "./requests.ts";
 import { type Counts, readStats } from "./stats.ts";
 import { callTo, type Place, processOf, sample } from "./targets.ts";
 import { Traces } from "./traces.ts";
@@ -60,6 +61,8 @@ export class Monitor implements AsyncDisposable {
   readonly descriptions: Descriptions;
   /** The inputs and outputs of the latest calls. */
   readonly payloads: KeptPayloads = new KeptPayloads();
+  /** The latest HTTP requests of the site. */
+  readonly requests: KeptRequests;
   readonly #line: MonitorLine;
   readonly #listeners = new Set<(update: string) => void>();
   /** The parts that pages have. */
@@ -87,7 +90,9 @@ export class Monitor implements AsyncDisposable {
   #leaving: Timer | undefined;
   #running: Promise<void> = Promise.resolve();
 
-  constructor(line: MonitorLine) {
+  /** @param requests Gets the requests that nodes have recorded. A gateway is no node, and adds its own. */
+  constructor(line: MonitorLine, requests: KeptRequests = new KeptRequests()) {
+    this.requests = requests;
     this.#line = line;
     this.descriptions = new Descriptions(line);
   }
@@ -144,7 +149,9 @@ export class Monitor implements AsyncDisposable {
         span: (trace, span) => {
           this.#traces.add(trace, span);
           this.#traffic.trace(span);
+          this.requests.addAccount({ ...span, trace });
         },
+        request: (request) => this.requests.add(request),
         payload: (span, payload) => this.payloads.add(span, payload),
         line: (line) => void this.#lines.push(line),
       },

@@ -26,6 +26,8 @@ export interface Recorded {
   span(trace: string, span: SpanView): void;
   /** Called for each input and output, with the id of their span. */
   payload(span: string, payload: unknown): void;
+  /** Called for each HTTP request to a node's site. */
+  request(request: unknown): void;
   /** Called for each log line. */
   line(line: Line): void;
 }
@@ -75,8 +77,14 @@ export class Recordings {
   ): Promise<void> {
     const access = { caller: await this.#line.mesh(), system: this.#line.system };
     const request = { latest: LATEST, follow: true, interval: INTERVAL, payloads: true };
-    for await (const { calls, spans, lines } of recordingOf(access, { record, node }, { request, signal })) {
+    for await (
+      const { calls, spans, lines, requests = [] } of recordingOf(access, { record, node }, {
+        request,
+        signal,
+      })
+    ) {
       for (const each of [...calls, ...spans]) if (!isOwn(each.endpoint)) this.#add(each);
+      for (const each of requests) this.#to.request(each);
       for (const each of lines) if (!isOwn(each.method)) this.#to.line(lineOf(each, { record, name }));
     }
   }

@@ -49,6 +49,7 @@ type Route = (request: Request, url: URL) => Response | Promise<Response>;
  * | `GET /-/resources?name=` | the state of its resources, for each version |
  * | `GET /-/routes?name=` | the routes of its `service.app` |
  * | `GET /-/payload?span=` | the input and output of a recorded call |
+ * | `GET /-/requests` | the latest HTTP requests of the site under `muon dev` |
  * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
  * | `POST /-/command` | runs a command of `muon`, and responds with its output |
  * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
@@ -72,6 +73,7 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
     "GET /-/routes": async ({ signal }, url) =>
       json(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
     "GET /-/payload": (_, url) => json(monitor.payloads.of(url.searchParams.get("span") ?? "")),
+    "GET /-/requests": () => json(monitor.requests.latest),
     "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
     "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
     "POST /-/redrive": async (request) => {

@@ -5,18 +5,21 @@
  */
 
 import { errorReason } from "../../../runtime/model/errors.ts";
+import type { RecordedRequest } from "../../../runtime/model/span.ts";
 
-/** The variable that `muon dev` sets for its gateway. That gateway prints each {@link GatewayNews} as a line. */
-export const HANDOVER = "MUON_API_HANDOVER";
+export { HANDOVER } from "../../../runtime/system/under_dev.ts";
 
-/** Begins such a line. The site may print lines of its own. */
+/** The value of `HANDOVER` that also asks for requests. The `muon dev` of an earlier release could not read them. */
+export const WITH_REQUESTS = "requests";
+
+/** Begins the line of each {@link GatewayNews}. The site may print lines of its own. */
 export const NEWS_MARK = "muon-gateway ";
 
-/** The site has loaded and needs the port, or the gateway listens. */
+/** The site has loaded and needs the port, the gateway listens, or it has responded to a request. */
 export type GatewayNews = { readonly state: "loaded" } | {
   readonly state: "ready";
   readonly paths: readonly string[];
-};
+} | { readonly state: "request"; readonly request: RecordedRequest };
 
 /** How long the predecessor may keep the port, and the pause between two tries, in ms. */
 const PATIENCE = 5_000;

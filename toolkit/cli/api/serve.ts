@@ -9,6 +9,8 @@ import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
 import { CALL_POLICY } from "../../../runtime/model/policy.ts";
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
+import type { RecordedRequest } from "../../../runtime/model/span.ts";
+import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
 import { exposureOf } from "../../inspect/exposure.ts";
 import { type ListedGateway, openGateway } from "../../gateway/gateway.ts";
 import { docsPage } from "../../gateway/handlers/docs_page.ts";
@@ -41,6 +43,8 @@ export interface ServeOptions {
   readonly isPrivate?: boolean;
   /** Asks another process to give up the port. @default {a port that is taken is an error} */
   readonly claimPort?: (() => void) | undefined;
+  /** Gets each request, for the dashboard. @default {nothing is recorded} */
+  readonly record?: ((request: RecordedRequest) => void) | undefined;
 }
 
 /** A gateway at its port. Disposing it closes both. */
@@ -68,7 +72,7 @@ export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promi
 
 async function start(
   line: ApiLine,
-  { flags = line.flags, isPrivate = false, claimPort }: ServeOptions,
+  { flags = line.flags, isPrivate = false, claimPort, record }: ServeOptions,
   opened: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
   const { options: { tls, policy }, system: { clock, platform } } = line;
@@ -143,7 +147,13 @@ async function start(
         clock,
         handlers,
         log: line.log,
-      }, { hosts, refusesEmbedding: true, webTimeout: line.flags.timeout, auth: flags.api_auth }),
+      }, {
+        hosts,
+        refusesEmbedding: true,
+        webTimeout: line.flags.timeout,
+        auth: flags.api_auth,
+        requests: record && new RequestRecorder(line.system, record),
+      }),
     "muon help api",
   );
   opened.push(gateway);

@@ -8,7 +8,7 @@ import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import { serveApi } from "../api/serve.ts";
-import { HANDOVER, newsLine } from "../api/handover.ts";
+import { HANDOVER, newsLine, WITH_REQUESTS } from "../api/handover.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
 const DRAIN = 10_000;
@@ -37,9 +37,15 @@ export default defineCommand({
       throw wrongUse(`api takes no name, and ${extra} was given`, `muon api --expose ${extra}`);
     }
     const { flags } = line;
-    const isForDev = line.system.platform.env(HANDOVER) !== undefined;
+    const handover = line.system.platform.env(HANDOVER);
+    const isForDev = handover !== undefined;
     const claimPort = isForDev ? () => io.out(newsLine({ state: "loaded" })) : undefined;
-    await using api = await serveApi(line, { claimPort });
+    await using api = await serveApi(line, {
+      claimPort,
+      record: handover === WITH_REQUESTS
+        ? (request) => io.out(newsLine({ state: "request", request }))
+        : undefined,
+    });
     const { gateway } = api;
     const unmatched = listOf(flags.expose).filter((pattern) => !matchesAny(pattern, gateway.catalog.records));
     for (const pattern of unmatched) {

@@ -216,6 +216,29 @@ test("a site is served as in production, and restarts alone when its imports cha
   assert.equal(String((await post("/")).bytes), "new");
 });
 
+test("the dashboard gets the requests of the gateway, with and without a site", async (t) => {
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+    export default defineWeb({ expose: "shop" });`;
+  await Promise.all([{}, { api_web: "web.ts" }].map(async (site) => {
+    const { muon, post } = await devWithApi(t, site, { files: { "web.ts": web } });
+    await until(async () => (await post("/shop/secret?access_token=hunter2")).status === 204);
+    await post("/nothing");
+    const [, page] = /^web +(http\S+)/m.exec(muon.stdout);
+    const [missing, called] = await until(async () => {
+      const requests = await (await fetch(`${page}/-/requests`)).json();
+      return requests[0]?.path === "/nothing" && requests;
+    });
+    assert.deepEqual([missing.status, missing.service], [404, undefined]);
+    assert.deepEqual([called.verb, called.path, called.status, called.member], [
+      "POST",
+      "/shop/secret",
+      204,
+      "secret",
+    ]);
+    assert.doesNotMatch(muon.stdout + muon.stderr, /nothing|is unknown/);
+  }));
+});
+
 test("a site starts before its page is built, and /docs does not hide that page", async (t) => {
   const from = (path) => pathToFileURL(join(ROOT, "toolkit/gateway", path));
   const web = `import { defineWeb, staticFiles } from "${from("site/mod.ts")}"; import { docsPage } from "${

@@ -6,9 +6,11 @@
 
 import { resolve } from "node:path";
 import { errorReason } from "../../../runtime/model/errors.ts";
+import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
 import { Monitor } from "../../web/monitor.ts";
+import { KeptRequests } from "../../web/requests.ts";
 import { webServer } from "../../web/server.ts";
 import type { API_FLAGS } from "../api/flags.ts";
 import { type ApiLine, serveApi } from "../api/serve.ts";
@@ -53,9 +55,11 @@ export async function startDevServers(
   const close = async () => {
     for (const part of opened.splice(0)) await part[Symbol.asyncDispose]();
   };
+  const requests = new KeptRequests();
+  const record = (request: RecordedRequest): void => requests.add(request);
   // The page starts after the gateway, whose flags say how the shared mesh is opened.
   const servePage = async (): Promise<string> => {
-    const page = webServer({ line, monitor: open(new Monitor(line)) });
+    const page = webServer({ line, monitor: open(new Monitor(line, requests)) });
     const { url } = open(
       await serveAt(
         options.web,
@@ -71,7 +75,8 @@ export async function startDevServers(
       const { url: api, gateway } = open(
         await serveAt(
           flags.api_address,
-          (address) => serveApi(line, { flags: { ...flags, api_address: address }, isPrivate: isForAll }),
+          (address) =>
+            serveApi(line, { flags: { ...flags, api_address: address }, isPrivate: isForAll, record }),
         ),
       );
       return {
@@ -89,6 +94,7 @@ export async function startDevServers(
     });
     const how = {
       ...options,
+      record,
       flags: { ...flags, api_address: address },
       env: line.variables,
       runtimeArgs: line.afterDashes,

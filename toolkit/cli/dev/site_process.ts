@@ -10,13 +10,14 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
+import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import type { ApiLine } from "../api/serve.ts";
 import { ServiceProcess } from "./service_process.ts";
 import type { DevEvent } from "./supervisor.ts";
 import { isInstalled } from "./paths.ts";
 import { findPackage } from "./program.ts";
-import { type GatewayNews, HANDOVER, NEWS_MARK } from "../api/handover.ts";
+import { type GatewayNews, HANDOVER, NEWS_MARK, WITH_REQUESTS } from "../api/handover.ts";
 
 /** Options of {@link SiteProcess}. */
 export interface SiteProcessOptions {
@@ -28,6 +29,8 @@ export interface SiteProcessOptions {
   readonly runtimeArgs: readonly string[];
   /** Gets what the site itself prints. */
   readonly write: (text: string) => void;
+  /** Gets each request that the gateway has responded to. */
+  readonly record: (request: RecordedRequest) => void;
   /** Called when a start has succeeded or failed, and when the process ends by itself. */
   readonly report: (event: DevEvent) => void;
 }
@@ -60,11 +63,11 @@ export class SiteProcess implements AsyncDisposable {
   /** Starts a gateway, which replaces the running gateway once its site has loaded. Resolves when it listens, or has failed. */
   async start(): Promise<void> {
     const { file } = this;
-    const { flags, env, runtimeArgs, write, report } = this.#options;
+    const { flags, env, runtimeArgs, write, report, record } = this.#options;
     void this.#endAllBut(this.#serving);
     const given = Object.entries(flags).filter(([name, value]) => name in API_FLAGS && value !== undefined);
     const started = new ServiceProcess(commandFor(file), {
-      env: { ...UNSET, ...env, [HANDOVER]: "true" },
+      env: { ...UNSET, ...env, [HANDOVER]: WITH_REQUESTS },
       args: ["api", ...given.map(([name, value]) => `--${name}=${value}`)],
       runtimeArgs: forCommand(runtimeArgs),
       output: "pipe",
@@ -75,6 +78,7 @@ export class SiteProcess implements AsyncDisposable {
         if (!line.startsWith(NEWS_MARK)) return write(`${line}\n`);
         if (started.isStopping) return;
         const news: GatewayNews = JSON.parse(line.slice(NEWS_MARK.length));
+        if (news.state === "request") return record(news.request);
         if (news.state === "loaded") {
           this.#serving = started;
           return void this.#endAllBut(started);

@@ -28,6 +28,7 @@ import { methodTimeouts } from "../browser_calls.ts";
 import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import { belowPrefix, withPrefix } from "../prefix.ts";
+import { recording } from "../recorded_requests.ts";
 import type { ExposedMethod } from "../routes.ts";
 import { errorAnswerBy } from "./error_answer.ts";
 import { checkLastRoute } from "./last_route.ts";
@@ -39,7 +40,7 @@ import { basePathOf, surprises } from "./surprises.ts";
 export interface SiteOptions
   extends
     Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
-    Pick<ApiDoorOptions, "auth">,
+    Pick<ApiDoorOptions, "auth" | "requests">,
     Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */
@@ -63,6 +64,9 @@ const HEALTHY: BareAnswer = {
 /** Serves a site: its application, the methods of a backend, and its handlers. */
 export class Site {
   readonly door: ApiDoor;
+  /** Responds to a web `Request`. */
+  readonly respond: (request: Request, arrival: SiteArrival) => Promise<SiteResponse>;
+  readonly #answerWithoutApp: (request: BareRequest, arrival: SiteArrival) => Answer;
   readonly #options: SiteOptions;
   readonly #cors: Cors;
   readonly #middleware: Middleware | undefined;
@@ -106,6 +110,17 @@ export class Site {
     this.#ownRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#ownPaths = pathsOf(this.#ownRoutes);
+    this.respond = recording(
+      options.requests,
+      (request: Request, arrival: SiteArrival) => this.#respond(request, arrival),
+      ({ response, upgrade }) => (upgrade ?? response).status,
+    );
+    this.#answerWithoutApp = recording(
+      options.requests,
+      (request: BareRequest, arrival: SiteArrival): Answer =>
+        this.#health(request) ?? this.door.front.answer(request, arrival),
+      ({ status }) => status,
+    );
   }
 
   /** Warns once about each pattern of the application that does not do to the current methods what it seems to do. */
@@ -132,14 +147,11 @@ export class Site {
 
   /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
   answer(request: BareRequest, arrival: SiteArrival): Answer {
-    if (this.#middleware === undefined) {
-      return this.#health(request) ?? this.door.front.answer(request, arrival);
-    }
+    if (this.#middleware === undefined) return this.#answerWithoutApp(request, arrival);
     return this.respond(webRequestOf(request), arrival).then(answerOf);
   }
 
-  /** Responds to a web `Request`. */
-  async respond(request: Request, arrival: SiteArrival): Promise<SiteResponse> {
+  async #respond(request: Request, arrival: SiteArrival): Promise<SiteResponse> {
     const { front } = this.door;
     const answer = this.#health(request) ??
       (this.#middleware === undefined ? await front.answer(request, arrival) : front.refuseHost(request));

@@ -35,9 +35,10 @@ export async function ask(path, body) {
  * @template T
  * @param {string} path
  * @param {object} [body]
+ * @param {number} [least] The shortest pause between two reads, in ms.
  * @returns {{ value?: T, error?: string, refresh: () => void }}
  */
-export function useAsked(path, body) {
+export function useAsked(path, body, least = PAUSE) {
   const [result, setResult] = useState({});
   const [round, setRound] = useState(0);
   useEffect(() => {
@@ -47,7 +48,7 @@ export function useAsked(path, body) {
         const began = performance.now();
         const found = document.hidden ? undefined : await ask(path, body);
         if (isOpen && found !== undefined) setResult(found);
-        const pause = found?.error ? PAUSE : Math.max(PAUSE, REST * (performance.now() - began));
+        const pause = found?.error ? PAUSE : Math.max(least, REST * (performance.now() - began));
         await new Promise((resolve) => setTimeout(resolve, pause));
       }
     })();

@@ -12,6 +12,7 @@ import { count } from "./format.js";
 import { Logs } from "./logs.js";
 import { Overview } from "./overview.js";
 import { html, render, useEffect, useState } from "./preact.js";
+import { Requests } from "./requests.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
 import { connect, merge, nodesOf } from "./state.js";
@@ -23,6 +24,7 @@ import { Workflows } from "./workflows.js";
 const PAGES = [
   ["", "Map", "M2 6h4v4H2zM10 2h4v4h-4zM10 10h4v4h-4zM6 8h2M8 4v8M8 4h2M8 12h2"],
   ["services", "Services", "M2 3h12v4H2zM2 9h12v4H2zM4.5 5h.01M4.5 11h.01"],
+  ["requests", "Requests", "M2 5h11M10 2l3 3-3 3M14 11H3M6 8l-3 3 3 3"],
   ["calls", "Calls", "M2 4h8M4 8h8M7 12h7"],
   ["events", "Events", "M8 6.2a1.8 1.8 0 1 0 0 3.6 1.8 1.8 0 0 0 0-3.6M8 2v4M8 10v4M2 8h4M10 8h4"],
   ["workflows", "Workflows", "M2 2h5v4H2zM9 10h5v4H9zM4.5 6v6H9"],
@@ -94,6 +96,8 @@ function App() {
           ? html`<${Service} key=${name} state=${state} name=${name} member=${detail} />`
           : page === "services"
           ? html`<${Services} state=${state} />`
+          : page === "requests"
+          ? html`<${Requests} state=${state} />`
           : page === "calls"
           ? html`<${Calls} state=${state} id=${name} />`
           : page === "events"

@@ -1,0 +1,88 @@
+/**
+ * The latest HTTP requests of the site under `muon dev`.
+ *
+ * @module
+ */
+
+import { useAsked } from "./asked.js";
+import { useHeld } from "./calls.js";
+import { clock, duration } from "./format.js";
+import { html, useState } from "./preact.js";
+import { withoutPrefix } from "./state.js";
+
+/** @import { RecordedRequest } from "../../../runtime/model/span.ts" */
+/** @import { State } from "./state.js" */
+
+/** Pause between two reads, in ms. The server has the requests in its memory. */
+const PAUSE = 1_000;
+
+/** @param {{ state: State }} props */
+export function Requests({ state }) {
+  const [words, setWords] = useState("");
+  const [onlyFailed, setOnlyFailed] = useState(false);
+  const asked = useAsked("/-/requests", undefined, PAUSE);
+  const all = /** @type {readonly RecordedRequest[]} */ (asked.value ?? []);
+  const wanted = words.toLowerCase().split(/\s+/).filter(Boolean);
+  const fitting = all.filter(({ verb, path, status, account = "", service = "", member = "" }) => {
+    const text = `${verb} ${path} ${status} ${account} ${service} ${member}`.toLowerCase();
+    return (!onlyFailed || status >= 400) && wanted.every((word) => text.includes(word));
+  });
+  const { held, hold } = useHeld(fitting, `${words} ${onlyFailed} ${all.length === 0}`);
+  return html`
+    <section class="panel requests">
+      <header class="filters">
+        <input type="search" aria-label="Words in the requests" placeholder="Filter" value=${words}
+          onInput=${(/** @type {any} */ event) => setWords(event.target.value)} />
+        <div class="choice" role="group" aria-label="Which requests">
+          <button type="button" aria-pressed=${!onlyFailed} onClick=${() => setOnlyFailed(false)}>all</button>
+          <button type="button" aria-pressed=${onlyFailed} onClick=${() =>
+            setOnlyFailed(true)}>failed</button>
+        </div>
+      </header>
+      ${all.length === 0
+        ? html`<p class="empty">None yet. Under <code>muon dev</code>, each HTTP request to your site appears here.</p>`
+        : held.length === 0
+        ? html`<p class="empty">No request fits.</p>`
+        : html`
+          <table ...${hold}>
+            <thead>
+              <tr>
+                <th class="wide">Time</th>
+                <th>Request</th>
+                <th>Status</th>
+                <th>Account</th>
+                <th class="wide">Method</th>
+                <th class="number wide">Took</th>
+              </tr>
+            </thead>
+            <tbody>
+              ${held.map((request) => html`<${Row} key=${request.id} state=${state} request=${request} />`)}
+            </tbody>
+          </table>
+        `}
+    </section>
+  `;
+}
+
+/** @param {{ state: State, request: RecordedRequest }} props */
+function Row({ state, request: { start, ms, verb, path, status, account, service, member, trace } }) {
+  const line = html`<code><b>${verb}</b> ${path}</code>`;
+  return html`
+    <tr>
+      <td class="time wide">${clock(start)}</td>
+      <td class="line">
+        ${trace !== undefined && state.traces.has(trace)
+          ? html`<a class="row" href=${`#/calls/${trace}`}>${line}</a>`
+          : line}
+      </td>
+      <td><span class=${status >= 500
+        ? "tag broken"
+        : status >= 400
+        ? "tag mistake"
+        : "status"}>${status}</span></td>
+      <td class="account"><span title=${account}>${account}</span></td>
+      <td class="wide">${service !== undefined && `${withoutPrefix(state, service)} ${member}`}</td>
+      <td class="number wide">${duration(ms)}</td>
+    </tr>
+  `;
+}
