@@ -207,6 +207,7 @@ export type {
   TlsMaterial,
 } from "../runtime/system/platform.ts";
 export type { Random } from "../runtime/system/random.ts";
+export type { RequestRecorder } from "../runtime/tracing/requests.ts";
 export type { MuonOptions } from "../runtime/transport/muon_v1/connections.ts";
 export type { WireOptions } from "../runtime/transport/muon_v1/limits.ts";
 export type {
