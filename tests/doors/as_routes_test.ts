@@ -189,7 +189,7 @@ test("a request that muon rebuilds keeps the facts of its platform", async () =>
   const seen = [];
   const { fetch } = siteOf(new Hono().use((c, next) => {
     seen.push([c.req.raw.geo, c.req.raw.redirect]);
-    return next();
+    return c.req.header("upgrade") ? c.text("no", 403) : next();
   }));
   const withFacts = (request) =>
     fetch(Object.assign(new Request(request, { redirect: "manual" }), { geo: "NZ" }));
@@ -285,6 +285,8 @@ test("getConnInfo knows the client, and believes only trusted proxies", async ()
     assert.deepEqual(await (await gateway.fetch(request, { peer: { address: "127.0.0.1:1" } })).json(), who);
   }
   assert.equal((await siteOf(newApp()).send("/orders/7", { headers })).status, 403);
+  const unknown = siteOf(new Hono().get("/who", (c) => c.json([getConnInfo(c), c.env.requestIP(c.req.raw)])));
+  assert.deepEqual(await (await unknown.send("/who")).json(), [{ remote: {} }, null]);
 });
 
 test("the URL has the scheme that trusted proxies report, with the edition or forwardedProto", async () => {

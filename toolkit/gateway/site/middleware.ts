@@ -116,7 +116,7 @@ export class Middleware {
   #normalized(sent: Request): Request {
     // Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the dots, and the door would go on after `#`.
     const url = new URL(sent.url);
-    url.hash = "";
+    if (sent.url.includes("#")) url.hash = "";
     if (this.#isForwardedHttps(sent)) url.protocol = "https:";
     return url.href === sent.url ? sent : rebuilt(sent, { url: url.href });
   }
