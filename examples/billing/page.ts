@@ -2,8 +2,8 @@ import { CallError, createClient } from "@muon/muon/browser";
 import type { Accounts } from "./accounts.ts";
 import type { Billing } from "./billing.ts";
 
-const accounts = createClient<Accounts>("accounts", { url: "/" });
-const billing = createClient<Billing>("billing", { url: "/" });
+const accounts = createClient<Accounts>("accounts", { url: "/", routes: true });
+const billing = createClient<Billing>("billing", { url: "/", routes: true });
 const element = (id: string) => document.getElementById(id) as HTMLInputElement;
 
 const TEXTS = {

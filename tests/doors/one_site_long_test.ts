@@ -1,11 +1,11 @@
 /**
  * One class, one `web.ts` and one page pass the same visit in Chromium at each door, with the built package. The
- * commands and settings are those of the guides.
+ * commands and settings are those of the guides. So does the page as a release has built it, which calls by name.
  */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
-import { cp, rename, rm } from "node:fs/promises";
+import { cp, mkdir, readFile, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { Page } from "puppeteer-core";
@@ -16,11 +16,13 @@ import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { startNginx } from "../support/nginx.ts";
 import { blockWith, Project } from "../support/project.ts";
+import { release } from "../support/releases.ts";
 import { assertStaticSite, writeStaticSite } from "../support/suites/static_site.ts";
 import { offline } from "../support/wrangler.ts";
 
 const GUIDE = "docs/guides/web_application.md";
-const IN_CHROMIUM = { skip: without("chromium"), timeout: 300_000 };
+const OLD = release("793fbd99");
+const IN_CHROMIUM = { skip: without("chromium") || OLD.skip, timeout: 300_000 };
 const TO_LOOPBACK = [
   "--host-resolver-rules=MAP *.test 127.0.0.1",
   "--no-proxy-server",
@@ -32,6 +34,13 @@ async function buildSite(project: Project): Promise<void> {
   await project.link(["jose", "zod", "vite", "tsx"]);
   await writeStaticSite(join(project.folder, "dist"));
   await project.sh("node node_modules/vite/bin/vite.js build --no-emptyOutDir");
+  await mkdir(join(project.folder, "old"));
+  await project.write(
+    "old/index.html",
+    (await readFile(join(project.folder, "index.html"), "utf8")).replace(", routes: true", "")
+      .replace("@muon/muon/browser", join(OLD.folder, "toolkit/browser/mod.ts")),
+  );
+  await project.sh("node node_modules/vite/bin/vite.js build old --base /old/ --outDir ../dist/old");
 }
 
 async function until(page: Page, condition: string): Promise<void> {
@@ -99,6 +108,26 @@ async function assertStreamSurvives(page: Page, project: Project, interrupt: () 
   await upload(page, project, `${crypto.randomUUID()}.png`);
 }
 
+/** Returns the request with which the page calls `me`, and checks that a download arrives as bytes. */
+async function requestForMe(page: Page): Promise<string> {
+  const [request] = await Promise.all([
+    page.waitForRequest((one) => one.url().endsWith("/me")),
+    page.evaluate("album.me()"),
+  ]);
+  assert.ok(
+    await page.evaluate(`album.photo({ name: "first.png" }).then(({ data }) => data instanceof Uint8Array)`),
+  );
+  return `${request.method()} ${new URL(request.url()).pathname}`;
+}
+
+async function assertOldPageWorks(page: Page, url: string): Promise<void> {
+  await page.goto(`${url}/old/`);
+  await logIn(page, "k3Jd9xQ2");
+  await shows(page, "status", "ada, a member since 2020, at /old/");
+  assert.equal(await requestForMe(page), "POST /album/me");
+  await assertMiddlewareGuards(page);
+}
+
 async function visit(url: string, project: Project, interruptions: (() => Promise<unknown>)[] = []) {
   await using stack = new AsyncDisposableStack();
   const browser = stack.adopt(await launchChromium(TO_LOOPBACK), (opened) => opened.close());
@@ -121,6 +150,7 @@ async function visit(url: string, project: Project, interruptions: (() => Promis
     code: 1000,
   });
   await assertMiddlewareGuards(page);
+  assert.equal(await requestForMe(page), "GET /me");
 
   // The next page opens its stream with a token that expires soon.
   await page.evaluate("album.renew(10_000)");
@@ -139,6 +169,7 @@ async function visit(url: string, project: Project, interruptions: (() => Promis
   await page.reload();
   await shows(page, "status", "unauthenticated");
   assert.deepEqual((await talk(page, "/rooms/chat", ["Hello"])).replies, ["unauthenticated"]);
+  await assertOldPageWorks(page, url);
 }
 
 test("as one binary that contains the page", IN_CHROMIUM, async () => {
@@ -157,7 +188,7 @@ test("as one binary that contains the page", IN_CHROMIUM, async () => {
 
 test("behind muon api on Node and nginx, through a deployment and a crash", {
   ...IN_CHROMIUM,
-  skip: without("chromium", "nginx"),
+  skip: without("chromium", "nginx") || OLD.skip,
 }, async () => {
   await using project = await Project.of("greeter");
   await buildSite(project);

@@ -243,7 +243,7 @@ test("hello greets by name", async () => {
 function siteOf(name: string, isForEdge: boolean): string {
   const lines = [
     ...isForEdge ? [] : ['import { docsPage } from "@muon/muon/gateway";'],
-    'import { browserCalls, defineWeb, openApiDocument } from "@muon/muon/web";',
+    'import { defineWeb, openApiDocument, typedCalls } from "@muon/muon/web";',
     "",
     "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
     "export default defineWeb({",
@@ -253,7 +253,7 @@ function siteOf(name: string, isForEdge: boolean): string {
       "  // Methods with an `http` route are public. Name further methods here.",
       `  expose: "${name}.hello",`,
     ],
-    `  handlers: [browserCalls, openApiDocument${isForEdge ? "" : ", docsPage"}],`,
+    `  handlers: [typedCalls, openApiDocument${isForEdge ? "" : ", docsPage"}],`,
     "});",
   ];
   return `${lines.join("\n")}\n`;

@@ -8,7 +8,7 @@ export type { HttpMethod, HttpRoute } from "../../runtime/model/http_route.ts";
 export type { FileFields, Schema, Shape } from "../../runtime/model/schema/json_shape.ts";
 export type { Reading, RequestBody } from "../../runtime/rest/body.ts";
 export type { AppRoute } from "../../runtime/rest/hono_app.ts";
-export type { InputTarget } from "../../runtime/rest/input.ts";
+export type { InputTarget, RequestParts } from "../../runtime/rest/input.ts";
 export type { RestTarget } from "../../runtime/rest/rest_server.ts";
 export type { OutputTarget } from "../../runtime/rest/route_answer.ts";
 export type { RouteMatch } from "../../runtime/rest/route_table.ts";

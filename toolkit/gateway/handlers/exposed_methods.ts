@@ -32,8 +32,8 @@ export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
 ));
 
 /**
- * Serves the typed client of `@muon/muon/browser`, for all exposed methods. The middleware of `web` sees the call of a
- * method with a route as a request to that route.
+ * Serves a typed client that knows no routes, for all exposed methods, at their names. The middleware of `web` gets an
+ * imitation of the route's request, and a proxy does not. Prefer `typedCalls`.
  */
 export const browserCalls: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.map((method) => `POST ${namePathOf(method)}`),

@@ -41,7 +41,7 @@ const HEADERS: Readonly<Record<string, string>> = {
  *
  * @example
  * ```ts
- * defineWeb({ handlers: [browserCalls, staticFiles("public", { fallback: "index.html" })] });
+ * defineWeb({ handlers: [typedCalls, staticFiles("public", { fallback: "index.html" })] });
  * ```
  */
 export function staticFiles(

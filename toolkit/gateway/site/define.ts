@@ -39,7 +39,7 @@ const DIRECT: Passed = { address: "", without: PROXY_HEADERS, added: {} };
  * @example
  * ```ts
  * const app = new Hono().use("/admin/*", basicAuth({ username: "admin", password }));
- * export default defineWeb({ hosts: ["shop.example"], app, handlers: [browserCalls, staticFiles("dist")] });
+ * export default defineWeb({ hosts: ["shop.example"], app, handlers: [typedCalls, staticFiles("dist")] });
  * ```
  */
 export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {

@@ -43,7 +43,7 @@ export interface WebOptions<C = Context> {
   readonly metadata?:
     | Readonly<Record<string, (context: NoInfer<C>) => string | null | undefined>>
     | undefined;
-  /** Serve what no route matches, in order: `[browserCalls, openApiDocument, staticFiles("dist")]`. @default {[]} */
+  /** Serve what no route matches, in order: `[typedCalls, openApiDocument, staticFiles("dist")]`. @default {[]} */
   readonly handlers?: readonly GatewayHandler[] | undefined;
   /** Chooses the response for an error; `undefined` keeps muon's. The typed client always gets muon's. @default {none} */
   readonly errors?: ((error: RouteError) => ErrorResponse | undefined) | undefined;

@@ -1,11 +1,11 @@
 import { docsPage } from "@muon/muon/gateway";
-import { browserCalls, defineWeb, openApiHandler } from "@muon/muon/web";
+import { defineWeb, openApiHandler, typedCalls } from "@muon/muon/web";
 import { realWorldError, realWorldErrors } from "./errors.ts";
 
 const openApiDocument = openApiHandler({ title: "Conduit", errors: realWorldErrors });
 
 /** The options that development and production share. */
-export const api = { errors: realWorldError, handlers: [browserCalls, openApiDocument, docsPage] };
+export const api = { errors: realWorldError, handlers: [typedCalls, openApiDocument, docsPage] };
 
 /** The API without the page, for `muon dev` and for tests. */
 export const web = defineWeb(api);

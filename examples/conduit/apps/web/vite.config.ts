@@ -8,6 +8,6 @@ const gateway = { target: process.env.CONDUIT_URL ?? "http://127.0.0.1:8080" };
 export default defineConfig({
   plugins: [react()],
   // The typed client calls /SERVICE/METHOD.
-  server: { host: "127.0.0.1", proxy: { "^/(api|users|articles|comments|notifications)/": gateway } },
+  server: { host: "127.0.0.1", proxy: { "^/(api|\\.well-known/muon)/": gateway } },
   build: { outDir: "../gateway/public", emptyOutDir: true },
 });
