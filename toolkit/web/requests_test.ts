@@ -59,6 +59,13 @@ for (
   });
 }
 
+test("a call without a recorded request, as over a plain gateway's WebSocket, stays as it is", async () => {
+  const recorder = new RequestRecorder(await system(), assert.fail);
+  const peer = { address: "127.0.0.1:1" };
+  recorder.isFor(peer, "shop", "trace");
+  assert.equal(recorder.admitted(peer, { account: "ada", traceparent: null }), undefined);
+});
+
 test("the dashboard keeps the latest requests once, whatever a node sends", () => {
   const kept = new KeptRequests();
   for (const round of [1, 2]) {

@@ -12,7 +12,7 @@ import { until } from "../../../testing/conformance/real_time.ts";
 import { apiDoor, publicDoor } from "../../../tests/support/doors.ts";
 import { createGateway } from "../gateway.ts";
 import { defineWeb, openApiDocument, openApiHandler } from "../site/mod.ts";
-import { knownGuards } from "./openapi_security.ts";
+import { knownGuards, Security } from "./openapi_security.ts";
 
 const validator = new Validator();
 const pass = (next) => next;
@@ -127,6 +127,20 @@ test("an operation needs the credentials of the gateway together with those of i
   assert.deepEqual(keys["/me"], [{ apiKey: [], token: [] }, { apiKey: [], tokenCookie: [] }]);
   const tokens = await securityWith("https://id.example");
   assert.deepEqual([tokens["/me"], tokens["/feed"]], [TOKEN, TOKEN]);
+});
+
+test("beside Basic, a token fits only into the cookie", () => {
+  const security = new Security("none");
+  assert.deepEqual(security.of([{ accepts: ["basic"] }, { accepts: ["token"] }]), [{
+    basic: [],
+    tokenCookie: [],
+  }]);
+  assert.deepEqual(security.schemes.basic, { type: "http", scheme: "basic" });
+});
+
+test("a guard shares the gateway's scheme for its header, and not for a cookie of that name", () => {
+  const accepts = [{ header: "X-Api-Key" }, { cookie: "x-api-key" }];
+  assert.deepEqual(new Security("none").of([{ accepts }]), [{ apiKey: [] }, { "cookie.x-api-key": [] }]);
 });
 
 test("the document of a site knows --api_auth, and the door takes what it names", async () => {

@@ -56,8 +56,6 @@ export class Security {
       if (optional) choices.push({});
       all = all.flatMap((before) => choices.map((choice) => joined(before, choice)));
     }
-    // `authorization` has only one value.
-    all = all.filter((one) => ["bearer", "token", "basic"].filter((name) => name in one).length < 2);
     const withCookie = all.flatMap(({ [this.#token]: scopes, ...others }): Requirement[] => {
       if (scopes === undefined) return [];
       this.schemes.tokenCookie = COOKIE;
@@ -65,7 +63,7 @@ export class Security {
     });
     // Generators take the first entry that a client has credentials for.
     const isEmpty = (one: Requirement): number => Number(Object.keys(one).length === 0);
-    const sorted = [...all, ...withCookie].sort((a, b) => isEmpty(a) - isEmpty(b));
+    const sorted = [...all, ...withCookie].filter(isPossible).sort((a, b) => isEmpty(a) - isEmpty(b));
     return [...new Map(sorted.map((one) => [JSON.stringify(Object.entries(one).sort()), one])).values()];
   }
 
@@ -112,6 +110,13 @@ function listIn(value: unknown): readonly unknown[] {
 function namedScheme(place: "header" | "cookie", name: string): readonly [string, Schema] {
   if (place === "header" && name === KEY.name) return ["apiKey", KEY];
   return [`${place}.${name}`, { type: "apiKey", in: place, name }];
+}
+
+/** `authorization` has only one value, and the cookie does not count beside a bearer token. */
+function isPossible(requirement: Requirement): boolean {
+  return [["bearer", "token", "basic"], ["bearer", "tokenCookie"]].every((rivals) =>
+    rivals.filter((name) => name in requirement).length < 2
+  );
 }
 
 function joined(first: Requirement, second: Requirement): Requirement {
