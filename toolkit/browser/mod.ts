@@ -59,25 +59,26 @@ export function createClient<C>(
  */
 export function createClient<T>(service: string, options: ClientOptions): Client<T>;
 export function createClient<T>(named: string | NamedContract<T>, options: ClientOptions): Client<T> {
-  const service = typeof named === "string" ? named : named?.methods && named.name;
+  const methods = (named as NamedContract<T> | undefined)?.methods;
+  const service = methods ? (named as NamedContract<T>).name : named;
   if (typeof service !== "string" || !options?.url) {
     throw new TypeError(`createClient needs a service and a URL, as createClient("shop", { url: "/api" })`);
   }
   checkOptions(options, ["url", "token", "timeout", "metadata", "credentials", "fetch", "routes"]);
   const base = `${options.url}`.replace(/\/$/, "");
-  const { methods } = named as NamedContract<T>;
-  const declared = methods || options.routes ? { ...methods } as RouteList : undefined;
+  const declared = (methods || options.routes) && { ...methods } as RouteList;
   const client = { ...options, base, declared, tokenForCall: tokensOf(options) };
-  return new Proxy({}, {
+  return new Proxy({} as Record<PropertyKey, unknown>, {
     get: (plain, member) =>
       typeof member !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(member)
-        ? Reflect.get(plain, member)
+        ? plain[member]
         : (input: unknown, own: CallOptions = {}) =>
           call(client, {
             ...own,
             own,
             metadata: { ...own?.metadata },
             input,
+            path: `/${service}/${member}`,
             named: { service, method: member },
           }),
   }) as Client<T>;
@@ -89,8 +90,8 @@ type RouteList = Record<string, MethodRoute | undefined>;
 interface Caller extends ClientOptions {
   /** The URL, without a slash at its end. */
   readonly base: string;
-  /** The routes of the contract that are not known to be stale; `undefined` if the client calls by name. */
-  readonly declared: RouteList | undefined;
+  /** The routes of the contract that are not known to be stale; none if the client calls by name. */
+  readonly declared: RouteList | false | undefined;
   /** The routes that the site has listed. */
   listed?: Promise<RouteList> | undefined;
   readonly tokenForCall: (stopped: Promise<never>) => CallToken;
@@ -98,6 +99,8 @@ interface Caller extends ClientOptions {
 
 interface Call extends CallOptions {
   readonly named: Named;
+  /** The path of a call by name. */
+  readonly path: string;
   readonly input: unknown;
   /** The options as they were given. */
   readonly own: CallOptions;
@@ -112,8 +115,8 @@ function checkOptions(options: unknown, names: readonly string[]): void {
 
 /** Only the response says whether a method streams, so the result is both a promise and a stream. */
 function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
-  const { named, signal, timeout = client.timeout ?? Infinity } = asked;
-  const url = `${client.base}/${client.declared ? "" : `${named.service}/${named.method}`}`;
+  const { path, signal, timeout = client.timeout ?? Infinity } = asked;
+  const url = client.base + (client.declared ? "/" : path);
   const control = new AbortController();
   const stopped = new Promise<never>((_, reject) => {
     control.signal.addEventListener("abort", () => reject(control.signal.reason));
@@ -222,14 +225,12 @@ interface Attempt extends Call {
 
 /** Sends a call by its name, or at its route. If the route turns out to be stale, the site is asked for it, once. */
 async function responseTo(client: Caller, asked: Attempt, isRepeat?: boolean): Promise<Response> {
-  const { named, input } = asked;
-  const { service, method } = named;
+  const { named: { method }, path, input } = asked;
   if (!client.declared) {
-    const path = `/${service}/${method}`;
     return send(client, asked, { method: "POST", path, body: JSON.stringify(input), type: TAGGED_JSON });
   }
   const route = client.declared[method] ?? (await (client.listed ??= askRoutes(client, asked)))[method] ?? {};
-  const response = await send(client, asked, sendable("the input", () => routeRequest(named, route, input)));
+  const response = await send(client, asked, sendable("the input", () => routeRequest(asked, route)));
   const mark = response.headers.get(TYPED_CALL_HEADER);
   if (mark === TAGGED_OUTPUT) return response;
   // Also without the mark: a proxy may have refused a path that the method has no longer.
@@ -240,16 +241,16 @@ async function responseTo(client: Caller, asked: Attempt, isRepeat?: boolean): P
     return responseTo(client, asked, true);
   }
   // The dates of a plain response would be texts.
-  if (response.ok) throw new CallError("internal", "the response is not from the handler typedCalls");
+  if (response.ok) throw new CallError("internal", "the response is not from typedCalls");
   return response;
 }
 
-/** Other calls wait for this request, too, so it has neither the signal nor the timeout of its call. */
-async function askRoutes(client: Caller, { named, token, metadata }: Attempt): Promise<RouteList> {
-  const path = `${ROUTES_PATH}?${new URLSearchParams(named)}`;
+/** Other calls wait for this request, too, so its call cannot cancel it. */
+async function askRoutes(client: Caller, asked: Attempt): Promise<RouteList> {
   try {
-    const sent = send(client, { token, metadata, named } as Attempt, { method: "GET", path });
-    return (await valuesOf(await sent).next()).value as RouteList;
+    const path = `${ROUTES_PATH}?${new URLSearchParams(asked.named)}`;
+    const sent = send(client, { ...asked, signal: undefined }, { path });
+    return (await valuesOf(await unlessSilent(sent, silenceError)).next()).value as RouteList;
   } catch (error) {
     client.listed = undefined;
     throw error;
@@ -260,13 +261,13 @@ async function askRoutes(client: Caller, { named, token, metadata }: Attempt): P
 function send(client: Caller, asked: Attempt, written: Written): Promise<Response> {
   asked.signal?.throwIfAborted();
   const request = sendable("the call", () => requestOf(client, asked, written));
-  const { base, credentials = "same-origin" } = client;
-  const timeoutUrl = `${base}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
   const fetchResponse = client.fetch ?? fetch;
   const response = fetchResponse(request);
   if ((asked.own?.timeout ?? client.timeout) !== undefined) return response;
   return unlessSilent(response, silenceError, async (waited) => {
-    const told = await fetchResponse(new Request(timeoutUrl, { signal: asked.signal!, credentials }));
+    const { base, credentials = "same-origin" } = client;
+    const url = `${base}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
+    const told = await fetchResponse(new Request(url, { signal: asked.signal!, credentials }));
     return waited < await timeoutIn(told) + (written.body?.length ?? 0) / SLOWEST_UPLOAD;
   });
 }
@@ -287,7 +288,7 @@ function requestOf(
   const { token, signal, timeout = Infinity, idempotencyKey } = asked;
   // A response to plain REST varies by `Accept`, so a cache does not give it to a call at a route.
   const headers = new Headers({
-    accept: `${note ? `${TAGGED_JSON}, ` : ""}application/json, text/event-stream`,
+    accept: `${TAGGED_JSON}, application/json, text/event-stream`,
   });
   if (type) headers.set("content-type", type);
   if (note) headers.set(TYPED_CALL_HEADER, note);
@@ -307,9 +308,9 @@ function requestOf(
   }
   if (!(timeout > 0)) throw new TypeError("timeout must be more than 0");
   if (timeout <= MAX_TIMER) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
-  const { credentials = "same-origin" } = client;
+  const { base, credentials = "same-origin" } = client;
   const request = new Request(
-    client.base + path,
+    base + path,
     { method, headers, body, signal, credentials } as RequestInit,
   );
   // Browsers drop some headers without an error, such as `cookie`.

@@ -10,8 +10,8 @@ import { type Status, STATUSES, statusOf } from "../../runtime/model/status.ts";
 import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
 import { untag } from "./tagged_json.ts";
 
-/** The statuses for a body, a URL and headers that are too large. */
-const TOO_LARGE: readonly number[] = [413, 414, 431];
+/** Statuses of proxies, and muon's with the same meaning. 413, 414 and 431 say that a request is too large. */
+const ALIKE: Readonly<Record<number, number>> = { 413: 429, 414: 429, 431: 429, 502: 503 };
 
 /** What a {@link CallError} has beside its status and text. */
 export interface CallErrorOptions {
@@ -28,13 +28,13 @@ export class CallError extends Error {
   /** `CallError`. */
   override readonly name = "CallError";
   /** Status, one of gRPC's sixteen. */
-  readonly status: Status;
+  declare readonly status: Status;
   /** Description of the error, without its status. */
-  readonly detail: string;
+  declare readonly detail: string;
   /** Machine-readable information, if there is any. */
-  readonly details: CallErrorOptions["details"];
+  declare readonly details: CallErrorOptions["details"];
   /** For `unauthenticated` from a service: whether the handler certainly did not run. Otherwise `undefined`. */
-  readonly notProcessed: boolean | undefined;
+  declare readonly notProcessed: boolean | undefined;
 
   /** Creates an error. A declared one also gets `type` and `data`. */
   constructor(status: Status, detail: string, options: CallErrorOptions = {}) {
@@ -75,7 +75,7 @@ export async function* valuesOf(response: Response): AsyncGenerator<unknown, voi
     if (response.ok && text !== "") return yield valueOf(text);
     const { status } = response;
     throw errorOf(text) ?? new CallError(
-      status === 502 ? "unavailable" : TOO_LARGE.includes(status) ? "resource_exhausted" : statusOf(status),
+      statusOf(ALIKE[status] ?? status),
       `the response is not from a muon gateway: HTTP ${status}, ${type || "no content type"}`,
     );
   }
@@ -143,8 +143,8 @@ function errorOf(text: string): CallError | undefined {
   try {
     const { status, detail, details, notProcessed, idempotent, id } = JSON.parse(text);
     if (!STATUSES.includes(status) || typeof detail !== "string") return undefined;
-    if (id === ENDLESS_ID) return new EndOfEndless(status, detail);
-    return new (idempotent === true ? IdempotentCallError : CallError)(status, detail, {
+    const Kind = id === ENDLESS_ID ? EndOfEndless : idempotent === true ? IdempotentCallError : CallError;
+    return new Kind(status, detail, {
       details,
       notProcessed,
     });

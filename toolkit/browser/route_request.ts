@@ -23,7 +23,8 @@ interface Content {
 
 /** What differs between the requests for an input. */
 export interface Written extends Content {
-  readonly method: string;
+  /** @default {"GET"} */
+  readonly method?: string | undefined;
   /** Path and query, below the client's URL. */
   readonly path: string;
   /** The value of the header `muon-call`. @default {the call is sent by its name} */
@@ -33,6 +34,15 @@ export interface Written extends Content {
 /** A method of a service. */
 export type Named = Pick<CallNote, "service" | "method">;
 
+/** A call. */
+export interface Asked {
+  readonly named: Named;
+  /** The path of a call by name. */
+  readonly path: string;
+  /** The result of `tag`. */
+  readonly input: unknown;
+}
+
 type Fields = Record<string, unknown>;
 
 /** Most characters that the header says about a body. Proxies limit a header to 8 kB. */
@@ -41,17 +51,17 @@ const LONGEST_NOTE = 2_000;
 /**
  * Returns the request of a route for an input.
  *
- * @param input The result of `tag`.
  * @throws {TypeError | URIError} If the route cannot carry the input.
  */
-export function routeRequest(named: Named, { http = "", body = "" }: MethodRoute, input: unknown): Written {
-  const [method, pattern] = (http || `POST /${named.service}/${named.method}`).split(" ") as [string, string];
+export function routeRequest(
+  { named, path: byName, input }: Asked,
+  { http = "", body = "" }: MethodRoute,
+): Written {
+  const [method, pattern] = (http || `POST ${byName}`).split(" ") as [string, string];
   const rest: Fields = { ...isObject(input) && input };
   const noted: [name: string, value: unknown][] = [];
   let tags = "";
-  const refuse = (needed: string): never => {
-    throw new TypeError(`${method} ${pattern} needs ${needed}`);
-  };
+  let query = "";
   const take = (name: string): unknown => {
     // Protobuf lets a route say `user_id` for the field `userId`.
     const key = name in rest ? name : name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
@@ -65,22 +75,21 @@ export function routeRequest(named: Named, { http = "", body = "" }: MethodRoute
   };
   const asJson = (value: unknown): Content => {
     let skipped = 0;
-    let json = JSON.stringify(value, (_, part) => {
-      if (tagOf(part)) [tags, skipped] = [tags + skipped + tagOf(part), 0];
-      else skipped++;
+    const json = JSON.stringify(value, (_, part) => {
+      if (tagOf(part)) tags += skipped + tagOf(part)!;
+      skipped = tagOf(part) ? 0 : skipped + 1;
       return plainOf(part);
     });
-    tags &&= tags + skipped;
-    if (tags.length > LONGEST_NOTE) [tags, json] = [TAGS_IN_BODY, JSON.stringify(value)];
-    return { body: json, type: "application/json" };
+    tags = tags.length > LONGEST_NOTE ? TAGS_IN_BODY : tags + skipped;
+    return { body: tags === TAGS_IN_BODY ? JSON.stringify(value) : json, type: "application/json" };
   };
   const asField = (value: unknown): Content => {
     const file: Fields = { ...isObject(value) && value };
     const data = Object.keys(file).find((key) => tagOf(file[key]) === "b");
     const content = data ? file[data] : value;
-    const isBytes = tagOf(content) === "b";
-    const empty = data ? { ...file, [data]: "~b" } : isBytes ? "~b" : "";
-    const isRaw = isBytes || isText(content) && !tagOf(content) && !/\p{Cs}/u.test(content);
+    const empty = data ? { ...file, [data]: "~b" } : tagOf(content) ? "~b" : "";
+    // UTF-8 cannot hold half of a surrogate pair.
+    const isRaw = isText(content) && !/^~(?![~b])|\p{Cs}/u.test(content);
     if (!isRaw || JSON.stringify(empty).length > LONGEST_NOTE) return asJson(value);
     noted.push([body, empty]);
     const type = (file.contentType ?? file.type) as string || "application/octet-stream";
@@ -91,20 +100,20 @@ export function routeRequest(named: Named, { http = "", body = "" }: MethodRoute
     const value = take(name) ?? "";
     const [text] = inUrl(name, value);
     if (typeof value === "object" || /^\.{0,2}$/.test(text!)) {
-      refuse(`a ${name} that can be a part of a path`);
+      throw new TypeError(`${name} cannot be a part of ${http}`);
     }
     return `/${text}`;
   });
-  const hasQuery = body || /GET|DELETE/.test(method);
+  const hasQuery = body || method === "GET" || method === "DELETE";
   const isValue = !isObject(input) && input !== "~";
-  if (isValue && (body || method === "GET")) refuse("an object");
+  if (isValue && (body || method === "GET")) throw new TypeError(`${http} needs an object`);
   const content = isValue ? asJson(input) : body ? asField(take(body)) : hasQuery ? {} : asJson(rest);
-  const query = Object.entries(hasQuery ? rest : {}).flatMap(([name, value]) =>
-    inUrl(name, value).map((text) => `${encodeURIComponent(name)}=${text}`)
-  ).join("&");
+  for (const [name, value] of Object.entries(hasQuery ? rest : {})) {
+    for (const text of inUrl(name, value)) query += `&${encodeURIComponent(name)}=${text}`;
+  }
   const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(noted));
   const note = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;
-  return { ...content, method, path: path + (query && `?${query}`), note };
+  return { ...content, method, path: path + query.replace("&", "?"), note };
 }
 
 function isObject(value: unknown): value is Fields {

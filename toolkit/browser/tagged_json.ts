@@ -78,14 +78,12 @@ export function untag(value: unknown): unknown {
   if (value === "~") return undefined;
   const [type, text] = [value[1], value.slice(2)];
   if (type === "~") return value.slice(1);
-  if (type === "n" && `${Number(text)}` === text) return Number(text);
+  if (type === "n" && `${+text}` === text) return +text;
   if (type === "i" && BIGINT.test(text)) return BigInt(text);
   if (type === "d" && new Date(text).toJSON() === text) return new Date(text);
   if (type !== "b") throw new TypeError(`${JSON.stringify(value.slice(0, 40))} is no tagged value`);
   const binary = atob(text);
-  const bytes = new Uint8Array(binary.length);
-  for (let at = 0; at < bytes.length; at++) bytes[at] = binary.charCodeAt(at);
-  return bytes;
+  return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
 }
 
 /** Writes bytes as base64. */

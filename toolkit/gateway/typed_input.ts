@@ -120,7 +120,7 @@ function withTags(whole: unknown, tags: string): unknown {
     return typeof value === "bigint" ? Number(value) : value;
   };
   const typed = visit(whole);
-  if (tags === "" || count === length) return typed;
+  if (letters.size === 0 || count === length) return typed;
   throw refusal("invalid_argument", "the body has other fields than the typed client has sent");
 }
 
