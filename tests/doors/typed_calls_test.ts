@@ -8,9 +8,11 @@ import { z } from "zod";
 import { contract } from "../../decorators/contract.ts";
 import { edge } from "../../edge.ts";
 import { connect, type Context, createService, Method, Service, SILENT, type Throws } from "../../mod.ts";
+import { message } from "../../protobuf/mod.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
 import { createGateway } from "../../toolkit/gateway/mod.ts";
 import { browserCalls, defineWeb, typedCalls } from "../../toolkit/gateway/site/mod.ts";
+import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
 import { IN_PROCESS } from "../support/doors.ts";
 
 const URL_OF_SITE = "http://localhost";
@@ -291,6 +293,19 @@ test("the method gets no value that a guard has not seen", async () => {
   }
   assert.match(await altered(site, { headers: { "content-type": "text/plain" } }), /^415 .* \[\]$/);
   assert.match(await altered(site, { note: { body: "at" } }), /^400 .* \[\]$/);
+});
+
+test("a route may name a field of protobuf as its file does, but a field comes only once", async () => {
+  @Service("shop")
+  class Messages {
+    @Method({ input: message(FieldsSchema), http: "GET /:one_string" })
+    get({ oneString, oneBool }) {
+      return [oneString, oneBool];
+    }
+  }
+  const site = siteOf({}, [Messages]);
+  assert.deepEqual(await site.client().get({ oneString: "a", oneBool: true }), ["a", true]);
+  assert.match(await altered(site, { path: "/a?oneBool=true&oneString=b" }), /^400 oneString is sent twice/);
 });
 
 test("a cache can tell the two forms of a response apart", async () => {

@@ -10,7 +10,7 @@ import { Workflow } from "../../os/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createClient } from "../../toolkit/browser/mod.ts";
-import { browserCalls, defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { browserCalls, defineWeb, typedCalls } from "../../toolkit/gateway/site/mod.ts";
 import { commandDoor, doorAt, edgeDoor, publicDoor } from "../support/doors.ts";
 
 const random = seeded(64);
@@ -98,8 +98,8 @@ async function post(door, path, value, type = "application/json") {
   return text;
 }
 
-const typed = ({ address }, service) => createClient(service, { url: `http://${address}` });
-const site = () => defineWeb({ app: new Hono(), handlers: [browserCalls] });
+const typed = ({ address }, service, routes) => createClient(service, { url: `http://${address}`, routes });
+const site = () => defineWeb({ app: new Hono(), handlers: [browserCalls, typedCalls] });
 
 test("the input and the output of a method", async () => {
   const classes = KINDS.map(methodsFor);
@@ -114,8 +114,12 @@ test("the input and the output of a method", async () => {
       const output = await post(doorAt(plain.service.address), `/m${n}.M${n}/Echo`, value);
       for (const door of [plain, web, edge, api]) assert.equal(await post(door, `/echo/${n}`, value), output);
       for (const door of [api, sidecar]) assert.equal(await post(door, `/m${n}/echo`, value), output);
-      for (const door of [web, edge, api]) assert.deepEqual(await typed(door, `m${n}`).echo(value), value);
-      assert.deepEqual(received, Array(10).fill(value));
+      for (const routes of [false, true]) {
+        for (const door of [web, edge, api]) {
+          assert.deepEqual(await typed(door, `m${n}`, routes).echo(value), value);
+        }
+      }
+      assert.deepEqual(received, Array(13).fill(value));
     }
   }
 });
@@ -139,7 +143,11 @@ test("the input and a signal of a workflow", async () => {
     ...[api, sidecar].map((door) =>
       byName((service, member, value) => post(door, `/${service}/${member}`, value))
     ),
-    ...[web, api].map((door) => byName((service, member, value) => typed(door, service)[member](value))),
+    ...[false, true].flatMap((routes) =>
+      [web, api].map((door) =>
+        byName((service, member, value) => typed(door, service, routes)[member](value))
+      )
+    ),
   ];
   for (const [n, [, next]] of KINDS.entries()) {
     received.length = 0;
