@@ -171,6 +171,31 @@ test("a reader that waits for a node can be ended", () =>
     assert.ok(clock.now() - began < 5_000);
   }));
 
+test("a reader that leaves its loop cancels the new call", () =>
+  world(async ({ old, start, prices, clock }) => {
+    let node;
+    for await (const item of prices.watch()) {
+      if (item === "new wait") break;
+      node = await start("new");
+      await old.stop();
+    }
+    await sleep(clock, 500);
+    const { endpoints } = await node.call("prices", "Debug.Stats");
+    assert.equal(endpoints["Prices.Watch"].inflight, 0);
+  }));
+
+test("streams that have ended are not named, and do not hide one that is open", () =>
+  world(async ({ old, prices, clock, warnings }) => {
+    const [before, during] = [await prices.finite(), await prices.finite(), await prices.finite()];
+    before.cancel();
+    await sleep(clock, 500);
+    const stopped = old.stop();
+    await sleep(clock, 1_500);
+    during.cancel();
+    await stopped;
+    assert.deepEqual(warnings.flatMap(({ streams }) => streams ?? []), [1]);
+  }));
+
 test("a stream as the input cannot be sent again, so the reader gets the error", () =>
   world(async ({ old, stop, prices }) => {
     const next = itemsOf(prices.chat((async function* () {
