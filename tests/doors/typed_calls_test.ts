@@ -237,6 +237,26 @@ test("validators see the query and the JSON of plain REST", async () => {
   await assert.rejects(shop.put({ id: "1" }), { status: "invalid_argument", notProcessed: true });
 });
 
+test("the tags of a body fit its values, however far apart they are", async () => {
+  const site = siteOf();
+  const input = { id: "1", list: [...Array(120).fill("1"), 1n, null, undefined, 2 ** 60] };
+  assert.deepEqual(await site.client().put(input), input);
+  await site.client().put({ id: "1", list: [undefined] });
+  for (const [body, tags] of [['{"list":["admin"]}', "2u0"], ['{"list":[null]}', "2d0"]]) {
+    assert.match(await altered(site, { body, note: { tags } }), /^400 cannot read the input/, body);
+  }
+  const large = new Request(site.sent.at(-1).url, {
+    method: "PUT",
+    headers: site.sent.at(-1).headers,
+    body: `{"n":${2 ** 60}}`,
+  });
+  large.headers.set(
+    "muon-call",
+    large.headers.get("muon-call").replace(/tags=.*/, "tags=").replace("fields=%7B%7D", "fields=%22~%22"),
+  );
+  assert.deepEqual(await (await site.door.fetch(large)).json(), { id: "1", n: `~n${2 ** 60}` });
+});
+
 test("a body with more typed values than a header can name keeps them all", async () => {
   const input = { id: "1", at: Array(5_000).fill(WHEN), q: "~" };
   const site = siteOf();
