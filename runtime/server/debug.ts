@@ -6,33 +6,25 @@
  * @module
  */
 
-import { namesEdition } from "../model/edition.ts";
-import {
-  type BucketDescription,
-  type DeclaredBucket,
-  declaredBuckets,
-} from "../model/schema/declared_buckets.ts";
+import { declaredBuckets } from "../model/schema/declared_buckets.ts";
 import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/definition.ts";
-import { describeEndpoint, type EndpointDescription } from "../model/schema/description.ts";
 import type { Context } from "../model/context.ts";
 import { ownError } from "../model/own_errors.ts";
 import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
-import { jsonSchema } from "../model/schema/schema.ts";
-import { storedSchema } from "../model/schema/stored_schema.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
-import { findWorkflow, storedNameOf } from "../model/job.ts";
+import { findWorkflow } from "../model/job.ts";
 import type { Share } from "../model/senders.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
-import type { WorkflowDescription } from "../model/workflow.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
+import { describeService } from "./describe_service.ts";
 import type { Concern } from "./edition_rows.ts";
 import { EndpointStats, type ServiceEntry, type TableEntry } from "./table.ts";
-import { describeGuards, ignoresToken } from "./guards.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
 
 export type { EndpointDescription } from "../model/schema/description.ts";
+export { describeService, type Description } from "./describe_service.ts";
 
 /** What the `Debug` endpoints need to know of the process. */
 export interface DebugInfo {
@@ -223,34 +215,6 @@ export interface LatencyCounts {
 /** Numbers of calls. */
 type Counts = { requests: number; errors: number; canceled: number; inflight: number };
 
-/** Response of `Debug.Describe`. */
-export interface Description {
-  /** Name of the service. */
-  readonly name: string;
-  /** Its version. */
-  readonly version: string;
-  /** Its edition. @default {none} */
-  readonly edition?: number;
-  /** The rows of the edition that it has yet to settle, each with the part that it concerns. @default {none} */
-  readonly editionRows?: readonly { readonly row: string; readonly at: string }[];
-  /** Id of the node that responds, as in its record. */
-  readonly node: string;
-  /** Its endpoints. */
-  readonly endpoints: readonly EndpointDescription[];
-  /** Its subscriptions. */
-  readonly subscriptions: readonly {
-    readonly topic: string;
-    readonly queue?: string;
-    readonly event: Record<string, unknown>;
-  }[];
-  /** Names of the resources in its `uses`. @default {none} */
-  readonly uses?: readonly string[];
-  /** The buckets and tables that its process had declared at the start. Missing if an earlier release responds. */
-  readonly buckets?: readonly BucketDescription[];
-  /** Its workflows. @default {none} */
-  readonly workflows?: readonly WorkflowDescription[];
-}
-
 /** The endpoints that respond with a stream. */
 const STREAMS: readonly string[] = ["Recent", "Workflows"];
 
@@ -429,59 +393,4 @@ function trafficOf(service: string, { traffic }: DebugInfo): Traffic {
     published: busiest(published).map(withOthers),
     handled: busiest(handled.filter((row) => row.service === service)),
   };
-}
-
-/** What the process adds to the description of a service. Its `interceptors` run for all its services. */
-export interface DescribeOptions extends Intercepted {
-  /** The buckets to list. @default {those in `uses`} */
-  readonly buckets?: readonly DeclaredBucket[];
-  /** The value of {@link Description.editionRows}. @default {none} */
-  readonly editionRows?: readonly Concern[] | undefined;
-}
-
-/** Describes a service as `Debug.Describe` does, without a node. */
-export function describeService(
-  definition: ServiceDefinition,
-  { buckets = declaredBuckets(definition.uses), editionRows = [], interceptors }: DescribeOptions = {},
-): Omit<Description, "node"> {
-  const workflows = describeWorkflows(definition);
-  return {
-    name: definition.name,
-    version: definition.version,
-    ...namesEdition(definition) && { edition: definition.edition },
-    ...editionRows.length > 0 && { editionRows },
-    endpoints: definition.endpoints.map((endpoint) => {
-      const guards = describeGuards([{ interceptors }, definition, endpoint]);
-      return {
-        ...describeEndpoint(endpoint),
-        ...[definition, endpoint].some(ignoresToken) && { ignoresToken: true },
-        ...guards.length > 0 && { guards },
-      };
-    }),
-    subscriptions: definition.subscriptions.map((subscription) => ({
-      topic: subscription.topic,
-      ...(subscription.queue === undefined ? {} : { queue: subscription.queue }),
-      event: storedSchema(subscription.input),
-    })),
-    ...(definition.uses === undefined ? {} : { uses: definition.uses.map(({ name }) => name) }),
-    buckets: buckets.map(({ kind, name, schema }) => ({
-      kind,
-      name,
-      value: storedSchema(schema),
-    })),
-    ...workflows.length > 0 && { workflows },
-  };
-}
-
-function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescription[] {
-  return jobs.flatMap(({ workflow, ...job }): WorkflowDescription | [] =>
-    workflow === undefined ? [] : {
-      name: storedNameOf(job),
-      version: workflow.version,
-      input: workflow.input === undefined ? null : jsonSchema(workflow.input, "output").schema,
-      signals: Object.fromEntries(
-        Object.entries(workflow.signals).map(([name, schema]) => [name, jsonSchema(schema, "output").schema]),
-      ),
-    }
-  );
 }
