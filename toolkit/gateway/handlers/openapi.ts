@@ -242,4 +242,4 @@ function checkOptions(options: OpenApiOptions): void {
 }
 
 /** Serves `/openapi.json` with the default options. */
-export const openApiDocument: GatewayHandler = openApiHandler();
+export const openApiDocument: GatewayHandler = /* @__PURE__ */ openApiHandler();
