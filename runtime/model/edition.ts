@@ -107,6 +107,21 @@ export const ROWS = {
       "on, get 400.",
     write: "To accept other spellings, take the field as a string, and convert it in the schema.",
   },
+  sharedResponses: {
+    since: 2027,
+    asks: false,
+    what:
+      "A route's single value whose cache-control is public has no Vary, unless another header than Accept needs one, or the " +
+      "door has typedCalls. So Hono's cache() keeps it.",
+    write: 'If the response depends on Accept, write ctx.setHeader({ vary: "accept" }).',
+  },
+  errorsInContext: {
+    since: 2027,
+    asks: false,
+    what:
+      "In the middleware of a site, c.error has each error of a method, and not only one with the HTTP status 500.",
+    write: "Let a middleware that reads c.error check c.res.status, too.",
+  },
   forwardedProto: {
     since: 2027,
     asks: false,

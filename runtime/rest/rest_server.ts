@@ -5,7 +5,7 @@
  */
 
 import { TYPED_CALL_HEADER } from "../model/call.ts";
-import { applies, editionIn } from "../model/edition.ts";
+import { applies, editionIn, type HasEdition } from "../model/edition.ts";
 import { isEndless } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import { CHOSEN_STATUS, DOWNLOAD_LENGTH } from "../model/http_response.ts";
@@ -48,6 +48,8 @@ export interface RestTarget extends InputTarget, OutputTarget {
   readonly timeout?: number | undefined;
   /** Whether pages of any site may use its route. @default {false} */
   readonly crossSite?: boolean | undefined;
+  /** Whether a response for everyone need not vary by `Accept`. @default {false} */
+  readonly sharesResponses?: boolean | undefined;
   /** Whether its stream never ends by itself. An `EventSource` then connects again at every door. @default {false} */
   readonly endless?: boolean | undefined;
 }
@@ -55,14 +57,24 @@ export interface RestTarget extends InputTarget, OutputTarget {
 /** Returns the options of a route that an endpoint has in its metadata. */
 export function routeOptions(
   metadata: Readonly<Record<string, string>>,
-): Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite" | "hasOneSpelling" | "endless"> {
+):
+  & Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite" | "endless">
+  & ReturnType<typeof routeRows> {
   return {
     body: metadata[HTTP_BODY],
     bodyIsValue: WORKFLOW in metadata,
     statuses: declaredStatuses(metadata),
     crossSite: metadata[HTTP_CROSS_SITE] === "true",
-    hasOneSpelling: applies("pathSpelling", editionIn(metadata)),
     endless: isEndless(metadata),
+    ...routeRows(editionIn(metadata)),
+  };
+}
+
+/** Returns what the edition of a service changes about its routes. */
+export function routeRows(service: HasEdition): Pick<RestTarget, "hasOneSpelling" | "sharesResponses"> {
+  return {
+    hasOneSpelling: applies("pathSpelling", service),
+    sharesResponses: applies("sharedResponses", service),
   };
 }
 
@@ -227,7 +239,7 @@ export class RestServer<T extends RestTarget> {
       arrived: clock.now(),
       type: TYPE,
       isPublic: true,
-      hasOneForm: !servesTypedCalls && form.plain !== undefined,
+      hasOneForm: target.sharesResponses === true && !servesTypedCalls && form.plain !== undefined,
       form: reconnects ? { ...form, stream: RECONNECTING_EVENTS } : form,
       maxMessage,
       maxMetadata,

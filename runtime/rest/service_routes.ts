@@ -5,7 +5,6 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
-import { applies } from "../model/edition.ts";
 import { HTTP_DOWNLOAD, HTTP_METHODS, type HttpRoute, parseHttpRoute } from "../model/http_route.ts";
 import type { Limits } from "../model/policy.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
@@ -19,7 +18,7 @@ import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
 import { ID } from "./errors.ts";
 import { withRetryIfEndless } from "./reconnect.ts";
-import { RestServer, type RestTarget, routeOptions, ROUTES_ONLY } from "./rest_server.ts";
+import { RestServer, type RestTarget, routeOptions, routeRows, ROUTES_ONLY } from "./rest_server.ts";
 import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
 import { type DoorPolicy, FrontDoor, routeMethod, wrongMethod } from "./front_door.ts";
 
@@ -85,7 +84,7 @@ export function serviceRoutes(
           return inputSchema ??= jsonSchema(input, "input").schema;
         },
         ...routeOptions(metadata),
-        hasOneSpelling: applies("pathSpelling", { edition }),
+        ...routeRows({ edition }),
         download: metadata[HTTP_DOWNLOAD] === "true" ? jsonSchema(output, "output").schema : undefined,
         // It would end a stream, for which it only limits the first item.
         timeout: (kind ?? "unary") === "unary" && metadata[HTTP_DOWNLOAD] !== "true" && timeout < LONGEST

@@ -48,6 +48,8 @@ class Shop {
   @Method({ input: z.object({ id: z.string() }), output: z.any(), http: "GET /orders/:id" })
   get({ id }, ctx: Context) {
     if (id === "lost") throw new MuonError("not_found", "no such order");
+    if (id === "broken") throw new Error("a bug");
+    if (id === "shared") ctx.setHeader({ "cache-control": "public" });
     if (id === "locked") throw new MuonError("unauthenticated", "log in");
     if (id === "private") ctx.setHeader({ "cache-control": "private" });
     return { id, at: new Date(0) };
@@ -137,21 +139,31 @@ test("a middleware asks a method before a typed call, which still counts as not 
   });
 });
 
-test("the stream of a middleware's request outlasts the outer response, unless it is discarded", async () => {
+test("a middleware passes on the error of a method that it has asked", async () => {
+  const app = new Hono();
+  app.post("/notes", (c) => app.request("/orders/lost", {}, c.env));
+  await assert.rejects(siteOf(app).typed.note({ text: "" }), {
+    status: "not_found",
+    detail: "no such order",
+  });
+});
+
+test("the stream of a middleware's request outlasts the outer response, if it is being read", async () => {
   let kept;
   const app = new Hono().use(async (c, next) => {
     await next();
     if (c.req.query("discard")) c.res = c.text("other");
   });
   app.get("/page", async (c) => {
-    kept = await app.request("/feed", {}, c.env);
+    kept = (await app.request("/feed", {}, c.env)).body.getReader();
+    await app.request("/feed", {}, c.env);
     return c.text(await (await app.request("/feed?discard=1", {}, c.env)).text());
   });
   feeds.length = 0;
   assert.equal(await (await siteOf(app).send("/page")).text(), "other");
-  await until(() => feeds[1].aborted);
+  await until(() => feeds[1].aborted && feeds[2].aborted);
   assert.equal(feeds[0].aborted, false);
-  await kept.body.cancel();
+  await kept.cancel();
   await until(() => feeds[0].aborted);
 });
 
@@ -183,6 +195,8 @@ test("a cache in the middleware learns that a typed call depends on its caller",
   await send("/orders/7");
   await typed.get({ id: "7" });
   for (const vary of seen) assert.match(vary, /authorization, cookie/);
+  await typed.get({ id: "shared" });
+  assert.equal(seen.at(-1), null);
 });
 
 test("a request that muon rebuilds keeps the facts of its platform", async () => {
@@ -246,13 +260,13 @@ for (const Router of [RegExpRouter, TrieRouter]) {
     const after = async (pending) => (await pending.catch(() => {}), seen);
     const order = ["/orders/:id", "/orders/:id"];
     assert.deepEqual(await after(send("/orders/a%2Fb%25")), [...order, "a/b%", undefined, 2]);
-    assert.deepEqual(await after(send("/orders/lost", { method: "HEAD" })), [
+    assert.deepEqual(await after(send("/orders/broken", { method: "HEAD" })), [
       ...order,
-      "lost",
-      "not_found",
+      "broken",
+      "internal",
       2,
     ]);
-    assert.deepEqual(await after(typed.get({ id: "lost" })), [...order, "lost", "not_found", 2]);
+    assert.deepEqual(await after(typed.get({ id: "lost" })), [...order, "lost", undefined, 2]);
     assert.deepEqual(await after(typed.unrouted()), [
       "/shop/unrouted",
       "/shop/unrouted",
@@ -265,6 +279,31 @@ for (const Router of [RegExpRouter, TrieRouter]) {
     assert.equal(app.router.name, Router.name);
   });
 }
+
+test("with the edition, c.error has each error of a method, but none of a request that has missed it", async () => {
+  @Service("modern", { edition: 2027 })
+  class Modern {
+    @Method({ http: "GET /lost" })
+    lost() {
+      throw new MuonError("not_found", "lost");
+    }
+  }
+  const seen = [];
+  const app = new Hono().use(async (c, next) => {
+    await next();
+    seen.push([c.error?.status, matchedRoutes(c).at(-1).method]);
+  });
+  const { fetch } = edge(Modern, { web: defineWeb({ app }), log: SILENT });
+  for (const method of ["GET", "PUT"]) {
+    await (await fetch(new Request("http://localhost/lost", { method }))).text();
+  }
+  assert.deepEqual(seen, [["not_found", "ALL"], [undefined, "ALL"]]);
+});
+
+test("an application whose class has a basePath of its own gets no further route", async () => {
+  const app = Object.assign(new Hono(), { basePath: () => assert.fail("basePath was called") });
+  assert.equal((await siteOf(app).send("/orders/7")).status, 200);
+});
 
 test("getConnInfo knows the client, and believes only trusted proxies", async () => {
   const newApp = () =>

@@ -134,6 +134,21 @@ test("each file is served only at the path that its guard knows", async () => {
   assert.ok(served.size >= NAMES.length - 1);
 });
 
+test("a wrapper and the application's own request still reach a file with escapes", async () => {
+  const files = staticFiles(folder);
+  const below = (asked) => files({ ...asked, path: asked.path.replace("/static", "") });
+  const app = new Hono().use("/@team/*", (c, _) => c.text("no", 403));
+  app.get("/show/:name", (c) => app.request(`/${encodeURIComponent(c.req.param("name"))}/f.txt`, {}, c.env));
+  const { fetch } = edge(Modern, { web: defineWeb({ app, handlers: [below] }), log: SILENT });
+  const get = (path) => fetch(new Request(`http://localhost${path}`));
+  assert.equal(
+    (await get("/static/a%2Bb=c/f.txt?v=1")).headers.get("location"),
+    "../../static/a+b=c/f.txt?v=1",
+  );
+  assert.equal(await (await get("/show/a+b=c")).text(), "/a+b=c/f.txt");
+  assert.equal((await get("/show/@team")).status, 302);
+});
+
 test("with the edition, a method gets exactly the route and the value that its guard has seen", async () => {
   let seen;
   const app = new Hono().use("/text/me", (c, next) => (c.set("route", ", the fixed route"), next()))

@@ -189,6 +189,37 @@ test("a client whose routes are stale asks again, and never calls another method
   }
 });
 
+test("a stale route is noticed before the application, which may serve the old path by now", async () => {
+  const app = new Hono().get("/old", (c) => (ran.push("own route"), c.redirect("/items/mine", 301)));
+  const site = siteOf({ app });
+  const shop = site.client({}, contract("shop", { mine: { http: "GET /old" } }));
+  assert.deepEqual([await shop.mine(), ran], [{ at: WHEN }, ["mine"]]);
+  const origin = "https://page.example";
+  const { headers } = await site.get("/old", { ...Object.fromEntries(site.sent[0].headers), origin });
+  assert.equal(headers.get("access-control-allow-origin"), origin);
+  assert.match(headers.get("access-control-expose-headers"), /muon-call/);
+});
+
+test("a gateway serves the routes of each version that runs", async () => {
+  const input = z.object({ text: z.string() });
+  const versions = [{ http: "POST /a" }, { http: "POST /a", body: "text" }, { http: "POST /b" }]
+    .map((route) => contract("notes", { put: { input, output: z.string(), ...route } }));
+  await using stack = new AsyncDisposableStack();
+  for (const [n, one] of versions.entries()) {
+    const service = createService({ ...IN_PROCESS, version: `${n}.0.0` }).handle(one, {
+      put: ({ text }) => text,
+    });
+    await stack.use(service).start();
+  }
+  const site = Object.assign(siteOf(), {
+    door: stack.use(await createGateway({ mesh: stack.use(await connect(IN_PROCESS)) })),
+  });
+  for (const one of versions) {
+    for (let round = 0; round < 6; round++) assert.equal(await site.client({}, one).put({ text: "a" }), "a");
+  }
+  assert.ok(!site.seen.includes(ROUTES));
+});
+
 test("the client asks again after a proxy has refused a path, or the list", async () => {
   const site = siteOf();
   let refused = 1;
@@ -297,6 +328,9 @@ test("the method gets no value that a guard has not seen", async () => {
   ) assert.match(await altered(site, change), /^400 .* \[\]$/, JSON.stringify(change));
   assert.equal(await altered(site, { path: "/items/1?n=2&added=by+a+proxy" }), "200 undefined [item]");
 
+  await site.client().item({ id: "a/../b" });
+  assert.match(await altered(site, { path: "/items/b" }), /^400 id is not what the typed client has sent/);
+
   await site.client().put({ id: "1", at: WHEN });
   for (
     const body of [
@@ -348,8 +382,21 @@ test("a cache can tell the two forms of a response apart", async () => {
   await assert.rejects(ignoresVary.mine(), { status: "internal", message: /typedCalls/ });
 });
 
-test("without typedCalls, a response for everyone has no Vary", async () => {
-  const site = siteOf({ handlers: [] });
+test("with the edition and without typedCalls, a response for everyone has no Vary", async () => {
+  @Service("shop", { edition: 2027 })
+  class Modern {
+    @Method({ http: "GET /items/:id" })
+    item({ id }, ctx: Context) {
+      if (id !== "mine") ctx.setHeader({ "cache-control": "public" });
+      return id;
+    }
+  }
+  for (const other of [siteOf({ handlers: [] }), siteOf({}, [Modern])]) {
+    assert.equal((await other.get("/items/1")).headers.get("vary"), "accept");
+  }
+  const withoutWeb = await edge(Modern, { log: SILENT }).fetch(new Request(`${URL_OF_SITE}/items/1`));
+  assert.equal(withoutWeb.headers.get("vary"), null);
+  const site = siteOf({ handlers: [] }, [Modern]);
   assert.equal((await site.get("/items/1")).headers.get("vary"), null);
   assert.match((await site.get("/items/mine")).headers.get("vary"), /cookie/);
   assert.equal((await site.get("/items/1", { accept: "text/event-stream" })).headers.get("vary"), "accept");

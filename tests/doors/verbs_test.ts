@@ -45,6 +45,16 @@ test("HEAD is served wherever a handler serves GET", async () => {
   });
 });
 
+test("a wrapper of a handler gets the body for HEAD, too", async () => {
+  const wrapper = async (asked) => {
+    const answer = await openApiDocument(asked);
+    return { ...answer, body: JSON.parse(new TextDecoder().decode(answer.body)).openapi };
+  };
+  await using door = await publicDoor([Shop], { web: defineWeb({ handlers: [wrapper] }), namespace: "head" });
+  const { status, headers } = await door.send("HEAD /openapi.json");
+  assert.deepEqual([status, headers.get("content-length")], [200, "5"]);
+});
+
 test("a 405 allows HEAD with GET, and its body has the same code", async () => {
   await (await site()).each(async ({ send }) => {
     for (const [path, allow] of [["/stock", "GET, HEAD"], ["/verbs.shop/count", "GET, HEAD, POST"]]) {

@@ -61,8 +61,8 @@ const OF_GRPC = ["grpcReadiness", "grpcRetries", "grpcSpans"];
 /** This row changes only a document. `openapi_guards_test.ts` tests it at each door. */
 const OF_OPENAPI = ["listedErrors"];
 
-/** This row needs a site. `as_routes_test.ts` tests it. */
-const OF_WEB = ["forwardedProto"];
+/** These rows are about sites and caches. `as_routes_test.ts` and `typed_calls_test.ts` test them. */
+const OF_WEB = ["forwardedProto", "errorsInContext", "sharedResponses"];
 
 async function observe(reach, row, column) {
   const name = nameOf(row, column);

@@ -56,10 +56,10 @@ for (;;) {
 
 /** Serves the guide's class with a site. */
 const withWeb = (source: string): string =>
-  `import { Hono } from "hono";\nimport { browserCalls, defineWeb } from "@muon/muon/web";\n` +
+  `import { Hono } from "hono";\nimport { defineWeb, typedCalls } from "@muon/muon/web";\n` +
   source.replace(
     "createService()",
-    "createService({ web: defineWeb({ app: new Hono().use((_, next) => next()), handlers: [browserCalls] }) })",
+    "createService({ web: defineWeb({ app: new Hono().use((_, next) => next()), handlers: [typedCalls] }) })",
   );
 
 const project = await projectWith([
@@ -75,9 +75,12 @@ after(() => project[Symbol.asyncDispose]());
 await writeFiles(project, {
   ...guide,
   "src/shop.ts": SHOP,
-  "src/express_web.ts": withWeb(guide["src/express.ts"]),
+  "src/express_web.ts": withWeb(guide["src/express.ts"]).replace(
+    "express();",
+    'express();\napp.use("/me", (_, response, next) => (response.cookie("c", "3").vary("x-own"), next()));',
+  ),
   "src/fastify_web.ts": withWeb(guide["src/fastify.ts"]),
-  "forgetful.ts": guide["src/express.ts"].replace(/json\(\{ verify.*/, "json());").replace(
+  "forgetful.ts": guide["src/express.ts"].replace(/^ *verify: .*/m, "").replace(
     "./shop",
     "./src/shop",
   ),
@@ -116,7 +119,9 @@ for (const name of ["express", "express_web", "fastify", "fastify_web"]) {
     const form = { method: "POST", body: new URLSearchParams({ sku: "rice" }) };
     assert.equal(await (await fetch(`${url}/orders`, form)).json(), "ordered rice");
     const me = await fetch(`${url}/me`, { headers: { cookie: "theme=dark" } });
-    assert.deepEqual(me.headers.getSetCookie(), ["a=1", "b=2"]);
+    const hasMiddleware = name === "express_web";
+    assert.deepEqual(me.headers.getSetCookie(), ["a=1", "b=2", ...hasMiddleware ? ["c=3; Path=/"] : []]);
+    assert.match(me.headers.get("vary"), hasMiddleware ? /cookie.*x-own/ : /cookie/);
     assert.deepEqual({ ...await me.json(), pid: 0 }, {
       address: "127.0.0.1",
       cookie: "theme=dark",
@@ -130,7 +135,7 @@ for (const name of ["express", "express_web", "fastify", "fastify_web"]) {
       );
     }
     if (name.endsWith("web")) {
-      assert.equal(await createClient("shop", { url }).order({ sku: "salt" }), "ordered salt");
+      assert.equal(await createClient("shop", { url, routes: true }).order({ sku: "salt" }), "ordered salt");
     }
 
     const left = new AbortController();

@@ -288,7 +288,7 @@ function requestOf(
   const { token, signal, timeout = Infinity, idempotencyKey } = asked;
   // A response to plain REST varies by `Accept`, so a cache does not give it to a call at a route.
   const headers = new Headers({
-    accept: `${TAGGED_JSON}, application/json, text/event-stream`,
+    accept: `application/json, text/event-stream${note ? ", */*" : ""}`,
   });
   if (type) headers.set("content-type", type);
   if (note) headers.set(TYPED_CALL_HEADER, note);

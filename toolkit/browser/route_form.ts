@@ -36,7 +36,7 @@ export type CallNote = {
   /** The method's option `body`, likewise. */
   readonly body: string;
   /**
-   * As tagged JSON, the fields of the URL that are no texts; `undefined` for a call without an input. A field that is sent
+   * As tagged JSON, the fields of the path, and those of the query that are no texts; `undefined` for a call without an input. A field that is sent
    * as a raw body is there without its content: as an empty text, as empty bytes, or as a file with empty bytes.
    */
   readonly fields: string;

@@ -69,10 +69,6 @@ export function routeRequest(
     delete rest[key];
     return value;
   };
-  const inUrl = (name: string, value: unknown): readonly string[] => {
-    if (!isText(value) || tagOf(value)) noted.push([name, value]);
-    return textsOf(value).map(encodeURIComponent);
-  };
   const asJson = (value: unknown): Content => {
     let skipped = 0;
     const json = JSON.stringify(value, (_, part) => {
@@ -98,18 +94,21 @@ export function routeRequest(
 
   const path = pattern.replace(/\/:(\w+)/g, (_, name: string) => {
     const value = take(name) ?? "";
-    const [text] = inUrl(name, value);
+    const [text] = textsOf(value);
+    // Also a text: a proxy may resolve the slashes and dots in it.
+    noted.push([name, value]);
     if (typeof value === "object" || /^\.{0,2}$/.test(text!)) {
       throw new TypeError(`${name} cannot be a part of ${http}`);
     }
-    return `/${text}`;
+    return `/${encodeURIComponent(text!)}`;
   });
   const hasQuery = body || method === "GET" || method === "DELETE";
   const isValue = !isObject(input) && input !== "~";
   if (isValue && (body || method === "GET")) throw new TypeError(`${http} needs an object`);
   const content = isValue ? asJson(input) : body ? asField(take(body)) : hasQuery ? {} : asJson(rest);
   for (const [name, value] of Object.entries(hasQuery ? rest : {})) {
-    for (const text of inUrl(name, value)) query += `&${encodeURIComponent(name)}=${text}`;
+    if (!isText(value) || tagOf(value)) noted.push([name, value]);
+    for (const text of textsOf(value)) query += `&${encodeURIComponent(name)}=${encodeURIComponent(text)}`;
   }
   const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(noted));
   const note = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;

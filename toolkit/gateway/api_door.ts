@@ -4,6 +4,7 @@
  * @module
  */
 
+import { headAnswer } from "../../runtime/rest/empty_answer.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
@@ -50,7 +51,8 @@ import { type ExposedMethod, namePathOf } from "./routes.ts";
 import { isFor, noteOf, refuseAstray } from "./typed_call.ts";
 
 /** Options of {@link ApiDoor}. */
-export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id">, Pick<Unrouted, "auth"> {
+export interface ApiDoorOptions
+  extends MethodCallsOptions, Omit<DoorPolicy, "id">, Pick<Unrouted, "apiAuth"> {
   /** Serve the requests that no route matches, tried in order. */
   readonly handlers: readonly GatewayHandler[];
   /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
@@ -64,7 +66,7 @@ export interface ApiDoorOptions extends MethodCallsOptions, Omit<DoorPolicy, "id
 }
 
 /** What the code in front of an {@link ApiDoor} knows about a request. */
-export interface ApiArrival extends Sender, Pick<Unrouted, "environment"> {
+export interface ApiArrival extends Sender, Pick<Unrouted, "environment" | "anySpelling"> {
   /** Whether it asks for a WebSocket, and its host can open one. @default {false} */
   readonly isUpgrade?: boolean;
   /** Whether the request has passed the middleware of a method. @default {there is no middleware} */
@@ -250,6 +252,7 @@ export class ApiDoor {
       if (answer !== undefined && !(wantsPage && answer.status === 405 && answer.error !== undefined)) break;
     }
     if (answer === undefined) return undefined;
+    if (request.method === "HEAD") answer = { ...answer, ...headAnswer(answer) };
     // A mix of two policies could allow what neither does, or what browsers refuse.
     const own = answer.headers["access-control-allow-origin"] !== undefined;
     const vary = headers && { vary: joinVary(answer.headers.vary, "origin") };
@@ -271,7 +274,8 @@ export class ApiDoor {
       environment: arrival.environment,
       isWeb,
       prefix: this.prefix,
-      auth: this.#options.auth,
+      apiAuth: this.#options.apiAuth,
+      anySpelling: arrival.anySpelling,
       hasOwnErrors: errorAnswer !== undefined,
       clock,
       limits,

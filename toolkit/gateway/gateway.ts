@@ -203,7 +203,7 @@ export async function openGateway(
     changed,
   });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
-  const shared = { backend, admission, clock, limits, reconnectStreams, auth, requests };
+  const shared = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
   const stopping = new AbortController();
   const site = web &&
     new Site(web, {

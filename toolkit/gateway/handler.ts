@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../plugin.ts";
-import { headAnswer } from "../../runtime/rest/empty_answer.ts";
+import { onlyReads } from "../../runtime/rest/body.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { BareAnswer, BareRequest, Limits, ProxyAnswer, RequestBody } from "../serving/rest.ts";
 import type { Catalog } from "../inspect/catalog.ts";
@@ -38,9 +38,11 @@ export interface Unrouted {
   /** Whether errors have a form that the site has chosen. @default {false} */
   readonly hasOwnErrors?: boolean;
   /** The value of `--api_auth`. It may name files and addresses, so never send it. @default {the door has no such flag} */
-  readonly auth?: string | undefined;
+  readonly apiAuth?: string | undefined;
   /** Whether the door serves a site of `defineWeb`. @default {false} */
   readonly isWeb?: boolean | undefined;
+  /** Whether a file is served however its path is spelled, and without a redirect. @default {only without `web`} */
+  readonly anySpelling?: boolean | undefined;
   /** The site's `prefix`. `path` has it, and the paths of `routes` do not. @default {none} */
   readonly prefix?: string | undefined;
   /** The clock of the gateway. */
@@ -102,17 +104,15 @@ export function withPaths(paths: HandlerPaths | readonly string[], handler: Gate
   return Object.assign(handler, { paths });
 }
 
-/** Creates the handler of one path, which responds to `GET` and `HEAD`. */
+/** Creates the handler of one path, which responds to `GET` and `HEAD`. The door drops the body, so that a wrapper still gets it. */
 export function servingGet(
   path: string,
   respond: (request: Unrouted) => BareAnswer | Promise<BareAnswer>,
 ): GatewayHandler {
-  return withPaths([`GET ${path}`], (unrouted) => {
-    if (unrouted.path !== path) return undefined;
-    const { method } = unrouted.request;
-    if (method === "HEAD") return Promise.resolve(respond(unrouted)).then(headAnswer);
-    return method === "GET" ? respond(unrouted) : undefined;
-  });
+  return withPaths(
+    [`GET ${path}`],
+    (unrouted) => unrouted.path === path && onlyReads(unrouted.request) ? respond(unrouted) : undefined,
+  );
 }
 
 /** Returns the paths that a handler serves. A handler that does not tell them may serve any path. */

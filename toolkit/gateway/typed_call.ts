@@ -61,8 +61,18 @@ export function typedHeaders(
   return { ...headers, [TYPED_CALL_HEADER]: mark, vary: joinVary(headers?.vary, TYPED_CALL_HEADER) };
 }
 
+/** Whether a request is a typed call that was written for a route which its method has no longer, in any version. */
+export function isStale(request: BareRequest, { routes }: Backend): boolean {
+  const note = noteOf(request);
+  const meant = note && routes.find(note.service, note.method);
+  return meant !== undefined && !meant.away && !(meant.versions ?? [meant]).some((one) => isFor(note!, one));
+}
+
 /** Refuses a typed call whose request does not lead to its method. If its route is stale, the client asks for the new one. */
-export function refuseAstray({ request, path, headers }: Visit, backend: Backend): BareAnswer {
+export function refuseAstray(
+  { request, path, headers }: Pick<Visit, "request" | "path" | "headers">,
+  backend: Backend,
+): BareAnswer {
   const note = noteOf(request)!;
   const { service, method: member } = note;
   const meant = backend.routes.find(service, member);
@@ -79,6 +89,7 @@ export function refuseAstray({ request, path, headers }: Visit, backend: Backend
       `${sent} is no path of ${name}: it may be the route of another method`,
       options,
     );
-  const isStale = meant !== undefined && !isFor(note, meant);
-  return refuse(request, error, { headers: typedHeaders(headers, isStale ? STALE_ROUTE : TAGGED_OUTPUT) });
+  return refuse(request, error, {
+    headers: typedHeaders(headers, isStale(request, backend) ? STALE_ROUTE : TAGGED_OUTPUT),
+  });
 }

@@ -18,6 +18,11 @@ export function joinVary(first: string | undefined, second: string): string {
   return [...new Set(`${first},${second}`.toLowerCase().match(/[^\s,]+/g))].join(", ");
 }
 
+/** Whether the `cache-control` of a response lets all callers share it. */
+export function isForEveryone({ headers }: BareAnswer): boolean {
+  return FOR_EVERYONE.test(headers["cache-control"] ?? "");
+}
+
 /**
  * Completes `Vary` in the response of a call, if caches may keep it. The response depends on who calls, unless its
  * `cache-control` allows all callers to share it.
@@ -27,7 +32,7 @@ export function joinVary(first: string | undefined, second: string): string {
 export function withVary(answer: BareAnswer, method: string, hasOneForm: boolean = false): BareAnswer {
   if (method !== "GET" && method !== "HEAD") return answer;
   const { headers } = answer;
-  const names = FOR_EVERYONE.test(headers["cache-control"] ?? "") ? BY_FORMAT : BY_FORMAT_AND_CALLER;
+  const names = isForEveryone(answer) ? BY_FORMAT : BY_FORMAT_AND_CALLER;
   // Some caches, such as Hono's, keep no response that has the header at all.
   if (hasOneForm && names === BY_FORMAT && headers.vary === undefined) return answer;
   return { ...answer, headers: { ...headers, vary: joinVary(headers.vary, names) } };

@@ -75,9 +75,12 @@ export class SiteProcess implements AsyncDisposable {
     this.#processes.add(started);
     await new Promise<void>((resolve) => {
       createInterface({ input: started.stdout! }).on("line", (line) => {
-        if (!line.startsWith(NEWS_MARK)) return write(`${line}\n`);
+        const mark = line.indexOf(NEWS_MARK);
+        if (mark < 0) return write(`${line}\n`);
+        // The site has written a text without a line break.
+        if (mark > 0) write(line.slice(0, mark));
         if (started.isStopping) return;
-        const news: GatewayNews = JSON.parse(line.slice(NEWS_MARK.length));
+        const news: GatewayNews = JSON.parse(line.slice(mark + NEWS_MARK.length));
         if (news.state === "request") return record(news.request);
         if (news.state === "loaded") {
           this.#serving = started;

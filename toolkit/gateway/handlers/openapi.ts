@@ -215,10 +215,10 @@ function ref(path: string): Schema {
  */
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   checkOptions(options);
-  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, auth, prefix = "" }) => {
+  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
     // Relative to the document, as a proxy may serve the gateway below a path.
     const document = {
-      ...await openApi({ routes, catalog, hasOwnErrors }, { ...options, auth: options.auth ?? auth }),
+      ...await openApi({ routes, catalog, hasOwnErrors }, { ...options, auth: options.auth ?? apiAuth }),
       servers: [{ url: `.${prefix}` }],
     };
     return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };

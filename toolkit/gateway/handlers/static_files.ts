@@ -6,13 +6,13 @@
 
 import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
-import { type BareAnswer, type BareRequest, pathOfUrl } from "../../serving/rest.ts";
+import { type BareAnswer, type BareRequest, pathOf, pathOfUrl } from "../../serving/rest.ts";
 import { withDefaults } from "../default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { assetsFolder } from "../static/assets_folder.ts";
 import { checkFolder, diskFolder, mayComeLater, statsOf } from "../static/disk_folder.ts";
 import { type Folder, FORBIDDEN_NAME } from "../static/folder.ts";
-import { redirectTo, spellingOf } from "../static/spelling.ts";
+import { needsOneSpelling, redirectTo, spellingOf } from "../static/spelling.ts";
 
 /** Options of {@link staticFiles}. */
 export interface StaticFilesOptions {
@@ -71,7 +71,7 @@ export function staticFiles(
       const takesFallback = own === undefined && fallbackNames &&
         headers.get("accept")?.includes("text/html");
       // The name of the fallback is not in the request, so its spelling does not matter.
-      const file = takesFallback ? await files(fallbackNames, { ...asked, isWeb: false }) : own;
+      const file = takesFallback ? await files(fallbackNames, { ...asked, anySpelling: true }) : own;
       if (file === undefined) return undefined;
       const answer = withDefaults(
         takesFallback ? { ...file, headers: { ...file.headers, vary: "accept" } } : file,
@@ -84,10 +84,12 @@ export function staticFiles(
 
 async function fileAtOneSpelling(files: Folder, asked: Unrouted): Promise<BareAnswer | undefined> {
   const file = await fileAt(files, asked);
-  const spelled = spellingOf(asked.path);
-  if (file === undefined || !asked.isWeb || spelled === asked.path) return file;
+  // The guards have seen this path, whatever a wrapper has made of it.
+  const path = pathOf(asked.request);
+  const spelled = spellingOf(path);
+  if (file === undefined || !needsOneSpelling(asked) || spelled === path) return file;
   if (file.body instanceof ReadableStream) await file.body.cancel();
-  return redirectTo(spelled, asked);
+  return redirectTo(spelled, { request: asked.request, path });
 }
 
 /** For `/about`, tries `about` and `about/index.html`, and with `web` also `about.html`. */

@@ -7,7 +7,7 @@
  */
 
 import { checkSpellings } from "../../../runtime/rest/path_spelling.ts";
-import { withVary } from "../../../runtime/transport/http/vary.ts";
+import { isForEveryone, withVary } from "../../../runtime/transport/http/vary.ts";
 import { TAGGED_JSON } from "../../browser/tagged_json.ts";
 import { looseText, readRequestBody, refusal, Shape } from "../../serving/rest.ts";
 import type { ApiDoor, ApiDoorOptions } from "../api_door.ts";
@@ -92,7 +92,7 @@ async function typedCall(
     shown,
     forDoor,
     // The door has responded to a POST, which no cache keeps, but a cache in the middleware has seen a GET.
-    fromDoor: (answer) => withVary(answer, method),
+    fromDoor: (answer) => isForEveryone(answer) ? answer : withVary(answer, method),
     isCopy: async (other) => other.url === shown.url && (other.bodyUsed || await hasSameBody(other.clone())),
   };
 }

@@ -27,7 +27,6 @@ export interface Dispatch {
 
 /** The route of a method, as Hono's helpers show it. */
 export interface MatchedRoute {
-  readonly method: string;
   /** Its pattern. */
   readonly path: string;
   readonly parameters: Readonly<Record<string, string>>;
@@ -166,7 +165,7 @@ function nameLastRoute([found, values]: Matched, ofMethod: MatchedRoute | undefi
     return [name, values === undefined ? encoded : values.push(encoded) - 1];
   });
   found[at] = [
-    [handler, { ...route, method: named.method, path: named.path }],
+    [handler, { ...route, path: named.path }],
     Object.fromEntries(parameters),
   ];
 }

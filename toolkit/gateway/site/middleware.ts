@@ -6,37 +6,34 @@
  */
 
 import type { Context } from "hono";
-import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
-import { statusOf } from "../../../runtime/model/status.ts";
+import { applies, editionIn } from "../../../runtime/model/edition.ts";
+import { middlewareFor } from "../../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import {
-  MuonError,
   pathOf,
   type ProxyAnswer,
   refuse,
   responseOf,
   type RouteMatch,
   routeMethod,
+  statusOf,
 } from "../../serving/rest.ts";
 import { type ApiArrival, type ApiDoor, type ApiDoorOptions, wantsSocket } from "../api_door.ts";
 import { isFromTypedClient, isTagged } from "../by_name.ts";
 import { forwardedAddress } from "../client_address.ts";
+import { typedCalls } from "../handlers/typed_calls.ts";
 import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
+import { spellingOf } from "../static/spelling.ts";
+import { isStale, refuseAstray } from "../typed_call.ts";
 import { connectionBindings } from "./conn_info.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
 import { imitation } from "./imitation.ts";
 import { type Dispatch, type MatchedRoute, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
-import {
-  methodPassage,
-  type Passage,
-  rebuilt,
-  socketPassage,
-  untypedPassage,
-  withoutBodyHeaders,
-} from "./passage.ts";
+import { methodPassage, type Passage, rebuilt, socketPassage, untypedPassage } from "./passage.ts";
+import { corsFor, forTypedClient } from "./typed_refusal.ts";
 
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
@@ -84,8 +81,17 @@ export class Middleware {
 
   /** Responds to a request whose host is ours. */
   async respond(sent: Request, arrival: SiteArrival): Promise<SiteResponse> {
-    const { app, log, trustedProxies = 0, stopping = new AbortController().signal } = this.#options;
+    const { app, backend, handlers, log, trustedProxies = 0, stopping = new AbortController().signal } =
+      this.#options;
     const tagged = isFromTypedClient(sent);
+    // The application may serve the old path itself by now, and the client would never learn of the new one.
+    if (tagged && handlers.includes(typedCalls) && isStale(sent, backend)) {
+      return {
+        response: responseOf(
+          refuseAstray({ request: sent, path: pathOf(sent), headers: corsFor(sent) }, backend),
+        ),
+      };
+    }
     let passage: Passage;
     try {
       passage = await this.#passageOf(this.#normalized(sent));
@@ -171,16 +177,25 @@ export class Middleware {
       : isAstray
       ? untypedPassage(request)
       : this.#plainPassage(request, this.#match(request));
-    const exchange: Exchange = { passage, arrival, streams: new OpenStreams() };
-    return {
-      ...this.#dispatchOf(request, exchange),
-      finish: (response) =>
-        ending(exchange, response).finally(() => {
-          if (isSocket || !isAstray && isFromTypedClient(request) && isFromTypedClient(shown)) {
-            outer.answer = exchange.answer ?? outer.answer;
-          }
-        }),
+    const anySpelling = this.#hasSameGuards(pathOf(request));
+    const exchange: Exchange = { passage, arrival: { ...arrival, anySpelling }, streams: new OpenStreams() };
+    const finish = async (pending: Promise<Response | undefined>): Promise<Response | undefined> => {
+      const response = await ending(exchange, pending).finally(() => {
+        if (isSocket || !isAstray && isFromTypedClient(request) && isFromTypedClient(shown)) {
+          outer.answer = exchange.answer ?? outer.answer;
+        }
+      });
+      outer.streams.endIfUnread(exchange.streams, response);
+      return response;
     };
+    return { ...this.#dispatchOf(request, exchange), finish };
+  }
+
+  /** Whether the patterns of the middleware treat a path as they treat its usual spelling. */
+  #hasSameGuards(path: string): boolean {
+    const { routes } = this.#options.app;
+    const guardsOf = (one: string): string => middlewareFor(`GET ${one}`, routes).join(" ");
+    return spellingOf(path) !== path && guardsOf(path) === guardsOf(spellingOf(path));
   }
 
   #dispatchOf(request: Request, exchange: Exchange): Dispatch {
@@ -191,13 +206,13 @@ export class Middleware {
     const { passage, arrival, streams } = exchange;
     const passed = context.req.raw;
     let isUnserved = false;
-    let isDownload = false;
+    let called: ExposedMethod | undefined;
     let answer = await this.#door.front.answer(await passage.forDoor(passed), {
       ...arrival,
       cors: corsOf(context),
       metadata: this.#metadataOf(context),
       hasPassed: (method) => {
-        isDownload = method.download !== undefined;
+        called = method;
         return this.#isFor(method, passed);
       },
       unserved: () => isUnserved = true,
@@ -205,8 +220,11 @@ export class Middleware {
     answer = passage.fromDoor?.(answer) ?? answer;
     if (answer.body instanceof ReadableStream) answer = { ...answer, body: streams.add(answer.body) };
     exchange.answer = answer;
-    // As in Hono, a path that nothing serves is no error.
-    if (answer.error !== undefined && !isUnserved) context.error = answer.error;
+    const showsAll = called !== undefined && applies("errorsInContext", editionIn(called.method.metadata));
+    if (answer.error !== undefined && (showsAll || statusOf(answer.error) === 500)) {
+      context.error = answer.error;
+    }
+    const isDownload = called?.download !== undefined;
     // A `Response` cannot have the status 101.
     const shown = answer.status === 101 ? { ...answer, status: 204, body: null } : answer;
     return isUnserved && await ownNotFound(context) || respondWith(context, shown, { isDownload });
@@ -219,10 +237,10 @@ export class Middleware {
     const method = request.method === "HEAD" ? "GET" : request.method;
     const match = isTagged(request) ? undefined : this.#door.routeAt(method, path);
     if (match !== undefined) {
-      return { method, path: withPrefix(prefix, match.target.route!.path), parameters: match.parameters };
+      return { path: withPrefix(prefix, match.target.route!.path), parameters: match.parameters };
     }
     const named = this.#door.namedAt(path);
-    return named === undefined || named.route !== undefined ? undefined : { method, path, parameters: {} };
+    return named === undefined || named.route !== undefined ? undefined : { path, parameters: {} };
   }
 
   /** Whether a request is for the route of a method, or for its name if it has no route. */
@@ -274,20 +292,4 @@ async function ending<T extends Response | undefined>(
   } finally {
     passage.spare?.body?.cancel().catch(() => {});
   }
-}
-
-/** Gives the refusal of a middleware the form that the typed client reads. A redirect usually leads to a login page. */
-async function forTypedClient(response: Response, notProcessed: boolean): Promise<Response> {
-  const code = response.status < 400 ? 401 : response.status;
-  const isText = /^(?:text\/plain|application\/json|$)/.test(response.headers.get("content-type") ?? "") &&
-    !response.headers.has("content-encoding");
-  const text = isText ? (await response.text()).slice(0, 1_000) : await response.body?.cancel();
-  const status = code === 413 ? "resource_exhausted" : statusOf(code);
-  const error = new MuonError(status, text || `a middleware has responded with ${response.status}`, {
-    id: "muon.api",
-    code,
-  });
-  const headers = withoutBodyHeaders(response.headers);
-  headers.append("vary", TYPED_CALL_HEADER);
-  return Response.json({ ...error.toJSON(), notProcessed }, { status: code, headers });
 }

@@ -9,6 +9,8 @@ type Bytes = ReadableStream<Uint8Array>;
 /** The streams that a door has responded with during one request. */
 export class OpenStreams {
   readonly #readers = new Set<ReadableStreamDefaultReader<Uint8Array>>();
+  /** The streams of the application's own requests, by the body that their responses have. */
+  readonly #inner = new Map<Bytes, OpenStreams>();
   #isOver = false;
 
   /** Returns a stream with the same bytes, which can be ended even while a middleware has locked it. */
@@ -22,9 +24,14 @@ export class OpenStreams {
     });
   }
 
+  /** Ends the streams of the application's own request together with these, unless somebody reads its response by then. */
+  endIfUnread(inner: OpenStreams, response: Response | undefined): void {
+    if (inner.#readers.size + inner.#inner.size > 0 && response?.body) this.#inner.set(response.body, inner);
+  }
+
   /** Returns the application's response, at whose end all streams end. */
   until(response: Response): Response {
-    if (this.#readers.size === 0) {
+    if (this.#readers.size + this.#inner.size === 0) {
       // After a timeout, a slow middleware may still pass the request on.
       this.#isOver = response.status >= 400;
       return response;
@@ -40,6 +47,7 @@ export class OpenStreams {
   end(): void {
     this.#isOver = true;
     for (const reader of this.#readers) reader.cancel().catch(() => {});
+    for (const [body, inner] of this.#inner) if (!body.locked) inner.end();
   }
 }
 

@@ -40,7 +40,7 @@ import { basePathOf, surprises } from "./surprises.ts";
 export interface SiteOptions
   extends
     Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
-    Pick<ApiDoorOptions, "auth" | "requests">,
+    Pick<ApiDoorOptions, "apiAuth" | "requests">,
     Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */

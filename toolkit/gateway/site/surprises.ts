@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { Hono } from "hono";
 import { type AppRoute, isMiddleware, middlewareFor, patternsFor } from "../../../runtime/rest/hono_app.ts";
 import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
@@ -56,13 +55,10 @@ export function surprises(
   ];
 }
 
-/** Returns what `basePath` has given to an application, or `/`. Hono tells it only in the paths of new routes. */
+/** Returns what `basePath` has given to an application, or `/`. Hono has no public way to ask, and only a warning needs it. */
 export function basePathOf(app: HonoApp): string {
-  const copy = (app as Partial<Hono>).basePath?.("/");
-  if (copy === undefined) return "/";
-  // The copy shares both with the application, which must not get the route.
-  Object.assign(copy, { routes: [], router: { add(): void {} } });
-  return copy.get("/", (context) => context.body(null)).routes[0]?.path ?? "/";
+  const { _basePath: basePath } = app as { readonly _basePath?: unknown };
+  return typeof basePath === "string" ? basePath : "/";
 }
 
 function isBelow(route: string, basePath: string): boolean {

@@ -11,7 +11,7 @@ import { withConditions } from "../../../runtime/rest/conditional.ts";
 import { type ByteRange, withRange } from "../../../runtime/rest/ranges.ts";
 import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
 import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
-import { redirectTo, spellingOf } from "./spelling.ts";
+import { needsOneSpelling, redirectTo, spellingOf } from "./spelling.ts";
 
 /** A file that may be served. */
 interface Entry {
@@ -91,7 +91,7 @@ export function diskFolder(folder: string): Folder {
     const { request } = asked;
     const file = await find(root, names);
     if (!file?.stats.isFile()) return undefined;
-    if (file.isAlias && asked.isWeb) {
+    if (file.isAlias && needsOneSpelling(asked)) {
       const given = names.filter((name) => name !== "");
       const listed = await listedNames(root, given);
       if (listed === undefined) return undefined;
@@ -142,13 +142,15 @@ async function find(root: string, names: readonly string[]): Promise<Entry | und
  * systems of macOS and Windows also find `admin` as `ADMIN`, which has not passed the guard of `/admin/*`.
  */
 async function listedNames(root: string, names: readonly string[]): Promise<readonly string[] | undefined> {
-  const { readdir } = process.getBuiltinModule("node:fs/promises");
+  const { readdir, realpath } = process.getBuiltinModule("node:fs/promises");
   const { join } = process.getBuiltinModule("node:path");
   const folded = (name: string): string => name.normalize().toUpperCase();
   const listed: string[] = [];
   for (const name of names) {
-    // A folder may allow to open its files, but not to list them.
-    const all = await readdir(join(root, ...listed)).catch(() => [name]);
+    const parent = await realpath(join(root, ...listed));
+    // Listing a large folder takes long, and a folder may allow to open its files, but not to list them.
+    const isListed = await realpath(join(parent, name)) === join(parent, name);
+    const all = isListed ? [name] : await readdir(parent).catch(() => [name]);
     const found = all.includes(name) ? name : all.find((one) => folded(one) === folded(name));
     if (found === undefined) return undefined;
     listed.push(found);

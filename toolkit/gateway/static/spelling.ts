@@ -5,12 +5,17 @@
  * @module
  */
 
-import { type BareAnswer, pathOfUrl } from "../../serving/rest.ts";
+import { type BareAnswer, pathOf, pathOfUrl } from "../../serving/rest.ts";
 import type { Unrouted } from "../handler.ts";
 
 const ESCAPE = /%[\da-f]{2}/gi;
 /** Hono does not decode the reserved characters among these, and its first releases decode nothing. */
 const NEVER_ESCAPED = /[\w.$&+,;=@-]/;
+
+/** Whether a request for a file must have the file's one spelling. */
+export function needsOneSpelling({ isWeb = false, anySpelling = false }: Unrouted): boolean {
+  return isWeb && !anySpelling;
+}
 
 /** Returns a path without the escapes that hide a character from a guard. */
 export function spellingOf(path: string): string {
@@ -21,8 +26,11 @@ export function spellingOf(path: string): string {
 }
 
 /** Redirects a request to another path. A relative location also works behind a proxy with a prefix. */
-export function redirectTo(spelled: string, { request, path }: Unrouted): BareAnswer {
+export function redirectTo(
+  spelled: string,
+  { request, path }: Pick<Unrouted, "request" | "path">,
+): BareAnswer {
   const root = "../".repeat(path.split("/").length - 2) || "./";
-  const query = (request.path ?? pathOfUrl(request.url)).slice(path.length);
+  const query = (request.path ?? pathOfUrl(request.url)).slice(pathOf(request).length);
   return { status: 302, headers: { location: root + spelled.slice(1) + query }, body: null };
 }
