@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
 import { Hono } from "hono";
+import { bodyLimit } from "hono/body-limit";
 import { ipRestriction } from "hono/ip-restriction";
 import { matchedRoutes, routePath } from "hono/route";
 import { RegExpRouter } from "hono/router/reg-exp-router";
@@ -137,6 +138,19 @@ test("a middleware asks a method before a typed call, which still counts as not 
     detail: "1970-01-01T00:00:00.000Z",
     notProcessed: true,
   });
+});
+
+test("a middleware reads the body of a request that the application has moved", async () => {
+  const app = new Hono().use(bodyLimit({ maxSize: 100 }));
+  app.post("/v1/notes", (c) => app.fetch(new Request("http://localhost/notes", c.req.raw), c.env));
+  const body = new Blob(['{"text":"moved"}']).stream();
+  const response = await siteOf(app).send("/v1/notes", {
+    method: "POST",
+    headers: JSON_TYPE,
+    body,
+    duplex: "half",
+  });
+  assert.equal(await response.text(), '"moved"');
 });
 
 test("a middleware passes on the error of a method that it has asked", async () => {

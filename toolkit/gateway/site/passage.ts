@@ -5,7 +5,7 @@
  */
 
 import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
-import { hasBody } from "../../../runtime/rest/body.ts";
+import { onlyReads } from "../../../runtime/rest/body.ts";
 import type { ProxyAnswer } from "../../serving/rest.ts";
 
 /** The way of one request through the middleware. */
@@ -24,8 +24,10 @@ export interface Passage {
 
 /** Returns the passage of a request to a method. The method gets the original bytes, even if the middleware has read them. */
 export function methodPassage(request: Request): Passage {
+  // Not `hasBody`: after a look at `request.body`, Bun's `clone` locks that stream.
+  const mayHaveBody = !onlyReads(request) && request.headers.get("content-length") !== "0";
   // Hono remembers a body as a text or a form, but a signature is made over the bytes.
-  const spare = hasBody(request) && !request.bodyUsed ? request.clone() : undefined;
+  const spare = mayHaveBody && !request.bodyUsed ? request.clone() : undefined;
   const forDoor = (passed: Request): Request => {
     if (spare !== undefined && passed.bodyUsed) return rebuilt(passed, { body: spare.body });
     spare?.body?.cancel().catch(() => {});
