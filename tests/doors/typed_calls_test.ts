@@ -413,6 +413,7 @@ test("a middleware's refusal renews the token, also that of the list", async () 
   valid = "second";
   await shop.mine();
   assert.deepEqual(ran, ["mine", "mine"]);
+  await assert.rejects(siteOf({ app }).client().mine(), /has refused GET \/.well-known\/muon\/routes/);
 });
 
 test("a request that a middleware makes with the headers of a typed call is plain REST", async () => {

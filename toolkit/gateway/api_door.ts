@@ -322,7 +322,7 @@ export class ApiDoor {
       return `web needs the handler ${forNames}typedCalls`;
     }
     if (withoutPrefix(this.prefix, path) === undefined) {
-      return `the client's url must end with ${this.prefix}`;
+      return `the client's url must end with ${this.prefix}, and nothing in front may remove that prefix`;
     }
     return byName || this.namedAt(path) === undefined
       ? "its service has not started, or the method has neither a route nor an entry in expose"

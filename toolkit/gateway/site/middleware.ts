@@ -113,7 +113,12 @@ export class Middleware {
     );
     const { answer } = exchange;
     if (tagged && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
-      return { response: await forTypedClient(response, answer === undefined) };
+      return {
+        response: await forTypedClient(response, {
+          path: pathOf(passage.shown),
+          notProcessed: answer === undefined,
+        }),
+      };
     }
     return { response, upgrade: answer?.status === 101 && response.status === 204 ? answer : undefined };
   }
