@@ -396,7 +396,7 @@ export class ClientCall implements Invocation, CallHandle, AttemptedCall, Endabl
     const own = { ...options, metadata: this.metadata, [ONE_STREAM]: true };
     const call = (): PendingCall => {
       const pending = new PendingCall(() => {});
-      const plan = { ...this.#plan, client: { ...client, aroundCall: undefined }, span: undefined };
+      const plan: CallPlan = { ...this.#plan, client: { ...client, aroundCall: undefined }, span: undefined };
       const next = new ClientCall({ ...plan, input: input(), options: own, pending });
       pending.cancelWith(next);
       next.start();

@@ -64,11 +64,15 @@ test("the row of spellings concerns only a path with a number or a boolean", () 
   assert.deepEqual(rows, ['pathSpelling: member "byNumber"']);
 });
 
-test("the row of the scheme concerns only an application behind trusted proxies", () => {
+test("the rows of middleware concern only an application, and that of the scheme only one behind trusted proxies", () => {
   const rowsWith = (options) =>
     rowsOf("mailer", [Mailer], { web: defineWeb({ app: new Hono(), ...options }) });
-  assert.deepEqual(rowsWith({ trustedProxies: 1 }), ["forwardedProto: web"]);
-  assert.deepEqual([...rowsWith({}), ...rowsWith({ trustedProxies: 1, forwardedProto: false })], []);
+  const always = ["sharedResponses: web", "errorsInContext: web"];
+  assert.deepEqual(rowsWith({ trustedProxies: 1 }), [...always, "forwardedProto: web"]);
+  for (const options of [{}, { trustedProxies: 1, forwardedProto: false }]) {
+    assert.deepEqual(rowsWith(options), always);
+  }
+  assert.deepEqual(rowsWith({ app: undefined }), []);
 });
 
 test("the rows of gRPC concern a service from a .proto file, and a process that asks for gRPC", () => {

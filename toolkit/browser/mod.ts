@@ -249,8 +249,11 @@ async function responseTo(client: Caller, asked: Attempt, isRepeat?: boolean): P
 async function askRoutes(client: Caller, asked: Attempt): Promise<RouteList> {
   try {
     const path = `${ROUTES_PATH}?${new URLSearchParams(asked.named)}`;
-    const sent = send(client, { ...asked, signal: undefined }, { path });
-    return (await valuesOf(await unlessSilent(sent, silenceError)).next()).value as RouteList;
+    const response = await unlessSilent(
+      send(client, { ...asked, signal: undefined }, { path }),
+      silenceError,
+    );
+    return (await valuesOf(response).next()).value as RouteList;
   } catch (error) {
     client.listed = undefined;
     throw error;
@@ -265,8 +268,8 @@ function send(client: Caller, asked: Attempt, written: Written): Promise<Respons
   const response = fetchResponse(request);
   if ((asked.own?.timeout ?? client.timeout) !== undefined) return response;
   return unlessSilent(response, silenceError, async (waited) => {
-    const { base, credentials = "same-origin" } = client;
-    const url = `${base}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
+    const { credentials = "same-origin" } = client;
+    const url = `${client.base}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
     const told = await fetchResponse(new Request(url, { signal: asked.signal!, credentials }));
     return waited < await timeoutIn(told) + (written.body?.length ?? 0) / SLOWEST_UPLOAD;
   });
@@ -308,9 +311,9 @@ function requestOf(
   }
   if (!(timeout > 0)) throw new TypeError("timeout must be more than 0");
   if (timeout <= MAX_TIMER) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
-  const { base, credentials = "same-origin" } = client;
+  const { credentials = "same-origin" } = client;
   const request = new Request(
-    base + path,
+    client.base + path,
     { method, headers, body, signal, credentials } as RequestInit,
   );
   // Browsers drop some headers without an error, such as `cookie`.

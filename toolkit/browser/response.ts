@@ -143,7 +143,7 @@ function errorOf(text: string): CallError | undefined {
   try {
     const { status, detail, details, notProcessed, idempotent, id } = JSON.parse(text);
     if (!STATUSES.includes(status) || typeof detail !== "string") return undefined;
-    const Kind = id === ENDLESS_ID ? EndOfEndless : idempotent === true ? IdempotentCallError : CallError;
+    const Kind = id === ENDLESS_ID ? EndOfEndless : idempotent ? IdempotentCallError : CallError;
     return new Kind(status, detail, {
       details,
       notProcessed,

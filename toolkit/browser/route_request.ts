@@ -72,8 +72,10 @@ export function routeRequest(
   const asJson = (value: unknown): Content => {
     let skipped = 0;
     const json = JSON.stringify(value, (_, part) => {
-      if (tagOf(part)) tags += skipped + tagOf(part)!;
-      skipped = tagOf(part) ? 0 : skipped + 1;
+      if (tagOf(part)) {
+        tags += skipped + tagOf(part)!;
+        skipped = 0;
+      } else skipped++;
       return plainOf(part);
     });
     tags = tags.length > LONGEST_NOTE ? TAGS_IN_BODY : tags + skipped;
@@ -84,26 +86,27 @@ export function routeRequest(
     const data = Object.keys(file).find((key) => tagOf(file[key]) === "b");
     const content = data ? file[data] : value;
     const empty = data ? { ...file, [data]: "~b" } : tagOf(content) ? "~b" : "";
-    // UTF-8 cannot hold half of a surrogate pair.
-    const isRaw = isText(content) && !/^~(?![~b])|\p{Cs}/u.test(content);
+    const isRaw = isText(content) && (tagOf(content) ?? "b") === "b";
     if (!isRaw || JSON.stringify(empty).length > LONGEST_NOTE) return asJson(value);
     noted.push([body, empty]);
-    const type = (file.contentType ?? file.type) as string || "application/octet-stream";
-    return { body: untag(content) as string | Uint8Array, type };
+    return {
+      body: untag(content) as string | Uint8Array,
+      type: (file.contentType || file.type || "application/octet-stream") as string,
+    };
   };
 
   const path = pattern.replace(/\/:(\w+)/g, (_, name: string) => {
     const value = take(name) ?? "";
-    const [text] = textsOf(value);
+    const text = `${plainOf(value)}`;
     // Also a text: a proxy may resolve the slashes and dots in it.
     noted.push([name, value]);
-    if (typeof value === "object" || /^\.{0,2}$/.test(text!)) {
+    if (typeof value === "object" || /^\.{0,2}$/.test(text)) {
       throw new TypeError(`${name} cannot be a part of ${http}`);
     }
-    return `/${encodeURIComponent(text!)}`;
+    return `/${encodeURIComponent(text)}`;
   });
   const hasQuery = body || method === "GET" || method === "DELETE";
-  const isValue = !isObject(input) && input !== "~";
+  const isValue = input !== "~" && !isObject(input);
   if (isValue && (body || method === "GET")) throw new TypeError(`${http} needs an object`);
   const content = isValue ? asJson(input) : body ? asField(take(body)) : hasQuery ? {} : asJson(rest);
   for (const [name, value] of Object.entries(hasQuery ? rest : {})) {
@@ -116,5 +119,5 @@ export function routeRequest(
 }
 
 function isObject(value: unknown): value is Fields {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
+  return !Array.isArray(value) && typeof value === "object" && value !== null;
 }

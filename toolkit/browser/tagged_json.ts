@@ -76,7 +76,8 @@ export function untag(value: unknown): unknown {
   }
   if (typeof value !== "string" || value[0] !== "~") return value;
   if (value === "~") return undefined;
-  const [type, text] = [value[1], value.slice(2)];
+  const type = value[1];
+  const text = value.slice(2);
   if (type === "~") return value.slice(1);
   if (type === "n" && `${+text}` === text) return +text;
   if (type === "i" && BIGINT.test(text)) return BigInt(text);

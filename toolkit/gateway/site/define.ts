@@ -49,11 +49,7 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   const web = {} as Web;
   // Not enumerable: `{ ...web, hosts }` must fail, and not ignore `hosts`.
   Object.defineProperty(web, OPEN_DOOR, { value: openDoor.bind(undefined, settings) });
-  if (settings.app !== undefined && settings.trustedProxies && settings.forwardedProto === undefined) {
-    Object.defineProperty(web, "editionRows", {
-      value: ["forwardedProto"] satisfies LeavesRows["editionRows"],
-    });
-  }
+  Object.defineProperty(web, "editionRows", { value: rowsOf(settings) });
   SETTINGS.set(web, settings);
   return web;
 }
@@ -68,6 +64,13 @@ export function settingsOf(web: Web): WebOptions {
   const settings = SETTINGS.get(web);
   if (settings !== undefined) return settings;
   throw new TypeError("web comes from another copy of muon: run the project's own command, as with npx muon");
+}
+
+/** Returns the rows of the edition that the middleware of a site can notice. */
+function rowsOf({ app, trustedProxies, forwardedProto }: WebOptions): LeavesRows["editionRows"] {
+  if (app === undefined) return [];
+  const leavesScheme = trustedProxies && forwardedProto === undefined;
+  return ["sharedResponses", "errorsInContext", ...leavesScheme ? ["forwardedProto" as const] : []];
 }
 
 function openDoor(
