@@ -40,7 +40,9 @@ export function ignoresToken({ interceptors }: Intercepted): boolean {
 
 /** Returns what the guards of a process, a service and a method say about themselves, the outermost first. */
 export function describeGuards(holders: readonly Intercepted[]): readonly GuardDescription[] {
-  return holders.flatMap(interceptorsOf).flatMap((one) => (one as DescribedGuard).guardDescription ?? []);
+  return holders.flatMap(interceptorsOf).flatMap((one): GuardDescription | [] =>
+    (one as DescribedGuard).guardDescription ?? []
+  );
 }
 
 function resourcesOf({ interceptors }: Intercepted): readonly AnyResource[] {

@@ -35,7 +35,8 @@ export async function restorePrivateNames(root: string, changes: readonly Change
       const hasMoved = homes.length === 1 && name !== "default";
       const home = hasMoved ? homes[0]!.path : path.replace(/\.ts$/, ".released.ts");
       if (!hasMoved) {
-        await writeFile(join(root, home), before);
+        // The copy imports the present private modules, whose types it need not fit.
+        await writeFile(join(root, home), `// @ts-nocheck\n${before}`);
         ofRelease.push(`${path}: ${name}`);
       }
       const specifier = `./${posix.relative(posix.dirname(path), home)}`;
