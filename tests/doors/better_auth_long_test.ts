@@ -56,6 +56,7 @@ async function signInAndOut(url: string): Promise<void> {
   const ownerFor = async (cookie: string) => {
     const response = await fetch(`${url}/notes/mine`, { headers: { cookie, user: "bob" } });
     const notes = createClient("notes", {
+      routes: true,
       url,
       fetch: (request) => fetch(request, { headers: [...request.headers, ["cookie", cookie]] }),
     });
