@@ -73,7 +73,7 @@ test("Go Micro's paths take the same verbs as other calls by name", async () => 
   assert.deepEqual([wrong.headers.get("allow"), (await wrong.json()).code], ["GET, HEAD, POST", 405]);
 });
 
-test("a typed call of an unknown method is told to add a handler only if the site lacks it", async () => {
+test("the error for a typed call of an unknown method names a handler only if the site lacks it", async () => {
   const request = { headers: { "content-type": TAGGED_JSON }, body: "{}" };
   await (await site()).each(async ({ send }) => {
     assert.match((await send("POST /users/get", request)).text, /its service has not started/);
