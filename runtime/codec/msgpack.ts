@@ -4,15 +4,18 @@
  * @module
  */
 
-import type { Decoder, Encoder } from "@msgpack/msgpack";
+import type { Decoder, Encoder, ExtensionCodec } from "@msgpack/msgpack";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { LIMITS } from "../model/policy.ts";
-import { EMPTY } from "../util/bytes.ts";
+import { concat, EMPTY, looseText } from "../util/bytes.ts";
 import { serializable } from "../util/serializable.ts";
 import { type ImportPackage, loadPackage, rethrow } from "../system/packages.ts";
 import type { Codec, Marshal } from "./codec.ts";
 import { checkMaxDepth } from "./limits.ts";
-import { checkMsgpack } from "./msgpack_check.ts";
+import { checkMsgpack, type TextStart } from "./msgpack_check.ts";
+
+/** The type of an extension that only the decoder sees. The specification reserves negative types, and uses only -1. */
+const WHOLE_TEXT = -128;
 
 /** Options of {@link createMsgpackCodec}. */
 export interface MsgpackOptions {
@@ -38,7 +41,9 @@ export interface MsgpackOptions {
  */
 export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<Codec> {
   const maxDepth = checkMaxDepth(options.maxDepth ?? LIMITS.maxDepth);
-  const library = await loadPackage<{ Encoder: typeof Encoder; Decoder: typeof Decoder }>(
+  const library = await loadPackage<
+    { Encoder: typeof Encoder; Decoder: typeof Decoder; ExtensionCodec: typeof ExtensionCodec }
+  >(
     "@msgpack/msgpack",
     {
       neededBy: 'The codec "msgpack"',
@@ -46,7 +51,16 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     },
   );
   const encoder = new library.Encoder({ useBigInt64: true, ignoreUndefined: true, maxDepth: maxDepth + 1 });
-  const decoder = new library.Decoder({ useBigInt64: true });
+  // A program may have registered extensions of its own there.
+  const { defaultCodec } = library.ExtensionCodec;
+  const decoder = new library.Decoder({
+    useBigInt64: true,
+    extensionCodec: {
+      tryToEncode: () => null,
+      decode: (data, type) =>
+        type === WHOLE_TEXT ? looseText(data) : defaultCodec.decode(data, type, undefined),
+    },
+  });
   const marshal: Marshal = {
     encode(value) {
       const data = serializable(value, { format: "MessagePack", maxDepth });
@@ -55,8 +69,7 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     decode(bytes) {
       if (bytes.length === 0) return undefined;
       try {
-        checkMsgpack(bytes, maxDepth);
-        return decoder.decode(bytes);
+        return decoder.decode(withWholeTexts(bytes, checkMsgpack(bytes, maxDepth)));
       } catch (cause) {
         throw new MuonError("invalid_argument", `cannot read MessagePack: ${messageOf(cause)}`, {
           id: "muon.codec",
@@ -66,6 +79,25 @@ export async function createMsgpackCodec(options: MsgpackOptions = {}): Promise<
     },
   };
   return { contentType: "application/msgpack", bind: () => marshal };
+}
+
+/** The package drops U+FEFF at the beginning of a long text. So it gets such texts as an extension, which muon reads. */
+function withWholeTexts(bytes: Uint8Array, texts: readonly TextStart[]): Uint8Array {
+  if (texts.length === 0) return bytes;
+  const parts: Uint8Array[] = [];
+  let from = 0;
+  for (const { head, start } of texts) {
+    // The heads `ext 8`, `ext 16` and `ext 32` are those of texts, with another first byte and the type at their end.
+    const extension = Uint8Array.of(
+      bytes[head]! - 0xd9 + 0xc7,
+      ...bytes.subarray(head + 1, start),
+      WHOLE_TEXT,
+    );
+    parts.push(bytes.subarray(from, head), extension);
+    from = start;
+  }
+  parts.push(bytes.subarray(from));
+  return concat(parts);
 }
 
 async function importMsgpack(): Promise<unknown> {

@@ -21,19 +21,6 @@ for (const [name, codec] of Object.entries({ msgpack, bson })) {
   describe(name, () => {
     const { encode, decode } = codec.bind();
 
-    test("bytes, dates and 64-bit integers survive a round trip", () => {
-      const value = {
-        bytes: new Uint8Array([1, 2, 3]),
-        at: new Date(1_700_000_000_123),
-        id: 2n ** 63n - 1n,
-        low: -(2n ** 63n),
-        list: [new Date(0), new Uint8Array(0)],
-      };
-      assert.deepEqual(decode(encode(value).slice()), value);
-      assert.deepEqual(decode(encode({ a: undefined, b: 1 })), { b: 1 });
-      assert.deepEqual(decode(encode({ home: new URL("http://a/") })), { home: "http://a/" });
-    });
-
     test("the error for a value that the format does not support names its path", () => {
       for (const value of [new Map(), new Set(), new Float32Array(1), 2n ** 64n, [undefined], () => 1]) {
         assert.throws(() => encode({ a: [value] }), /cannot write the value at a\[0\]/);

@@ -38,13 +38,18 @@ export function writeJson(value: unknown, maxDepth: number): string | undefined 
   const data = plain ? value : serializable(value, { format: "JSON", maxDepth });
   const text = JSON.stringify(data) as string | undefined;
   // JSON.stringify escapes a lone surrogate, and readers treat that differently. Write U+FFFD instead, as UTF-8 does.
-  return text !== undefined && text.includes("\\ud") ? text.replace(ESCAPE, repair) : text;
+  return text === undefined ? undefined : withoutLoneSurrogates(text);
 }
 
-const ESCAPE = /\\(?:ud[89a-f][0-9a-f]{2}|.)/g;
+const SURROGATE = /\\u[dD][89a-fA-F]/;
+/** An escaped pair of surrogates, a lone one, or an escaped backslash, after which no escape begins. */
+const ESCAPE =
+  /\\(?:u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|u[dD][89a-fA-F][\da-fA-F]{2}|\\)/g;
 
-function repair(escape: string): string {
-  return escape.length === 6 ? "\ufffd" : escape;
+/** Replaces the escapes of lone surrogates in JSON with U+FFFD. */
+function withoutLoneSurrogates(json: string): string {
+  if (!json.includes("\\u") || !SURROGATE.test(json)) return json;
+  return json.replace(ESCAPE, (escape) => escape.length === 6 ? "\ufffd" : escape);
 }
 
 /**
@@ -100,6 +105,7 @@ function isLeaf(value: unknown): boolean {
 
 /**
  * Reads JSON. An integer beyond 2⁵³ becomes a `bigint`. A number with a fraction or an exponent is always a `number`.
+ * An escaped lone surrogate becomes U+FFFD.
  *
  * @throws {SyntaxError} If the text is not JSON, or has an integer of more than 155 digits.
  *
@@ -108,7 +114,8 @@ function isLeaf(value: unknown): boolean {
  * readJson('{"id":1152921504606846976}'); // { id: 1152921504606846976n }
  * ```
  */
-export function readJson(text: string): unknown {
+export function readJson(json: string): unknown {
+  const text = withoutLoneSurrogates(json);
   if (!hasLongInteger(text)) return JSON.parse(text);
   longReads++;
   return JSON.parse(text, exact(BigInt));

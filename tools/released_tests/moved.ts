@@ -73,6 +73,7 @@ export const MOVED: Moves = {
   "runtime/broker/postgres/": "engines/postgres/broker/",
   "runtime/broker/rabbitmq/": "engines/rabbitmq/broker/",
   "runtime/broker/redis/": "engines/redis/broker/",
+  "runtime/codec/cbor/check.ts": "runtime/codec/cbor/reader.ts",
   "runtime/engine/consul.ts": "engines/consul/client/consul.ts",
   "runtime/engine/consul_watches.ts": "engines/consul/client/watches.ts",
   "runtime/engine/early_alerts.ts": "engines/nats/client/early_alerts.ts",

@@ -8,13 +8,13 @@
 // `cbor-x/index-no-eval` either: it is CommonJS, which Deno loads slowly.
 import * as cborx from "cbor-x/encode";
 import { EMPTY } from "../../util/bytes.ts";
-import { messageOf, MuonError } from "../../model/errors.ts";
+import { messageOf } from "../../model/errors.ts";
 import { LIMITS } from "../../model/policy.ts";
 import { lend } from "../../util/message_buffer.ts";
 import { serializable } from "../../util/serializable.ts";
-import { checkCbor } from "./check.ts";
 import { decodePlain, NOT_PLAIN } from "./plain_reader.ts";
 import { encodePlain } from "./plain_writer.ts";
+import { readCbor } from "./reader.ts";
 import type { Codec, Marshal } from "../codec.ts";
 import { checkMaxDepth } from "../limits.ts";
 
@@ -32,13 +32,8 @@ export interface CborMarshal extends Marshal {
   encodeOther(value: unknown): Uint8Array;
 }
 
-/** Messages up to this many bytes are copied to a scratch buffer and decoded there. */
-const SCRATCH = 4_096;
-
-/** The methods of cbor-x that are used here. Its own types lack some parameters. */
+/** The method of cbor-x that is used here. Its own types lack some parameters. */
 interface Machine {
-  /** @param end End of the message in the array. */
-  decode(source: Uint8Array, end?: number): unknown;
   /**
    * With `REUSE_BUFFER_MODE`, it returns its own buffer, and where the message is in it. This saves a `subarray`, which
    * is slow for small messages. It does not write to these bytes again.
@@ -59,7 +54,7 @@ const REUSE_BUFFER_MODE = (cborx as unknown as { readonly REUSE_BUFFER_MODE: num
  * - A decoded `Uint8Array` is a copy, or a view of the message if it is most of it.
  * - A `number` beyond 32 bits is written as a float. An integer of 64 bits is read as a `bigint`.
  * - Tag 259 distinguishes a `Map` from an object. Numeric keys of an object are strings, as in JavaScript.
- * - {@link checkCbor} refuses bignums over 64 bytes, cbor-x's records and other tags, the key `__proto__`, and bytes
+ * - {@link readCbor} refuses bignums over 64 bytes, cbor-x's records and other tags, the key `__proto__`, and bytes
  *   after the value.
  *
  * @param options `maxDepth`: how deep values may be nested.
@@ -78,9 +73,7 @@ export function cbor(options: CborOptions = {}): { bind(): CborMarshal } & Codec
     mapsAsObjects: true,
     variableMapSize: true,
     tagUint8Array: false,
-    copyBuffers: true,
   }) as unknown as Machine;
-  const scratch = new Uint8Array(SCRATCH);
 
   const marshal: CborMarshal = {
     maxDepth,
@@ -106,26 +99,9 @@ export function cbor(options: CborOptions = {}): { bind(): CborMarshal } & Codec
     },
     encodeToSend: (value) => lend(marshal.encode(value)),
     decode(bytes) {
-      const { length } = bytes;
-      if (length === 0) return undefined;
+      if (bytes.length === 0) return undefined;
       const plain = decodePlain(bytes, maxDepth);
-      if (plain !== NOT_PLAIN) return plain;
-      checkCbor(bytes, maxDepth);
-      try {
-        // cbor-x creates a DataView for each new array, which takes longer than decoding a small message. So small
-        // messages are copied to the scratch buffer, whose view exists. For larger ones, it gets an array object of its
-        // own.
-        if (length > SCRATCH) {
-          return machine.decode(new Uint8Array(bytes.buffer, bytes.byteOffset, length));
-        }
-        scratch.set(bytes);
-        return machine.decode(scratch, length);
-      } catch (error) {
-        throw new MuonError("invalid_argument", `cannot read CBOR: ${reason(error)}`, {
-          id: "muon.codec",
-          cause: error,
-        });
-      }
+      return plain === NOT_PLAIN ? readCbor(bytes, maxDepth) : plain;
     },
   };
   return { contentType: "application/cbor", bind: () => marshal };

@@ -88,6 +88,14 @@ describe("cbor", () => {
     for (const [bytes, value] of examples) assert.deepEqual(marshal.decode(hex(bytes)), value, bytes);
   });
 
+  test("reads typed arrays in both byte orders, and dates in seconds of 64 bits", () => {
+    assert.deepEqual(marshal.decode(hex("d8 41 44 00 01 01 02")), Uint16Array.of(1, 258));
+    assert.deepEqual(marshal.decode(hex("d8 45 44 01 00 02 01")), Uint16Array.of(1, 258));
+    assert.deepEqual(marshal.decode(hex("d8 51 48 3f c0 00 00 c0 00 00 00")), Float32Array.of(1.5, -2));
+    assert.deepEqual(marshal.decode(hex("d8 48 42 ff 01")), Int8Array.of(-1, 1));
+    assert.deepEqual(marshal.decode(hex("c1 1b 00 00 00 01 00 00 00 00")), new Date(2 ** 32 * 1_000));
+  });
+
   test("writes small objects small, and bytes as bytes", () => {
     assert.deepEqual(marshal.encode({ n: 1 }), hex("a1 61 6e 01"));
     assert.deepEqual(marshal.encode(new Uint8Array([1, 2])), hex("42 01 02"));

@@ -1,6 +1,6 @@
 /**
- * Reads CBOR of plain values in one pass, without a check before it and without a library. Messages with other values,
- * or with errors, are left to `check.ts` and cbor-x.
+ * Reads CBOR of plain values as fast as possible. Messages with other values,
+ * or with errors, are left to `reader.ts`.
  *
  * @module
  */
@@ -133,8 +133,15 @@ function readFloat(): number {
 function readDate(): Date | typeof NOT_PLAIN {
   const initial = source[from++];
   if (initial === 0x1a && end - from >= 4) return new Date(readArgument(26) * 1_000);
-  if (initial === 0xfb && end - from >= 8) return new Date(Math.round(readFloat() * 1_000));
+  if (initial === 0xfb && end - from >= 8) return dateOf(readFloat());
   return NOT_PLAIN;
+}
+
+/** Returns the date for seconds since 1970. */
+export function dateOf(seconds: number): Date {
+  const time = Math.round(seconds * 1_000);
+  // Around the year 140,000, the product has too few bits, and may be rounded up twice.
+  return new Date((time - 1) / 1_000 === seconds ? time - 1 : time);
 }
 
 function readBigint(positive: boolean): bigint | typeof NOT_PLAIN {
@@ -236,18 +243,22 @@ const units: readonly number[][] = Array.from(
 
 function readText(length: number): string | typeof NOT_PLAIN {
   if (length > end - from) return NOT_PLAIN;
-  const start = from;
   from += length;
+  return textIn(source, from - length, length);
+}
+
+/** Decodes `length` bytes from `start` on. Returns {@link NOT_PLAIN} if they are not UTF-8. */
+export function textIn(source: Uint8Array, start: number, length: number): string | typeof NOT_PLAIN {
   if (length <= SHORT) {
     const ascii = units[length]!;
     let any = 0;
     for (let i = 0; i < length; i++) any |= ascii[i] = source[start + i]!;
     if (any < 0x80) return String.fromCharCode.apply(String, ascii);
-    const text = readShort(start, from);
+    const text = readShort(source, start, start + length);
     if (text !== undefined) return text;
   }
   try {
-    return textOf(source.subarray(start, from));
+    return textOf(source.subarray(start, start + length));
   } catch {
     return NOT_PLAIN;
   }
@@ -257,7 +268,7 @@ function readText(length: number): string | typeof NOT_PLAIN {
  * Decodes a short text with characters of up to three bytes ({@link https://www.rfc-editor.org/rfc/rfc3629#section-4 |
  * RFC 3629 §4}). Returns `undefined` if it has longer ones, or is not valid UTF-8.
  */
-function readShort(start: number, stop: number): string | undefined {
+function readShort(source: Uint8Array, start: number, stop: number): string | undefined {
   let count = 0;
   for (let i = start; i < stop; i++) if ((source[i]! & 0xc0) !== 0x80) count++;
   const text = units[count]!;

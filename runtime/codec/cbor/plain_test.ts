@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Encoder } from "cbor-x/encode";
 import { below, seeded } from "../../system/random.ts";
-import { checkCbor } from "./check.ts";
 import { decodePlain, NOT_PLAIN } from "./plain_reader.ts";
 import { encodePlain } from "./plain_writer.ts";
+import { readCbor } from "./reader.ts";
 
 const library = new Encoder({
   useRecords: false,
@@ -88,7 +88,7 @@ describe("plain CBOR", () => {
     }
   });
 
-  test("the plain decoder accepts nothing that the check rejects, and returns the same values as the library", () => {
+  test("the plain decoder accepts nothing that the full reader rejects, and returns the same values as the library", () => {
     let read = 0;
     for (let n = 0; n < 20_000; n++) {
       const bytes = new Uint8Array(encodePlain(value(3)) ?? [0xf6]);
@@ -101,7 +101,7 @@ describe("plain CBOR", () => {
       const plain = cut.length === 0 ? NOT_PLAIN : decodePlain(cut, 8);
       if (plain === NOT_PLAIN) continue;
       read++;
-      checkCbor(cut, 8);
+      assert.deepEqual(plain, readCbor(cut, 8));
       assert.deepEqual(plain, library.decode(new Uint8Array(cut)));
     }
     assert.ok(read > 1_000, `${read} of the changed messages could be read`);

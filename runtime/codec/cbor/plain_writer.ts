@@ -23,6 +23,9 @@ export const DEEPEST = 16;
 /** Most bytes that are written here. This stops at values that contain themselves, and at huge empty lists. */
 export const LONGEST = 16_777_216;
 
+/** Some old libraries give all lists a `toJSON`. Only one that a list has besides makes it other than plain. */
+const LISTS = Array.prototype as { readonly toJSON?: unknown };
+
 let slab = new Uint8Array(SLAB);
 let view = new DataView(slab.buffer);
 /** Where the current message begins. */
@@ -147,7 +150,7 @@ export function write(value: unknown, levels: number): boolean {
           ? writeObject(object, levels)
           : containers.writeObject(object, levels);
       }
-      if (constructor === Array) {
+      if (constructor === Array && (value as { toJSON?: unknown }).toJSON === LISTS.toJSON) {
         const list = value as unknown[];
         return containers === undefined ? writeList(list, levels) : containers.writeList(list, levels);
       }
