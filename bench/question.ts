@@ -101,6 +101,8 @@ export interface Question {
   readonly name: string;
   /** The programs that it starts, such as `redis`. @default {none} */
   readonly needs?: readonly ProgramName[];
+  /** A folder of `bench` whose packages its programs read. They are installed first. @default {none} */
+  readonly packages?: string;
   /** What is asked, in a sentence or two that say how it is measured. */
   readonly asks: string;
   /** Calls (items, deliveries, connections …) that one run measures. */

@@ -9,7 +9,7 @@ import { join } from "node:path";
 import type { Runtime } from "../tools/runtimes.ts";
 import { Child } from "./child.ts";
 import type { Usage } from "./load.ts";
-import { setUpPeers } from "./peers/setup.ts";
+import { install } from "./install.ts";
 import { type Figures, isOn, type Question, type Variant } from "./question.ts";
 
 /** How a question is run. */
@@ -53,7 +53,8 @@ export async function run(question: Question, options: RunOptions): Promise<Reco
   const peers = variants.some(({ server, load }) =>
     [server, load].some((program) => program?.script?.startsWith("peers/"))
   );
-  if (peers) await setUpPeers();
+  if (peers) await install("peers");
+  if (question.packages !== undefined) await install(question.packages);
   const rounds = new Map<Variant, Figures[]>(variants.map((variant) => [variant, []]));
   const errors = new Map<Variant, string>();
   const shared = await mkdtemp(join(tmpdir(), "muon-bench-"));

@@ -11,7 +11,7 @@ import { basename, dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { binaryOf, ROOT, type Runtime } from "../../tools/runtimes.ts";
 import { settings } from "../load.ts";
-import { setUpPeers } from "../peers/setup.ts";
+import { install } from "../install.ts";
 
 const exec = promisify(execFile);
 
@@ -54,7 +54,7 @@ export async function makeApp(
   },
 ): Promise<string> {
   const modules = join(directory, "node_modules");
-  if (name !== "muon") await setUpPeers();
+  if (name !== "muon") await install("peers");
   for (const from of PACKAGES[name]!) {
     const to = join(modules, from.slice(from.lastIndexOf("node_modules/") + "node_modules/".length));
     await mkdir(dirname(to), { recursive: true });

@@ -164,6 +164,15 @@ export function tree(): unknown {
   return generate(() => node(times(12, () => branch(17))));
 }
 
+/** The schema of {@link series}. */
+export const Series: z.ZodType = z.object({ points: z.array(z.object({ t: z.number(), v: z.number() })) });
+
+/** Returns 1,000 points of a time series. */
+export function series(): unknown {
+  let t = 1.75e12;
+  return generate(() => ({ points: times(1_000, () => ({ t: t += 1_000, v: random(1e4) / 100 })) }));
+}
+
 /** Returns 1 MB of bytes. */
 export function bytes(): Uint8Array {
   seed = 1;

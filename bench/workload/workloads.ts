@@ -5,6 +5,7 @@
  * @module
  */
 import * as z from "zod";
+import { type Document, SETS } from "../documents/sets.ts";
 import * as data from "./data.ts";
 
 /** A method, and how it is called. */
@@ -62,6 +63,29 @@ function page(rows: number, options: data.PageOptions): Workload {
   return reading(data.page(rows, options), data.pageSchema(options), lastId);
 }
 
+const AnyDocument = z.record(z.string(), z.unknown());
+const keysOf = (document: Document): number => Object.keys(document).length;
+
+/** Returns a method that gets the documents in turn. */
+function receiving(documents: readonly Document[]): Workload {
+  return {
+    schemas: { input: AnyDocument, output: z.object({ keys: z.int() }) },
+    handle: (document: Document) => Promise.resolve({ keys: keysOf(document) }),
+    input: (call) => documents[call % NAMES.length % documents.length],
+    sample: ({ keys }: { keys: number }) => keys,
+  };
+}
+
+/** Returns a method that responds with the documents in turn. */
+function returning(documents: readonly Document[]): Workload {
+  return {
+    schemas: { input: z.object({ index: z.int() }), output: AnyDocument },
+    handle: ({ index }: { index: number }) => Promise.resolve(documents[index]),
+    input: (call) => ({ index: call % NAMES.length % documents.length }),
+    sample: keysOf,
+  };
+}
+
 const WORKLOADS = {
   unchecked: () => unchecked,
   inputChecked: () => ({ ...unchecked, schemas: { input: Name, output: z.unknown() } }),
@@ -77,6 +101,13 @@ const WORKLOADS = {
   keys: () => reading(data.unevenRows(), data.Records, lastId),
   tree: () =>
     reading(data.tree(), data.Tree, ({ children }: { children: { id: number }[] }) => children.at(-1)!.id),
+  series: () => reading(data.series(), data.Series, ({ points }: { points: { v: number }[] }) => points.at(-1)!.v),
+  webhooks: () => receiving(SETS.webhooks()),
+  countries: () => returning(SETS.countries()),
+  emoji: () => returning(SETS.emoji()),
+  browsers: () => receiving(SETS.browsers()),
+  licences: () => returning(SETS.licences()),
+  map: () => returning(SETS.map()),
   bytes: () =>
     reading(data.bytes(), z.instanceof(Uint8Array), (bytes: Uint8Array) => bytes.length + bytes.at(-1)!),
 } satisfies Record<string, () => Workload>;
