@@ -101,7 +101,8 @@ const WORKLOADS = {
   keys: () => reading(data.unevenRows(), data.Records, lastId),
   tree: () =>
     reading(data.tree(), data.Tree, ({ children }: { children: { id: number }[] }) => children.at(-1)!.id),
-  series: () => reading(data.series(), data.Series, ({ points }: { points: { v: number }[] }) => points.at(-1)!.v),
+  series: () =>
+    reading(data.series(), data.Series, ({ points }: { points: { v: number }[] }) => points.at(-1)!.v),
   webhooks: () => receiving(SETS.webhooks()),
   countries: () => returning(SETS.countries()),
   emoji: () => returning(SETS.emoji()),

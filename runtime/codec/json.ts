@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EMPTY, looseText, text, withoutBom } from "../util/bytes.ts";
+import { EMPTY, text, withoutBom } from "../util/bytes.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { readJson, writeJson } from "../util/json.ts";
 import { LIMITS } from "../model/policy.ts";
@@ -83,9 +83,7 @@ function decode(given: Uint8Array, maxDepth: number): unknown {
   // Each level takes two bytes, so a short message cannot be too deep.
   if (bytes.length > 2 * maxDepth) checkDepth(bytes, maxDepth);
   try {
-    // A strict TextDecoder is slow on Deno. Use it only if the lenient one may have replaced invalid bytes with U+FFFD.
-    const loose = looseText(bytes);
-    return readJson(loose.includes("\ufffd") ? text(bytes) : loose);
+    return readJson(text(bytes));
   } catch (error) {
     throw new InvalidJson(bytes, error);
   }

@@ -68,7 +68,9 @@ export function utf8Length(text: string): number {
  * @throws {TypeError} If the bytes are not valid UTF-8.
  */
 export function text(bytes: Uint8Array): string {
-  return decoder.decode(bytes);
+  // A strict TextDecoder is slow on Deno. It is needed only if the lenient one may have replaced invalid bytes.
+  const loose = lenient.decode(bytes);
+  return loose.includes("\ufffd") ? decoder.decode(bytes) : loose;
 }
 
 /** Decodes UTF-8, with U+FFFD for invalid bytes. Use it for messages to people. */

@@ -47,7 +47,7 @@ const ESCAPE =
   /\\(?:u[dD][89abAB][\da-fA-F]{2}\\u[dD][c-fC-F][\da-fA-F]{2}|u[dD][89a-fA-F][\da-fA-F]{2}|\\)/g;
 
 /** Replaces the escapes of lone surrogates in JSON with U+FFFD. */
-function withoutLoneSurrogates(json: string): string {
+export function withoutLoneSurrogates(json: string): string {
   if (!json.includes("\\u") || !SURROGATE.test(json)) return json;
   return json.replace(ESCAPE, (escape) => escape.length === 6 ? "\ufffd" : escape);
 }

@@ -14,6 +14,8 @@ export interface SerializableOptions {
   readonly format: "CBOR" | "JSON" | "MessagePack" | "BSON";
   /** Maximum nesting depth of lists, maps and objects. */
   readonly maxDepth: number;
+  /** The key at which a larger value has this one, for its `toJSON`. @default {""} */
+  readonly key?: string;
 }
 
 /** Maximum number of items and fields in a value. It stops values that contain the same list again and again. */
@@ -55,7 +57,7 @@ const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
 export function serializable(value: unknown, options: SerializableOptions): unknown {
   const walk = new Walk(options);
   try {
-    return walk.convert(value, options.maxDepth, "");
+    return walk.convert(value, options.maxDepth, options.key ?? "");
   } catch (error) {
     const { path } = walk;
     const where = path.length === 0 ? "the value" : `the value at ${shown(path)}`;

@@ -20,10 +20,9 @@ const USUAL: readonly unknown[] = [
     "EXR",
     "Zürich",
     "__proto__",
-    "x".repeat(10),
-    "x".repeat(11),
     "y".repeat(49),
-    "z".repeat(129),
+    "z".repeat(256),
+    "z".repeat(257),
   ],
   ...[
     "9f1c2d3e-0000-4000-a000-0123456789ab",
@@ -78,9 +77,9 @@ const KEYS = [
 ];
 const BROKEN_KEYS = ["\ud800", "\ud801"];
 
-/** Returns a text in this many lists. */
-export function nested(levels: number): unknown {
-  return levels === 0 ? "the innermost text" : [nested(levels - 1)];
+/** Returns a value in this many lists. */
+export function nested(levels: number, inner: unknown = "the innermost text"): unknown {
+  return levels === 0 ? inner : [nested(levels - 1, inner)];
 }
 
 /** Returns rows that are packed. */

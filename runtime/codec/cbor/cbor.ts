@@ -30,6 +30,8 @@ export interface CborMarshal extends Marshal {
   readonly maxDepth: number;
   /** As `encode`, for a value that `encodePlain` has given up. */
   encodeOther(value: unknown): Uint8Array;
+  /** As `encodeOther`, for a result of `serializable`. */
+  encodeData(data: unknown): Uint8Array;
 }
 
 /** The method of cbor-x that is used here. Its own types lack some parameters. */
@@ -87,8 +89,8 @@ export function cbor(options: CborOptions = {}): { bind(): CborMarshal } & Codec
       }
       return plain ?? marshal.encodeOther(value);
     },
-    encodeOther(value) {
-      const data = serializable(value, { format: "CBOR", maxDepth });
+    encodeOther: (value) => marshal.encodeData(serializable(value, { format: "CBOR", maxDepth })),
+    encodeData(data) {
       if (data === undefined) return EMPTY;
       try {
         const { buffer, byteOffset, start, end } = machine.encode(data, REUSE_BUFFER_MODE);

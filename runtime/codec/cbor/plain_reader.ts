@@ -1,6 +1,5 @@
 /**
- * Reads CBOR of plain values as fast as possible. Messages with other values,
- * or with errors, are left to `reader.ts`.
+ * Reads CBOR of plain values as fast as possible. Messages with other values, or with errors, are left to `reader.ts`.
  *
  * @module
  */
@@ -9,7 +8,7 @@ import { EMPTY, text as textOf } from "../../util/bytes.ts";
 import { SHORT } from "./plain_writer.ts";
 
 /** Longest list that is allocated at its full length before its items are read. */
-export const ROOMY = 64;
+const ROOMY = 64;
 /** In messages up to this many bytes, floats are read byte by byte: to create a `DataView` would take longer. */
 const FEW = 512;
 /** Byte strings from this length on are a view of the message, if they are most of its buffer. Others are copied. */
@@ -23,15 +22,13 @@ let source: Uint8Array = EMPTY;
 let sourceView: DataView | undefined;
 let from = 0;
 let end = 0;
-/** Reads the lists and objects of the current message, if they are not read here. */
-let containers: ContainerReader | undefined;
+/** Reads the marks of the current message, if it has any. */
+let marks: MarkReader | undefined;
 
-/** Reads lists and objects in another way, with the functions that this file exports. */
-export interface ContainerReader {
-  /** Reads the items of a list whose head is read. The result is that of {@link read}. */
-  readList(length: number, levels: number): unknown;
-  /** The same for the fields of an object. */
-  readObject(size: number, levels: number): unknown;
+/** Reads values that begin with a byte from `e0` on that plain CBOR does not have. */
+export interface MarkReader {
+  /** Reads the rest of such a value, with the functions that this file exports. The result is that of {@link read}. */
+  readMarked(mark: number, levels: number): unknown;
 }
 
 /**
@@ -39,18 +36,21 @@ export interface ContainerReader {
  *
  * @param bytes The whole message.
  * @param maxDepth How deep lists and objects may be nested.
- * @param own Reads the lists and objects.
+ * @param own Reads the marks of packed CBOR.
  * @returns The value, or {@link NOT_PLAIN} if the message has other values or is invalid.
  */
-export function decodePlain(bytes: Uint8Array, maxDepth: number, own?: ContainerReader): unknown {
-  containers = own;
+export function decodePlain(bytes: Uint8Array, maxDepth: number, own?: MarkReader): unknown {
+  marks = own;
   source = bytes;
   from = 0;
   end = bytes.length;
-  const value = read(maxDepth);
-  source = EMPTY;
-  sourceView = containers = undefined;
-  return from === end ? value : NOT_PLAIN;
+  try {
+    const value = read(maxDepth);
+    return from === end ? value : NOT_PLAIN;
+  } finally {
+    source = EMPTY;
+    sourceView = marks = undefined;
+  }
 }
 
 /** Returns how many bytes of the current message are not read yet. */
@@ -58,19 +58,11 @@ export function unreadBytes(): number {
   return end - from;
 }
 
-/** Reads the next byte if it is at least `least` and below `limit`. Returns -1 otherwise. */
-export function readByteIn(least: number, limit: number): number {
+/** Reads the head of an item of a major type, and returns its argument; -1 if the next item is of another type. */
+export function readHead(major: number): number {
   if (from >= end) return -1;
-  const byte = source[from]!;
-  if (byte < least || byte >= limit) return -1;
-  from++;
-  return byte;
-}
-
-/** Reads the head of a list, and returns its length; -1 if the next item is no list. */
-export function readListLength(): number {
-  const initial = readByteIn(0x80, 0xa0);
-  return initial === -1 ? -1 : readArgument(initial & 31);
+  const initial = source[from++]!;
+  return (initial & 0xe0) === major ? readArgument(initial & 31) : -1;
 }
 
 /** Reads a value of up to this many levels. Returns {@link NOT_PLAIN} if it is not plain, or invalid. */
@@ -78,7 +70,7 @@ export function read(levels: number): unknown {
   if (from >= end) return NOT_PLAIN;
   const initial = source[from++]!;
   const major = initial >> 5;
-  if (major === 7) return readSimple(initial);
+  if (major === 7) return readSimple(initial, levels);
   if (major === 6) return initial === 0xc1 ? readDate() : NOT_PLAIN;
   const argument = readArgument(initial & 31);
   if (argument === -1) return initial === 0x1b || initial === 0x3b ? readBigint(major === 0) : NOT_PLAIN;
@@ -92,15 +84,13 @@ export function read(levels: number): unknown {
     case 3:
       return readText(argument);
     case 4:
-      return containers === undefined ? readList(argument, levels) : containers.readList(argument, levels);
+      return readList(argument, levels);
     default:
-      return containers === undefined
-        ? readObject(argument, levels)
-        : containers.readObject(argument, levels);
+      return readObject(argument, levels);
   }
 }
 
-function readSimple(initial: number): unknown {
+function readSimple(initial: number, levels: number): unknown {
   switch (initial) {
     case 0xf4:
       return false;
@@ -113,7 +103,7 @@ function readSimple(initial: number): unknown {
     case 0xfb:
       return end - from < 8 ? NOT_PLAIN : readFloat();
     default:
-      return NOT_PLAIN;
+      return marks === undefined ? NOT_PLAIN : marks.readMarked(initial, levels);
   }
 }
 
@@ -209,26 +199,6 @@ export function readKey(): string | undefined {
   return key;
 }
 
-/**
- * Reads the bytes of a text that may have been read before. {@link readKey} does the same itself, because a call of this
- * function makes reading objects a tenth slower on V8.
- *
- * @param cache Has earlier texts. Its length is a power of two.
- */
-export function readCachedText(length: number, cache: string[]): string | typeof NOT_PLAIN {
-  if (length > end - from) return NOT_PLAIN;
-  const place = (length * 37 + source[from]! * 7 + source[from + length - 1]!) & (cache.length - 1);
-  const guess = cache[place]!;
-  if (length > 0 && guess.length === length && isNext(guess)) {
-    from += length;
-    return guess;
-  }
-  const text = readText(length);
-  // Only ASCII: other texts have fewer characters than bytes.
-  if (text !== NOT_PLAIN && text.length === length) cache[place] = text;
-  return text;
-}
-
 /** Whether the next bytes are exactly this text, in ASCII. */
 function isNext(text: string): boolean {
   for (let i = 0; i < text.length; i++) if (source[from + i] !== text.charCodeAt(i)) return false;
@@ -294,7 +264,8 @@ function readShort(source: Uint8Array, start: number, stop: number): string | un
   return i === stop ? String.fromCharCode.apply(String, text) : undefined;
 }
 
-function readBytes(length: number): Uint8Array | typeof NOT_PLAIN {
+/** Reads the bytes of a byte string whose head is read. */
+export function readBytes(length: number): Uint8Array | typeof NOT_PLAIN {
   if (length > end - from) return NOT_PLAIN;
   if (length >= SHARED && 2 * length > source.buffer.byteLength) {
     return source.subarray(from, from += length);

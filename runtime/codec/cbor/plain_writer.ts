@@ -18,7 +18,7 @@ export const SHORT = 48;
 const SLAB = 8_192;
 /** Free bytes that a new message needs in the shared buffer. If it does not fit, it moves to a buffer of its own. */
 const LEAST = 2_048;
-/** Deepest nesting that is written here. */
+/** Deepest nesting that is written here, unless the caller allows more. */
 export const DEEPEST = 16;
 /** Most bytes that are written here. This stops at values that contain themselves, and at huge empty lists. */
 export const LONGEST = 16_777_216;
@@ -47,6 +47,8 @@ export interface ContainerWriter {
   writeObject(value: Readonly<Record<string, unknown>>, levels: number): boolean;
   /** The same for a list. */
   writeList(value: readonly unknown[], levels: number): boolean;
+  /** The same for a value that is not plain. */
+  writeOther(value: unknown, levels: number): boolean;
   /** Called when the whole value is written. */
   finish(): boolean;
 }
@@ -57,6 +59,7 @@ export interface ContainerWriter {
  * bytes.
  *
  * @param own Writes the lists and objects.
+ * @param levels How many levels the value may have.
  * @returns The bytes, which the caller may keep; `undefined` if the value contains anything else, or is too large.
  *
  * @example
@@ -64,7 +67,11 @@ export interface ContainerWriter {
  * encodePlain({ a: 1 }); // a1 61 61 01
  * ```
  */
-export function encodePlain(value: unknown, own?: ContainerWriter): Uint8Array | undefined {
+export function encodePlain(
+  value: unknown,
+  own?: ContainerWriter,
+  levels: number = DEEPEST,
+): Uint8Array | undefined {
   if (busy) return undefined;
   if (slab.length - at < LEAST) {
     slab = new Uint8Array(SLAB);
@@ -77,7 +84,7 @@ export function encodePlain(value: unknown, own?: ContainerWriter): Uint8Array |
   containers = own;
   let whole = false;
   try {
-    whole = write(value, DEEPEST) && (own === undefined || own.finish());
+    whole = write(value, levels) && (own === undefined || own.finish());
     return whole ? slab.subarray(start, at) : undefined;
   } finally {
     busy = false;
@@ -155,16 +162,16 @@ export function write(value: unknown, levels: number): boolean {
         return containers === undefined ? writeList(list, levels) : containers.writeList(list, levels);
       }
       if (constructor === Date) return writeDate(value as Date);
-      return constructor === Uint8Array && writeBytes(value as Uint8Array);
+      if (constructor === Uint8Array) return writeBytes(value as Uint8Array);
+      break;
     }
     case "undefined":
       slab[at++] = 0xf7;
       return true;
     case "bigint":
-      return writeBigint(value);
-    default:
-      return false;
+      if (writeBigint(value)) return true;
   }
+  return containers !== undefined && containers.writeOther(value, levels);
 }
 
 function writeObject(value: Readonly<Record<string, unknown>>, levels: number): boolean {

@@ -11,12 +11,14 @@ export const AS_JSON = 0x1d;
 /** Bytes before the value of a packed message: {@link PACKED}, and the length of the value. */
 export const HEADER = 5;
 
-/** Stands for the next text of the message's list. It is CBOR's simple value 0. */
-export const NEXT_TEXT = 0xe0;
+/** Stands for the next text or object of the message's JSON. It is CBOR's simple value 0. */
+export const FROM_JSON = 0xe0;
 /** Begins an object with a new shape: the list of its keys follows, then its values. It is CBOR's simple value 1. */
 export const NEW_SHAPE = 0xe1;
 /** Begins an object with the message's first shape: its values follow. The next bytes stand for the next shapes. */
 export const FIRST_SHAPE = 0xe2;
+/** Comes before a byte string with the CBOR of a value that is not plain, such as a `Map`. CBOR does not use it. */
+export const EMBEDDED = 0xfc;
 
 /** Most shapes of a message. Their marks end before CBOR's `false`. */
 export const MAX_SHAPES = 18;
@@ -24,6 +26,3 @@ export const MAX_SHAPES = 18;
 export const MAX_KEYS = 64;
 /** Most bytes of the list of a shape's keys. */
 export const MAX_SHAPE_BYTES = 4_096;
-
-/** Shortest text that muon lists, in UTF-16 units. `JSON.parse` looks shorter ones up in a table, which is slow. */
-export const SHORTEST_LISTED = 11;

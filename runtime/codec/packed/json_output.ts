@@ -8,6 +8,8 @@ import { hasFourDigitYear, isoTime } from "../../util/iso_time.ts";
 import { DEEPEST, encodePlain, LONGEST } from "../cbor/plain_writer.ts";
 import { AS_JSON } from "./format.ts";
 
+const { hasOwnProperty } = Object.prototype;
+
 /** An output that its service has written as JSON. */
 export class JsonOutput {
   /** The JSON, in UTF-8. */
@@ -107,16 +109,15 @@ export class Snapshot {
   }
 
   #copyObject(value: Readonly<Record<string, unknown>>, levels: number): unknown {
-    const keys = Object.keys(value);
-    for (let i = 0; i < keys.length; i++) {
-      if (keys[i] === "__proto__") return this.#unfit(value);
-      this.#left -= keys[i]!.length + 1;
-    }
     if (this.#left < 0) return this.#unfit(value);
-    const copy: Record<string, unknown> = {};
-    for (let i = 0; i < keys.length; i++) {
-      const key = keys[i]!;
-      copy[key] = this.#copyItem(value[key], levels - 1, copy, key);
+    // Engines copy a whole object, and walk it with `for … in`, much faster than they look up each key.
+    const copy: Record<string, unknown> = { ...value };
+    for (const key in copy) {
+      if (key === "__proto__" || !hasOwnProperty.call(copy, key)) return this.#unfit(copy);
+      this.#left -= key.length + 1;
+      const item = copy[key];
+      const copied = this.#copyItem(item, levels - 1, copy, key);
+      if (typeof item === "object") copy[key] = copied;
     }
     return copy;
   }

@@ -68,18 +68,19 @@ class PackedMarshal implements Marshal {
   decode(bytes: Uint8Array): unknown {
     if (bytes[0] === AS_JSON && this.#json === "reads") return new JsonOutput(bytes.subarray(1));
     if (bytes[0] !== PACKED) return this.#plain.decode(bytes);
-    const value = decodePacked(bytes, this.#limits.maxReceived);
-    if (this.#plain === this.#cbor && this.#cbor.maxDepth >= DEEPEST) return value;
-    // A low limit of depth is checked on the plain CBOR, whose error names a byte.
-    return this.#plain.decode(encodePlain(value) ?? this.#cbor.encodeOther(value));
+    const value = decodePacked(bytes, this.#limits.maxReceived, this.#cbor.maxDepth);
+    return this.#plain === this.#cbor ? value : this.#plain.decode(this.#cbor.encode(value));
   }
 
-  /** Returns `undefined` if the value is not plain. */
+  /** Returns `undefined` if the writer has given up, as it does for a value that CBOR refuses. */
   #packed(value: unknown): Uint8Array | undefined {
-    const writer = new PackedWriter();
-    const message = encodePlain(value, writer);
-    if (message?.[0] !== PACKED || message.length + writer.keyBytes <= this.#limits.maxSent) return message;
+    const writer = new PackedWriter(this.#cbor);
+    const levels = Math.max(this.#cbor.maxDepth, DEEPEST);
+    const message = encodePlain(value, writer, levels);
+    if (message?.[0] !== PACKED) return message;
+    // The plain CBOR is no longer than this. Only a key of 65,536 bytes or more takes fewer bytes in JSON.
+    if (message.length + writer.keyBytes + (message.length >> 15) <= this.#limits.maxSent) return message;
     // Near the limit, only the plain CBOR tells whether the value fits. It is made from a copy, so that no getter runs again.
-    return this.#cbor.encode(decodePacked(message, Infinity));
+    return this.#cbor.encode(decodePacked(message, Infinity, levels));
   }
 }

@@ -1,6 +1,7 @@
 // test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
 import { test } from "node:test";
 import { nested, rowsOf } from "../../../tests/support/random_values.ts";
 import {
@@ -10,9 +11,10 @@ import {
   packed,
   PLAIN,
 } from "../../../tests/support/suites/packed_properties.ts";
+import { toHex } from "../../util/bytes.ts";
 import { cbor } from "../cbor/cbor.ts";
 import type { Marshal } from "../codec.ts";
-import { AS_JSON, PACKED } from "./format.ts";
+import { AS_JSON, HEADER, PACKED } from "./format.ts";
 import { createPacker } from "./packed.ts";
 
 const ROWS = rowsOf(50);
@@ -20,38 +22,112 @@ const WRITERS = [packed(), packed({ json: "writes" })];
 
 test("random values arrive as with CBOR, and fit the same limits", () => compareSeeds(0, 400));
 
-test("rows are packed, and values for which that does not pay stay plain CBOR", () => {
-  assert.equal(packed().encode(ROWS)[0], PACKED);
-  assert.equal(
-    packed().encode(ROWS.map(({ title }) => title).concat(Array(50).fill("x".repeat(128))))[0],
-    PACKED,
-  );
-  assert.ok(packed().encode(ROWS).length < 0.75 * PLAIN.encode(ROWS).length);
+test("small values, numbers, long texts and bytes stay plain CBOR", () => {
   const many = (item: (i: number) => unknown) => Array.from({ length: 1_000 }, (_, i) => item(i));
   const values = {
     nothing: undefined,
-    small: rowsOf(5),
-    numbers: many((i) => i / 7),
-    "differing keys": many((i) => ({ [`key${i}`]: i })),
-    "short texts": many(() => "x".repeat(10)),
-    "long texts": many(() => "x".repeat(129)),
-    "texts with escapes": many(() => '{"json":"in a text"}'),
+    "seven fields and items": { a: "a", b: ["b", { c: "c", d: "d" }], e: "e" },
+    numbers: many((i) => [i, i / 7]),
+    "long texts": many(() => "x".repeat(257)),
     bytes: { data: new Uint8Array(1_000_000) },
+    "a Buffer": { data: Buffer.alloc(1_000_000) },
+    "an instance": { url: new URL("http://a/") },
   };
   for (const [name, value] of Object.entries(values)) {
-    assert.deepEqual(packed().encode(value), PLAIN.encode(value), name);
+    assert.equal(toHex(packed().encode(value)), toHex(PLAIN.encode(value)), name);
+  }
+});
+
+/** Returns the JSON list of a value's packed message. */
+function jsonOf(value: unknown): unknown {
+  const bytes = Buffer.from(packed().encode(value));
+  assert.equal(bytes[0], PACKED);
+  return JSON.parse(PLAIN.decode(bytes.subarray(HEADER + bytes.readUInt32BE(1))) as string);
+}
+
+test("keys, short texts and small integers travel as JSON, whatever else the value has", () => {
+  const fields = { text: "x".repeat(256), least: -(2 ** 31), yes: true };
+  const others = { long: "x".repeat(257), half: 0.5, at: new Date(0), tags: new Set(["a"]), no: undefined };
+  const nulls = Object.fromEntries(Object.keys(others).map((key) => [key, null]));
+  assert.deepEqual(jsonOf({ ...others, ...fields }), [{ ...nulls, ...fields }]);
+  assert.deepEqual(jsonOf([1, 2, 3, 4, 5, 6, "a", { b: ["c"] }]), ["a", { b: null }, "c"]);
+});
+
+test("objects travel as JSON without a prototype, with any key, as instances and 60 levels deep", () => {
+  class Item {
+    a = 1;
+  }
+  const padding = Array(7).fill(0);
+  for (const item of [{ __proto__: null, a: 1 }, new Item(), { a: 1, constructor: 2, toJSON: 3 }]) {
+    assert.deepEqual(jsonOf([...padding, item]), [{ ...item }]);
+  }
+  assert.deepEqual(jsonOf(nested(60)), ["the innermost text"]);
+});
+
+test("eight or more rows with the same keys have them written once", () => {
+  const titles = (count: number) => rowsOf(count).map(({ title }) => [title, "EUR"]).flat();
+  assert.deepEqual(jsonOf([rowsOf(8), rowsOf(9)]), [...titles(8), ...titles(9)]);
+  assert.deepEqual(jsonOf([...rowsOf(8), { id: 1 }]), [...titles(8), { id: 1 }]);
+  assert.equal((jsonOf(rowsOf(7)) as []).length, 7);
+  assert.ok(packed().encode(ROWS).length < 0.75 * PLAIN.encode(ROWS).length);
+});
+
+test("a row with other keys than the rows before it arrives as with CBOR", () => {
+  const odd = [
+    { b: 2, a: 1 },
+    { a: 1 },
+    { a: 1, b: 2, c: 3 },
+    Object.assign(Object.create({ b: 2 }), { a: 1 }),
+    new Date(0),
+    [{ a: 1, b: 2 }],
+    null,
+  ];
+  for (const row of odd) {
+    for (const place of [0, 1, 5]) assertAsCbor(Array(9).fill({ a: 1, b: 2 }).with(place, row));
+  }
+});
+
+test("a getter that removes a field shifts no value of a later row", () => {
+  for (const removed of ["b", "c"]) {
+    const row = {
+      get a() {
+        return Reflect.deleteProperty(this, removed);
+      },
+      b: 2,
+      c: 3,
+    };
+    const rows = Array(9).fill({ a: 1, b: 2, c: 3 }).with(5, row);
+    assert.deepEqual(packed().decode(packed().encode(rows)), rows.with(5, { ...row }));
+  }
+});
+
+test("keys that become the same in UTF-8 shift no value", () => {
+  assertAsCbor([ROWS, { "\ud800": 0.5, a: 1.5, "\ud801": 2.5, "\ufffd": 3.5 }, 4.5]);
+});
+
+test("an enumerable field of Object.prototype is neither sent nor filled", () => {
+  const value = { rows: ROWS, a: 0.5, b: { c: null } };
+  for (const inherited of [null, {}, () => {}]) {
+    Object.assign(Object.prototype, { inherited });
+    const arrived = outcomeOf(() => WRITERS.map((writer) => packed().decode(writer.encode(value))));
+    Reflect.deleteProperty(Object.prototype, "inherited");
+    assert.deepEqual(arrived, [value, value]);
   }
 });
 
 test("values at the limits of shapes and of depth arrive as with CBOR", () => {
-  const withKeys = (keys: string[]) => Array(3).fill(Object.fromEntries(keys.map((key) => [key, 1])));
+  const withKeys = (keys: string[]) => Array(8).fill(Object.fromEntries(keys.map((key) => [key, 1])));
   const keys = (count: number) => Array.from({ length: count }, (_, i) => `k${i}`);
   for (const count of [0, 64, 65]) assertAsCbor([ROWS, withKeys(keys(count))]);
   for (const length of [1_363, 1_364, 1_365, 5_000]) assertAsCbor([ROWS, withKeys(["緑".repeat(length)])]);
   assertAsCbor([ROWS, keys(40).map((key) => withKeys([key]))]);
   assertAsCbor([ROWS, withKeys(["a", "__proto__"])]);
   assertAsCbor([ROWS, withKeys(["\ud800", "\ud801"])]);
-  for (const levels of [13, 14, 15, 16, 63, 64]) assertAsCbor([ROWS, nested(levels)]);
+  for (const levels of [13, 14, 15, 16, 61, 62, 63, 64]) {
+    for (const inner of ["text", {}, { a: 1 }, new Set([1]), ROWS]) {
+      assertAsCbor([ROWS, nested(levels, inner)]);
+    }
+  }
   for (const value of [new Date(5), null, "text", new Uint8Array(2)]) assertAsCbor(value);
   const cycle: unknown[] = [ROWS];
   cycle.push(cycle);
@@ -71,15 +147,16 @@ test("lists and objects that are not plain keep their own rules beside a value t
   for (const value of values) assertAsCbor([value, new URL("http://a/")]);
 });
 
-test("a low maxDepth gives the error of CBOR", () => {
-  const value = [ROWS, nested(5)];
-  for (const maxDepth of [2, 5, 6, 16]) {
-    assert.deepEqual(
-      outcomeOf(() => packed({ maxDepth }).decode(packed().encode(value))),
-      outcomeOf(() => cbor({ maxDepth }).bind().decode(PLAIN.encode(value))),
-    );
+test("the reader's maxDepth allows the same values as in CBOR", () => {
+  for (const inner of ["text", {}, { a: [] }, new Set([1]), new Map([[1, []]]), ROWS]) {
+    const value = [ROWS, nested(5, inner)];
+    for (const maxDepth of [2, 5, 6, 7, 8]) {
+      const expected = outcomeOf(() => cbor({ maxDepth }).bind().decode(PLAIN.encode(value)));
+      const read = () => packed({ maxDepth }).decode(packed().encode(value));
+      if (typeof expected !== "string") assert.deepEqual(read(), expected);
+      else assert.throws(read, { status: "invalid_argument", detail: /nested deeper than/ });
+    }
   }
-  assert.throws(() => packed({ maxDepth: 5 }).decode(packed().encode(value)), /nested deeper than 5/);
 });
 
 test("a value that repeats a text or an object without end is too large, as in CBOR", () => {
@@ -109,8 +186,8 @@ test("getters and toJSON run no more often than for CBOR", () => {
   for (const json of [undefined, "writes"] as const) {
     for (const [index, neighbour] of neighbours.entries()) {
       for (const hasToJson of [false, true]) {
-        // CBOR stops at a value that it refuses. The snapshot for JSON has then read the fields beside that value.
-        const least = json === "writes" && neighbour instanceof Date ? 1 : 0;
+        // CBOR stops at a value that it refuses. A copy for JSON has then read the fields beside that value.
+        const least = neighbour instanceof Date ? 1 : 0;
         const most = callsWith(PLAIN, neighbour, hasToJson).map((count) => Math.max(count, least));
         const calls = callsWith(packed({ json, maxMessage: 10_000 }), neighbour, hasToJson);
         assert.ok(calls.every((count, i) => count <= most[i]!), `${json} ${index}: ${calls} against ${most}`);
@@ -148,6 +225,14 @@ test("a value whose JSON is shorter than its CBOR is still too large", () => {
     const plain = PLAIN.encode(value);
     assert.deepEqual(packed({ json: "writes", maxMessage: plain.length - 1 }).encode(value), plain);
   }
+});
+
+test("a value with very long keys is too large exactly if its CBOR is", () => {
+  const text = "x".repeat(256);
+  const value = Object.fromEntries(Array.from({ length: 40 }, (_, i) => [`${i}`.padEnd(65_536, "k"), text]));
+  const { length } = PLAIN.encode(value);
+  assert.ok(packed().encode(value).length < length);
+  assert.equal(packed({ maxMessage: length - 1 }).encode(value).length, length);
 });
 
 test("only a side that has asked for JSON takes it", () => {

@@ -5,44 +5,43 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
+import { withoutLoneSurrogates } from "../../util/json.ts";
 import {
-  type ContainerReader,
   decodePlain,
+  type MarkReader,
   NOT_PLAIN,
   read,
-  readByteIn,
-  readCachedText,
+  readBytes,
+  readHead,
   readKey,
-  readListLength,
-  ROOMY,
   unreadBytes,
 } from "../cbor/plain_reader.ts";
-import { DEEPEST } from "../cbor/plain_writer.ts";
+import { readCbor } from "../cbor/reader.ts";
 import {
+  EMBEDDED,
   FIRST_SHAPE,
+  FROM_JSON,
   HEADER,
   MAX_KEYS,
   MAX_SHAPE_BYTES,
   MAX_SHAPES,
   NEW_SHAPE,
-  NEXT_TEXT,
-  SHORTEST_LISTED,
 } from "./format.ts";
 
-/** The head of an empty text in CBOR. */
-const TEXT = 0x60;
+const { hasOwnProperty } = Object.prototype;
 
 /**
  * Decodes a message that begins with the mark of packed CBOR.
  *
- * @param maxMessage Most bytes of the message, with the keys counted for each object that has them.
+ * @param maxMessage Most bytes of the message, with the keys of a shape counted for each object that has them.
+ * @param maxDepth How deep lists and objects may be nested.
  * @throws {MuonError} `invalid_argument` if the message is malformed, `resource_exhausted` if it is too large.
  */
-export function decodePacked(bytes: Uint8Array, maxMessage: number): unknown {
+export function decodePacked(bytes: Uint8Array, maxMessage: number, maxDepth: number): unknown {
   const end = HEADER + bytes[1]! * 0x1000000 + (bytes[2]! << 16 | bytes[3]! << 8 | bytes[4]!);
   if (!(end < bytes.length)) throw malformed("it is cut");
-  const reader = new PackedReader(textsOf(bytes.subarray(end)), maxMessage - bytes.length);
-  const value = decodePlain(bytes.subarray(HEADER, end), DEEPEST, reader);
+  const reader = new PackedReader(jsonItemsOf(bytes.subarray(end)), maxMessage - bytes.length);
+  const value = decodePlain(bytes.subarray(HEADER, end), maxDepth, reader);
   if (reader.room < 0) {
     throw new MuonError(
       "resource_exhausted",
@@ -50,22 +49,17 @@ export function decodePacked(bytes: Uint8Array, maxMessage: number): unknown {
       { id: "muon.codec" },
     );
   }
-  if (value === NOT_PLAIN) throw malformed("its value is malformed, or nested too deep");
-  if (reader.hasUnusedTexts) throw malformed("it lists more texts than its value has");
+  if (value === NOT_PLAIN) throw malformed(`its value is malformed, or nested deeper than ${maxDepth}`);
+  if (reader.hasUnusedJson) throw malformed("its JSON has more items than its value uses");
   return value;
 }
 
-/** Reads the list of texts. `JSON.parse` copies each one, so a text that is kept does not hold the whole list. */
-function textsOf(bytes: Uint8Array): readonly string[] {
+/** Reads the JSON list. `JSON.parse` copies each text, so a text that is kept does not hold the whole message. */
+function jsonItemsOf(bytes: Uint8Array): readonly unknown[] {
   const json = decodePlain(bytes, 0);
-  const texts = typeof json === "string" ? parsed(json) : undefined;
-  if (!Array.isArray(texts) || !texts.every((text) => typeof text === "string")) {
-    throw malformed("it does not end with a JSON list of texts");
-  }
-  if ((json as string).includes("\\u") && !texts.every((text) => text.isWellFormed())) {
-    throw malformed("a text has a lone surrogate");
-  }
-  return texts;
+  const items = typeof json === "string" ? parsed(withoutLoneSurrogates(json)) : undefined;
+  if (!Array.isArray(items)) throw malformed("it does not end with a JSON list");
+  return items;
 }
 
 function parsed(json: string): unknown {
@@ -84,65 +78,43 @@ interface Shape {
   readonly size: number;
 }
 
-class PackedReader implements ContainerReader {
+class PackedReader implements MarkReader {
   /** Bytes that the marks of shapes may still stand for. */
   room: number;
-  readonly #texts: readonly string[];
-  #nextText = 0;
+  readonly #json: readonly unknown[];
+  #next = 0;
   readonly #shapes: Shape[] = [];
-  /** Short texts often repeat, as states and currencies do. */
-  readonly #shortTexts: string[] = new Array(128).fill("");
 
-  constructor(texts: readonly string[], room: number) {
-    this.#texts = texts;
+  constructor(json: readonly unknown[], room: number) {
+    this.#json = json;
     this.room = room;
   }
 
-  get hasUnusedTexts(): boolean {
-    return this.#nextText < this.#texts.length;
+  get hasUnusedJson(): boolean {
+    return this.#next < this.#json.length;
   }
 
-  readList(length: number, levels: number): unknown {
-    if (levels === 0) return NOT_PLAIN;
-    const list = length > ROOMY ? [] : new Array<unknown>(length);
-    for (let i = 0; i < length; i++) {
-      const item = this.#readItem(levels - 1);
-      if (item === NOT_PLAIN) return NOT_PLAIN;
-      list[i] = item;
+  readMarked(mark: number, levels: number): unknown {
+    if (mark === FROM_JSON) {
+      const item = this.#json[this.#next++];
+      return typeof item === "string" ? item : this.#filled(item, levels);
     }
-    return list;
-  }
-
-  readObject(size: number, levels: number): unknown {
-    if (levels === 0) return NOT_PLAIN;
-    const object: Record<string, unknown> = {};
-    for (let i = 0; i < size; i++) {
-      const key = readKey();
-      if (key === undefined) return NOT_PLAIN;
-      const item = this.#readItem(levels - 1);
-      if (item === NOT_PLAIN) return NOT_PLAIN;
-      object[key] = item;
-    }
-    return object;
-  }
-
-  #readItem(levels: number): unknown {
-    const mark = readByteIn(NEXT_TEXT, FIRST_SHAPE + MAX_SHAPES);
-    if (mark === -1) {
-      const head = readByteIn(TEXT, TEXT + SHORTEST_LISTED);
-      return head === -1 ? read(levels) : readCachedText(head - TEXT, this.#shortTexts);
-    }
-    if (mark === NEXT_TEXT) return this.#texts[this.#nextText++] ?? NOT_PLAIN;
+    if (mark === EMBEDDED) return readEmbedded(levels);
     const shape = mark === NEW_SHAPE ? this.#readShape() : this.#knownShape(mark - FIRST_SHAPE);
-    return shape === undefined || levels === 0 ? NOT_PLAIN : this.#readShaped(shape, levels);
+    return shape === undefined || levels === 0 ? NOT_PLAIN : readRow(shape.keys, levels);
   }
 
-  #readShaped({ keys }: Shape, levels: number): unknown {
-    const object: Record<string, unknown> = {};
-    for (let i = 0; i < keys.length; i++) {
-      const item = this.#readItem(levels - 1);
-      if (item === NOT_PLAIN) return NOT_PLAIN;
-      object[keys[i]!] = item;
+  /** Checks an object of the JSON, and reads a value for each of its nulls. */
+  #filled(item: unknown, levels: number): unknown {
+    if (typeof item !== "object" || item === null || Array.isArray(item) || levels === 0) return NOT_PLAIN;
+    const object = item as Record<string, unknown>;
+    for (const key in object) {
+      if (key === "__proto__") return NOT_PLAIN;
+      const field = object[key];
+      if (typeof field !== "object" || !hasOwnProperty.call(object, key)) continue;
+      const value = field === null ? read(levels - 1) : NOT_PLAIN;
+      if (value === NOT_PLAIN) return NOT_PLAIN;
+      if (value !== null) object[key] = value;
     }
     return object;
   }
@@ -156,7 +128,7 @@ class PackedReader implements ContainerReader {
   /** Returns `undefined` if the shape is malformed, or beyond a limit. */
   #readShape(): Shape | undefined {
     const unread = unreadBytes();
-    const count = readListLength();
+    const count = readHead(0x80);
     if (count === -1 || count > MAX_KEYS || this.#shapes.length === MAX_SHAPES) return undefined;
     const keys: string[] = [];
     for (let i = 0; i < count; i++) {
@@ -168,6 +140,22 @@ class PackedReader implements ContainerReader {
     this.#shapes.push(shape);
     return shape.size > MAX_SHAPE_BYTES ? undefined : shape;
   }
+}
+
+function readRow(keys: readonly string[], levels: number): unknown {
+  const row: Record<string, unknown> = {};
+  for (let i = 0; i < keys.length; i++) {
+    const item = read(levels - 1);
+    if (item === NOT_PLAIN) return NOT_PLAIN;
+    row[keys[i]!] = item;
+  }
+  return row;
+}
+
+function readEmbedded(levels: number): unknown {
+  const length = readHead(0x40);
+  const bytes = length === -1 ? NOT_PLAIN : readBytes(length);
+  return bytes === NOT_PLAIN ? bytes : readCbor(bytes, levels);
 }
 
 function malformed(what: string): MuonError {

@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import process from "node:process";
 import { test } from "node:test";
 import { setTimeout as delay } from "node:timers/promises";
+import { nested } from "../../../tests/support/random_values.ts";
 import { fuzzSeeds, packed, PLAIN } from "../../../tests/support/suites/packed_properties.ts";
 import { concat, fromHex, toHex } from "../../util/bytes.ts";
 import { decodePacked } from "./reader.ts";
@@ -11,16 +12,16 @@ import { decodePacked } from "./reader.ts";
 const hexOf = (value: unknown): string => toHex(PLAIN.encode(value));
 const PROTO = hexOf("__proto__");
 
-/** Builds a message from its value, in hex, and its list of texts. */
+/** Builds a message from its value, in hex, and its JSON list. */
 function message(value: string, list: unknown = "[]"): Uint8Array {
   const bytes = fromHex(value.replaceAll(" ", ""));
   return concat([fromHex(`1c${bytes.length.toString(16).padStart(8, "0")}`), bytes, PLAIN.encode(list)]);
 }
 
-const read = (value: string, list?: unknown): unknown => decodePacked(message(value, list), Infinity);
+const read = (value: string, list?: unknown): unknown => decodePacked(message(value, list), Infinity, 16);
 
 function assertRefused(bytes: Uint8Array, detail: RegExp): void {
-  assert.throws(() => decodePacked(bytes, Infinity), {
+  assert.throws(() => decodePacked(bytes, Infinity, 16), {
     status: "invalid_argument",
     id: "muon.codec",
     detail,
@@ -30,7 +31,7 @@ function assertRefused(bytes: Uint8Array, detail: RegExp): void {
 test("the example of the protocol's reference is read", () => {
   const page = readFileSync(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
   const [, hex, value] = /```packed\n([^#]+)# (.+)\n```/.exec(page)!;
-  assert.deepEqual(decodePacked(fromHex(hex!.replaceAll(/\s/g, "")), Infinity), JSON.parse(value!));
+  assert.deepEqual(decodePacked(fromHex(hex!.replaceAll(/\s/g, "")), Infinity, 16), JSON.parse(value!));
 });
 
 test("a shape can be used within its own first object", () => {
@@ -40,7 +41,7 @@ test("a shape can be used within its own first object", () => {
 test("a message that is cut anywhere is refused", () => {
   const whole = message("82 e1 81 6161 e0 e2 01", '["x"]');
   for (let length = 1; length < whole.length; length++) {
-    assertRefused(whole.subarray(0, length), length <= 13 ? /it is cut/ : /list of texts/);
+    assertRefused(whole.subarray(0, length), length <= 13 ? /it is cut/ : /JSON list/);
   }
   assertRefused(fromHex("1c0100000080625b5d"), /it is cut/);
 });
@@ -62,40 +63,63 @@ test("a malformed value is refused", () => {
     "a list of four billion items": "9a ffffffff 00",
     "a map of four billion entries": "ba ffffffff 6161 00",
     "a Set": "81 d90102 80",
+    "an embedded value that is no byte string": "81 fc 61 00",
+    "an embedded value that is cut": "81 fc 42 00",
+    "a mark that does not exist": "81 fd",
   };
   for (const [name, value] of Object.entries(values)) {
     assert.throws(() => read(value), /its value is malformed/, name);
   }
 });
 
-test("a malformed list of texts is refused, and the error quotes no text", () => {
-  for (const list of ["", "[secret]", '"secret"', '{"length":0}', '["a",1]', "[null]", '[["a"]]', ["a"], 5]) {
-    assertRefused(
-      message("81 e0", list),
-      /^cannot read packed CBOR: it does not end with a JSON list of texts$/,
-    );
-  }
-  assertRefused(message("80", "[".repeat(100_000) + "]".repeat(100_000)), /list of texts/);
-  assertRefused(message("81 e0", '["a","b"]'), /more texts than/);
-  assertRefused(message("82 e0 e0", '["a","\\uD83C"]'), /lone surrogate/);
-  assert.deepEqual(read("81 e0", '["\\ud83c\\udf81"]'), ["🎁"]);
+test("each null of an object takes the next value, which may be another object", () => {
+  const json = '[{"a":null,"b":1,"c":null,"d":null},{"e":null},"x"]';
+  assert.deepEqual(read("e0 e0 f7 f6 81 e0", json), { a: { e: undefined }, b: 1, c: null, d: ["x"] });
+  assertRefused(message("e0 01", '[{"a":null,"b":null}]'), /malformed/);
 });
 
-test("the key __proto__ is refused in shapes and in maps, each time", () => {
+test("malformed JSON is refused, and the error quotes no text", () => {
+  for (const list of ["", "[secret]", '"secret"', '{"length":0}', ["a"], 5]) {
+    assertRefused(message("81 e0", list), /^cannot read packed CBOR: it does not end with a JSON list$/);
+  }
+  for (const list of ["[1]", "[null]", '[["a"]]', '[{"a":{}}]', '[{"a":[]}]']) {
+    assertRefused(message("81 e0", list), /its value is malformed/);
+  }
+  assertRefused(message("e0", "[".repeat(100_000) + "]".repeat(100_000)), /malformed|JSON list/);
+  assertRefused(message("81 e0", '["a","b"]'), /more items than/);
+});
+
+test("an escaped lone surrogate is read as U+FFFD", () => {
+  assert.deepEqual(read("82 e0 e0", '["\\ud83c\\udf81",{"\\uD83C":"\\udf81"}]'), ["🎁", {
+    "\ufffd": "\ufffd",
+  }]);
+});
+
+test("the key __proto__ is refused in shapes, maps and JSON, each time", () => {
   for (const value of [`81 e1 81 ${PROTO} a0`, `a1 ${PROTO} a0`, `82 ${PROTO} a1 ${PROTO} a0`]) {
     assertRefused(message(value), /malformed/);
     assertRefused(message(value), /malformed/);
   }
+  for (const json of ['[{"__proto__":1}]', '[{"\\u005f_proto__":null}]']) {
+    assertRefused(message("e0 a0", json), /malformed/);
+  }
+  assertRefused(message(`fc 4c a1 ${PROTO} a0`), /__proto__/);
   assert.deepEqual(read(`81 ${PROTO}`), ["__proto__"]);
 });
 
-test("lists, maps and shapes may be nested 16 levels deep", () => {
+test("lists, maps, shapes and objects of the JSON may be nested as deep as the limit", () => {
   const levelsOf = { list: "81", map: "a1 6161", shape: "e2" };
   for (const [name, level] of Object.entries(levelsOf)) {
     const nest = (levels: number) => `81 e1 81 6161 ${level.repeat(levels - 2)} 00`;
     assert.equal(JSON.stringify(read(nest(16))).match(/[[{]/g)!.length, 16, name);
-    for (const levels of [17, 100_000]) assertRefused(message(nest(levels)), /nested too deep/);
+    for (const levels of [17, 100_000]) assertRefused(message(nest(levels)), /nested deeper than 16/);
   }
+  const objects = (levels: number) =>
+    message(`${"e0".repeat(levels)} 00`, JSON.stringify(Array(levels).fill({ a: null })));
+  assert.equal(JSON.stringify(decodePacked(objects(16), Infinity, 16)).match(/{/g)!.length, 16);
+  for (const levels of [17, 100_000]) assertRefused(objects(levels), /nested deeper than 16/);
+  assert.deepEqual(read(`${"81".repeat(15)} fc 41 80`), nested(15, []));
+  assertRefused(message(`${"81".repeat(16)} fc 41 80`), /nested deeper/);
 });
 
 test("a message has up to 18 shapes, each with up to 64 keys in 4,096 bytes", () => {
@@ -115,14 +139,14 @@ test("a small message counts with the keys of all its objects", () => {
   const bytes = message(`99 07d0 e1 ${toHex(keys)} 00 ${"e2 00".repeat(1_999)}`);
   const size = bytes.length + 1_999 * keys.length;
   assert.ok(bytes.length < 10_000 && size > 8_000_000);
-  assert.equal((decodePacked(bytes, size) as []).length, 2_000);
+  assert.equal((decodePacked(bytes, size, 16) as []).length, 2_000);
   const tooLarge = { status: "resource_exhausted", id: "muon.codec", detail: /limit maxMessage/ };
-  assert.throws(() => decodePacked(bytes, size - 1), tooLarge);
+  assert.throws(() => decodePacked(bytes, size - 1, 16), tooLarge);
   assert.throws(() => packed().decode(bytes), tooLarge);
 });
 
 test("no list is allocated at a length that the message only announces", () => {
-  const bytes = message("9a 01000000 00");
+  const bytes = message("81 9a 01000000 00");
   const lengths: unknown[] = [];
   const original = Array;
   const allocate = (length: number): unknown[] => {

@@ -1,15 +1,18 @@
 /**
- * Writes packed CBOR: objects with the same keys have them written once, and texts are collected in one JSON list. The
- * runtime converts that list faster than JavaScript converts each text.
+ * Writes packed CBOR. The runtime converts JSON much faster than JavaScript converts each key and text, so these are
+ * collected in one JSON list. What JSON would change or converts slowly stays in CBOR.
  *
  * @module
  */
 
+import { plainBytes } from "../../util/bytes.ts";
+import { withoutLoneSurrogates } from "../../util/json.ts";
+import { serializable } from "../../util/serializable.ts";
+import type { CborMarshal } from "../cbor/cbor.ts";
 import {
   type ContainerWriter,
   LONGEST,
   prependLength,
-  SHORT,
   write,
   writeByte,
   writeHead,
@@ -17,31 +20,28 @@ import {
   writtenBytes,
 } from "../cbor/plain_writer.ts";
 import {
+  EMBEDDED,
   FIRST_SHAPE,
+  FROM_JSON,
   MAX_KEYS,
   MAX_SHAPE_BYTES,
   MAX_SHAPES,
   NEW_SHAPE,
-  NEXT_TEXT,
   PACKED,
-  SHORTEST_LISTED,
 } from "./format.ts";
 
-/** Packing begins when a message seems to get this many bytes. For fewer, it costs more than it saves. */
-const WORTH_PACKING = 2_048;
-/** Longest text that goes into the list, in UTF-16 units. Longer ones are converted faster by themselves. */
-const LONGEST_LISTED = 128;
-/** The usual characters that JSON has to escape, which is slow. */
-const ESCAPED = /["\\\n]/;
-/** How many short texts are searched for them. If these have none, the others probably have none either. */
-const SAMPLE = 16;
-/**
- * Packing ends when it has left out this many bytes of keys, or of texts. So the plain writer still stops a value that
- * contains the same list again and again.
- */
-const MOST_LEFT_OUT = LONGEST / 2;
+/** Packing pays from this many fields and items in a message on, and a shape from this many rows on. */
+const WORTH_PACKING = 8;
+/** Longest text that goes into the JSON, in UTF-16 units. A longer text is converted faster without escapes. */
+const LONGEST_IN_JSON = 256;
+/** What the copy of an object counts towards {@link LONGEST}, besides its keys and texts. */
+const OBJECT_SIZE = 16;
 
-/** The keys that several objects of a message may have. */
+const { hasOwnProperty } = Object.prototype;
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** The keys that the rows of a list have. */
 interface Shape {
   readonly keys: readonly string[];
   /** The byte that begins the next object with these keys. */
@@ -50,77 +50,146 @@ interface Shape {
   size: number;
 }
 
-/** Writes the lists and objects of one message, for `encodePlain`. The message stays plain CBOR unless packing pays. */
+/** Writes one message, for `encodePlain`. Each field is read once. A small message stays plain CBOR. */
 export class PackedWriter implements ContainerWriter {
-  /** Bytes of the keys that were left out. With them, the message is at least as long as in plain CBOR. */
+  /** Bytes of the keys that shapes have left out. */
   keyBytes = 0;
-  #isPacking = false;
-  /** How many more objects may have new keys before the search for shapes ends. Each shape that repeats adds one. */
-  #newKeysLeft = MAX_SHAPES;
-  /** How many more texts may have escapes before the listing of texts ends. Each listed text adds one. */
-  #escapedLeft = SAMPLE;
-  #writtenShapes = 0;
+  readonly #cbor: CborMarshal;
+  /** Fields and items of the message, as far as they are known. */
+  #count = 0;
   // The lists are created on first use, because most messages are too small to be packed.
+  #json: (string | Fields)[] | undefined = undefined;
   #shapes: Shape[] | undefined = undefined;
-  #texts: string[] | undefined = undefined;
-  /** UTF-16 units of those texts. */
-  #textUnits = 0;
+  /** About the length of the JSON. It stops a value that contains the same list again and again. */
+  #jsonLength = 0;
+  #writtenShapes = 0;
+  /** The shape that the next object probably has. */
+  #expected: Shape | undefined = undefined;
+  /** The key or index of the current value, which is the argument of its `toJSON`. */
+  #key: string | number = "";
 
-  writeObject(value: Readonly<Record<string, unknown>>, levels: number): boolean {
-    const keys = Object.keys(value);
-    const shape = this.#isPacking ? this.#repeatedShape(keys) : undefined;
-    if (shape !== undefined) return this.#writeShape(shape) && this.#writeValues(value, keys, levels);
-    writeHead(0xa0, keys.length);
-    this.#expect(writtenBytes());
-    for (let i = 0; i < keys.length; i++) {
-      const key = keys[i]!;
-      if (key === "__proto__" || !writeText(key) || !this.#writeItem(value[key], levels - 1)) return false;
+  constructor(cbor: CborMarshal) {
+    this.#cbor = cbor;
+  }
+
+  writeObject(value: Fields, levels: number): boolean {
+    if (this.#count < WORTH_PACKING) {
+      const keys = Object.keys(value);
+      if ((this.#count += keys.length) < WORTH_PACKING) return this.#writeMap(value, keys, levels);
     }
-    return true;
+    const shape = this.#expected;
+    this.#expected = undefined;
+    return shape !== undefined && hasKeys(value, shape.keys)
+      ? this.#writeRow(value, shape, levels)
+      : this.#writeAsJson(value, levels);
   }
 
   writeList(value: readonly unknown[], levels: number): boolean {
     const { length } = value;
     if (length > LONGEST) return false;
     writeHead(0x80, length);
-    const begin = writtenBytes();
+    this.#count += length;
+    const shape = length < WORTH_PACKING ? undefined : this.#shapeOfRows(value[0], value[1]);
     for (let i = 0; i < length; i++) {
-      if (!this.#writeItem(value[i], levels - 1)) return false;
-      if (i === 0) this.#expect((writtenBytes() - begin) * (length - 1));
+      this.#expected = shape;
+      if (!this.#writeItem(value[i], i, levels - 1)) return false;
     }
     return true;
   }
 
+  writeOther(value: unknown, levels: number): boolean {
+    if (value instanceof Uint8Array) return write(plainBytes(value), levels);
+    if (isBareObject(value)) return this.writeObject(value, levels);
+    const data = serializable(value, { format: "CBOR", maxDepth: levels, key: `${this.#key}` });
+    if (data !== value && !(data instanceof Map || data instanceof Set)) return write(data, levels);
+    this.#json ??= [];
+    return writeByte(EMBEDDED) && write(plainBytes(this.#cbor.encodeData(data)), levels);
+  }
+
   finish(): boolean {
-    if (this.#texts === undefined && this.#writtenShapes === 0) return true;
-    return prependLength(PACKED) && writeText(jsonOf(this.#texts ?? []));
+    if (this.#json === undefined && this.#writtenShapes === 0) return true;
+    const items = this.#json ?? [];
+    // Some old libraries give arrays a `toJSON`, which `JSON.stringify` would call.
+    if ("toJSON" in items) Object.defineProperty(items, "toJSON", { value: undefined });
+    const exact = JSON.stringify(items);
+    const json = withoutLoneSurrogates(exact);
+    // With U+FFFD, two keys can become the same. The reader would then fill the wrong fields.
+    if (json !== exact && items.some(hasBrokenKey)) return false;
+    return prependLength(PACKED) && writeText(json);
   }
 
-  /** Begins to pack if it pays for a message of this many bytes. */
-  #expect(bytes: number): void {
-    // Some old libraries give arrays a `toJSON`, which `JSON.stringify` would call for the list of texts.
-    if (bytes >= WORTH_PACKING && !this.#isPacking) this.#isPacking = !("toJSON" in Array.prototype);
-  }
-
-  /** Returns the shape of an earlier object with these keys. If there is none, remembers them. */
-  #repeatedShape(keys: readonly string[]): Shape | undefined {
-    if (this.#newKeysLeft < 0 || this.keyBytes > MOST_LEFT_OUT) return undefined;
-    const shapes = this.#shapes ??= [];
-    for (let i = 0; i < shapes.length; i++) {
-      const shape = shapes[i]!;
-      if (!areSame(shape.keys, keys)) continue;
-      this.#newKeysLeft++;
-      return shape.mark !== NEW_SHAPE || fitShape(keys) ? shape : undefined;
+  #writeMap(value: Fields, keys: readonly string[], levels: number): boolean {
+    writeHead(0xa0, keys.length);
+    for (let i = 0; i < keys.length; i++) {
+      const key = keys[i]!;
+      if (key === "__proto__" || !writeText(key) || !this.#writeItem(value[key], key, levels - 1)) {
+        return false;
+      }
     }
-    this.#newKeysLeft--;
-    if (shapes.length < MAX_SHAPES) shapes.push({ keys, mark: NEW_SHAPE, size: 0 });
-    return undefined;
+    return true;
+  }
+
+  /** Puts a copy of an object into the JSON, with `null` for each field that is written as CBOR. */
+  #writeAsJson(value: Fields, levels: number): boolean {
+    // Engines copy a whole object, and walk it with `for … in`, much faster than they look up each key.
+    const copy: Record<string, unknown> = { ...value };
+    if (levels === 1 || !this.#addToJson(copy, OBJECT_SIZE)) return false;
+    let length = 0;
+    for (const key in copy) {
+      if (key === "__proto__") return false;
+      length += key.length;
+      const item = copy[key];
+      if (typeof item === "string" && item.length <= LONGEST_IN_JSON) {
+        length += item.length;
+      } else if (!isIntegerOrBoolean(item) && hasOwnProperty.call(copy, key)) {
+        this.#key = key;
+        if (!write(item, levels - 1)) return false;
+        copy[key] = null;
+      }
+    }
+    this.#jsonLength += length;
+    return true;
+  }
+
+  #writeItem(item: unknown, key: string | number, levels: number): boolean {
+    if (typeof item === "string" && item.length <= LONGEST_IN_JSON && this.#count >= WORTH_PACKING) {
+      return levels > 0 && this.#addToJson(item, item.length);
+    }
+    this.#key = key;
+    return write(item, levels);
+  }
+
+  #addToJson(item: string | Fields, length: number): boolean {
+    (this.#json ??= []).push(item);
+    return (this.#jsonLength += length) <= LONGEST && writeByte(FROM_JSON);
+  }
+
+  /** Returns the shape of a list's first two items; `undefined` if they have none, or there is no room for it. */
+  #shapeOfRows(first: unknown, second: unknown): Shape | undefined {
+    if (!isPlainObject(first) || !isPlainObject(second)) return undefined;
+    const shapes = this.#shapes ??= [];
+    const known = shapes.find(({ keys }) => hasKeys(first, keys));
+    if (known !== undefined || shapes.length === MAX_SHAPES) return known;
+    const keys = Object.keys(first);
+    if (!fitShape(keys) || !hasKeys(second, keys)) return undefined;
+    shapes.push({ keys, mark: NEW_SHAPE, size: 0 });
+    return shapes.at(-1);
+  }
+
+  #writeRow(value: Fields, shape: Shape, levels: number): boolean {
+    if (!this.#writeShape(shape)) return false;
+    const { keys } = shape;
+    let i = 0;
+    for (const key in value) {
+      // A getter may have removed a key.
+      if (key !== keys[i++] || !this.#writeItem(value[key], key, levels - 1)) return false;
+    }
+    return i === keys.length;
   }
 
   /** Writes the mark of a shape, and its keys the first time. */
   #writeShape(shape: Shape): boolean {
-    if (!writeByte(shape.mark)) return false;
-    this.keyBytes += shape.size;
+    if (!writeByte(shape.mark) || (this.keyBytes += shape.size) > LONGEST) return false;
     if (shape.mark !== NEW_SHAPE) return true;
     const begin = writtenBytes();
     writeHead(0x80, shape.keys.length);
@@ -129,34 +198,29 @@ export class PackedWriter implements ContainerWriter {
     shape.size = writtenBytes() - begin;
     return true;
   }
-
-  #writeValues(value: Readonly<Record<string, unknown>>, keys: readonly string[], levels: number): boolean {
-    for (let i = 0; i < keys.length; i++) if (!this.#writeItem(value[keys[i]!], levels - 1)) return false;
-    return true;
-  }
-
-  #writeItem(item: unknown, levels: number): boolean {
-    if (typeof item !== "string" || levels === 0 || !this.#lists(item)) return write(item, levels);
-    (this.#texts ??= []).push(item);
-    this.#textUnits += item.length;
-    return writeByte(NEXT_TEXT);
-  }
-
-  /** Whether a text goes into the list. */
-  #lists(text: string): boolean {
-    const { length } = text;
-    if (!this.#isPacking || length < SHORTEST_LISTED || length > LONGEST_LISTED) return false;
-    if (this.#escapedLeft < 0 || this.#textUnits > MOST_LEFT_OUT) return false;
-    const hasEscapes = (length > SHORT || (this.#texts?.length ?? 0) < SAMPLE) && ESCAPED.test(text);
-    this.#escapedLeft += hasEscapes ? -1 : 1;
-    return !hasEscapes;
-  }
 }
 
-function areSame(known: readonly string[], keys: readonly string[]): boolean {
-  if (known.length !== keys.length) return false;
-  for (let i = 0; i < keys.length; i++) if (known[i] !== keys[i]) return false;
-  return true;
+/** Other numbers than integers of 32 bits are converted faster as CBOR, which also has `NaN`. */
+function isIntegerOrBoolean(item: unknown): boolean {
+  return typeof item === "number" ? (item | 0) === item : typeof item === "boolean";
+}
+
+function isPlainObject(value: unknown): value is Fields {
+  return typeof value === "object" && value !== null && value.constructor === Object;
+}
+
+/** Whether a value is plain data, although it has no prototype, or a field named `constructor` or `toJSON`. */
+function isBareObject(value: unknown): value is Fields {
+  if (typeof value !== "object" || typeof (value as Fields).toJSON === "function") return false;
+  const prototype = Object.getPrototypeOf(value);
+  return prototype === null || prototype === Object.prototype;
+}
+
+/** Whether an object has exactly these keys, in this order, and inherits none. */
+function hasKeys(value: Fields, keys: readonly string[]): boolean {
+  let i = 0;
+  for (const key in value) if (key !== keys[i++] || !hasOwnProperty.call(value, key)) return false;
+  return i === keys.length;
 }
 
 /** Whether keys may become a shape. */
@@ -171,8 +235,6 @@ function fitShape(keys: readonly string[]): boolean {
   return bytes <= MAX_SHAPE_BYTES;
 }
 
-function jsonOf(texts: readonly string[]): string {
-  const json = JSON.stringify(texts);
-  // JSON would keep a lone surrogate, as an escape. CBOR has U+FFFD in its place.
-  return json.includes("\\ud") ? JSON.stringify(texts.map((text) => text.toWellFormed())) : json;
+function hasBrokenKey(item: string | Fields): boolean {
+  return typeof item !== "string" && Object.keys(item).some((key) => !key.isWellFormed());
 }

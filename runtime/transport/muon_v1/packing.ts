@@ -9,8 +9,8 @@ import { PACKED_CBOR, PACKED_CBOR_FOR_JSON, type PackingLimits } from "../../cod
 import type { CallHandler } from "../transport.ts";
 import type { Hello } from "./frames.ts";
 
-/** Feature of HELLO: the sender serves calls in packed CBOR. */
-const PACKING = "packed-cbor";
+/** Feature of HELLO: the sender serves calls in packed CBOR. A side with only `packed-cbor` cannot read it. */
+const PACKING = "packed-cbor-2";
 
 /** By identity, so that a function that wraps a handler, and may read or pass on its bytes, gets plain CBOR. */
 const offering = new WeakSet<CallHandler>();

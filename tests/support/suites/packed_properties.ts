@@ -104,6 +104,7 @@ const TELLING_BYTES = [
   0xe1,
   0xe2,
   0xe3,
+  0xfc,
   0xff,
 ];
 
@@ -146,7 +147,8 @@ function assertHarmless(value: unknown, depth: number): void {
   if (typeof value !== "object" || value === null || value instanceof Date || value instanceof Uint8Array) {
     return;
   }
-  assert.ok(depth < 16);
+  if (value instanceof Map || value instanceof Set || ArrayBuffer.isView(value)) return;
+  assert.ok(depth < 64);
   assert.equal(Object.getPrototypeOf(value), Array.isArray(value) ? Array.prototype : Object.prototype);
   assert.ok(!Object.hasOwn(value, "__proto__"));
   for (const item of Object.values(value)) assertHarmless(item, depth + 1);
