@@ -120,10 +120,10 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
   },
   traced: {
     workload: "traced",
-    what: "the order, with every call sampled by OpenTelemetry",
+    what: "the order, with every call traced by OpenTelemetry and exported in batches",
     calls: 800,
     warmupRounds: 20,
-    atMost: { bun: 1.3, deno: 1.1 },
+    atMost: 1.1,
   },
   gateway: {
     workload: "page",

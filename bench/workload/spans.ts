@@ -1,26 +1,45 @@
 /**
- * Importing this module registers OpenTelemetry, which samples every span. The spans are counted and not exported,
- * because an exporter costs the same with any library.
+ * Importing this module registers OpenTelemetry as its SDK for Node does: with a context manager and a processor that
+ * makes batches. Every span is sampled. The exporter only counts, because sending costs the same with any library.
  *
  * @module
  */
+import process from "node:process";
 import { context, propagation, ROOT_CONTEXT, SpanKind, trace } from "@opentelemetry/api";
-import { W3CTraceContextPropagator } from "@opentelemetry/core";
-import { TracerProvider } from "@opentelemetry/sdk-trace";
-import "../../tests/support/fakes/context_manager.ts";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { ExportResultCode, W3CTraceContextPropagator } from "@opentelemetry/core";
+import { BatchSpanProcessor, type ReadableSpan, TracerProvider } from "@opentelemetry/sdk-trace";
 import type { Call } from "./ends.ts";
 
+/** How many spans may wait for the exporter. It is the processor's default. */
+const QUEUE = 2_048;
+
 let ended = 0;
-trace.setGlobalTracerProvider(
-  new TracerProvider({
-    spanProcessors: [{
-      onStart() {},
-      onEnd: () => void ended++,
-      forceFlush: () => Promise.resolve(),
-      shutdown: () => Promise.resolve(),
-    }],
-  }),
-);
+let exported = 0;
+
+/** Ends the process before a span is dropped, because a library would then do less work than the others. */
+class LosslessProcessor extends BatchSpanProcessor {
+  override onEnd(span: ReadableSpan): void {
+    if (++ended - exported > QUEUE) {
+      console.error("OpenTelemetry's queue is full, so it would drop spans");
+      process.exit(1);
+    }
+    super.onEnd(span);
+  }
+}
+
+const processor = new LosslessProcessor({
+  maxQueueSize: QUEUE,
+  exporter: {
+    export(spans, done) {
+      exported += spans.length;
+      done({ code: ExportResultCode.SUCCESS });
+    },
+    shutdown: () => Promise.resolve(),
+  },
+});
+context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [processor] }));
 propagation.setGlobalPropagator(new W3CTraceContextPropagator());
 
 const tracer = trace.getTracer("bench");
