@@ -18,7 +18,7 @@ class Parcel {
 }
 
 /** What texts begin or end with. */
-const MARKS: readonly string[] = [
+export const MARKS: readonly string[] = [
   ...["\0", "\n", "\x1c", "\x1d", "\x7f", "\x85", "\xa0", "\u200b", "\u2028", "\ufeff", "\ufeff\ufeff"],
   ...[
     "\ufffd",
