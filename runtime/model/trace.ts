@@ -23,6 +23,9 @@ export const TRACEPARENT = "traceparent";
 const FORM = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})[\da-f]{16}-[\da-f]{2}(|-.*)$/;
 const UUID = /^[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-[\da-f]{4}-[\da-f]{12}$/i;
 
+const NO_TRACE = "0".repeat(32);
+const NO_PARENT = "0".repeat(16);
+
 /** The last `traceparent` that was found valid. A traced call asks about the same one several times. */
 let lastValid: string | undefined;
 
@@ -82,8 +85,10 @@ export function copyTrace(from: Uint8Array, at: number, into: Uint8Array): boole
 /** Reads a binary trace. Returns `undefined` if one of its ids is all zeros. */
 export function readTrace(bytes: Uint8Array, at: number): string | undefined {
   const hex = toHex(bytes.subarray(at, at + TRACE_BYTES));
-  const traceparent = `00-${hex.slice(0, 32)}-${hex.slice(32, 48)}-${hex.slice(48)}`;
-  return traceIdOf(traceparent) === undefined ? undefined : traceparent;
+  const trace = hex.slice(0, 32);
+  const parent = hex.slice(32, 48);
+  if (trace === NO_TRACE || parent === NO_PARENT) return undefined;
+  return lastValid = `00-${trace}-${parent}-${hex.slice(48)}`;
 }
 
 /** Whether a metadata entry is a `traceparent` as muon adds it to calls. It does not count towards their limits. */
@@ -93,7 +98,7 @@ export function isTrace(key: string, value: string | undefined): boolean {
 
 /** Whether the flags of a `traceparent` say that its trace is sampled: spans of its calls are recorded. */
 export function isSampled(traceparent: string): boolean {
-  return (Number.parseInt(traceparent.slice(53, 55), 16) & 1) === 1;
+  return (hexDigit(traceparent, 54) & 1) === 1;
 }
 
 /** How the parent id of a trace begins that muon has made up: "muon" in ASCII. No span has that id. */

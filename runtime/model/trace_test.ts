@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { fromHex } from "../util/bytes.ts";
 import { Metadata } from "./metadata.ts";
 import {
   callTraceparent,
@@ -7,6 +8,7 @@ import {
   isInvented,
   MIXED,
   newTraceparent,
+  readTrace,
   traceIdOf,
   traceOfEvent,
 } from "./trace.ts";
@@ -134,4 +136,11 @@ test("metadata keeps a valid traceparent, and gets a new one if it is missing or
   assert.deepEqual([...malformed], [["a", "1"], ["traceparent", VALID]]);
   assert.equal(Metadata.EMPTY.traced(otherwise).byteLength, 66);
   assert.equal(Metadata.EMPTY.size, 0);
+});
+
+test("a binary trace is read, unless one of its ids is all zeros", () => {
+  const read = (trace: string, parent: string) => readTrace(fromHex(`ff${trace}${parent}01`), 1);
+  assert.equal(read(TRACE, "00f067aa0ba902b7"), VALID);
+  assert.equal(read(TRACE, "0".repeat(16)), undefined);
+  assert.equal(read("0".repeat(32), "00f067aa0ba902b7"), undefined);
 });

@@ -58,10 +58,10 @@ export class SpanConventions {
     }
     const name = grpc?.method ?? `${service}/${endpoint}`;
     const system = grpc === undefined ? "muon" : "grpc";
-    const slash = grpc === undefined ? service.length : name.lastIndexOf("/");
+    const method = grpc === undefined ? endpoint : name.slice(name.lastIndexOf("/") + 1);
     const attributes: Record<string, string | number> = {
       "rpc.system.name": system,
-      "rpc.method": this.#qualified ? name : name.slice(slash + 1),
+      "rpc.method": this.#qualified ? name : method,
       // The name of a service is the address of all its nodes.
       "server.address": service,
     };
@@ -77,7 +77,7 @@ export class SpanConventions {
     }
     if (this.#former) {
       attributes["rpc.system"] = system;
-      attributes["rpc.service"] = name.slice(0, slash);
+      attributes["rpc.service"] = grpc === undefined ? service : name.slice(0, name.lastIndexOf("/"));
     }
     return { name, attributes };
   }
