@@ -181,7 +181,9 @@ describe("cbor", () => {
     refused(hex("1c"), /additional information 28/);
     refused(hex("e0"), /a simple value/);
     refused(hex("f8 ff"), /a simple value/);
-    refused(hex("a1 80 01"), /at byte 1: a map's key is neither text nor a number/);
+    for (const key of ["80", "a0", "40", "c1 00"]) {
+      refused(hex(`a1 ${key} 01`), /at byte 1: a map's key is neither text nor a number/);
+    }
   });
 
   test("the key __proto__ is rejected, similar keys are accepted", () => {
