@@ -4,7 +4,6 @@
  * @module
  */
 
-import { TrieRouter } from "hono/router/trie-router";
 import { HTTP_METHODS, type HttpRoute } from "../model/http_route.ts";
 
 /** What serves a request. */
@@ -13,6 +12,16 @@ export interface RouteMatch<T> {
   readonly target: T;
   /** The decoded parameters of the path. */
   readonly parameters: Readonly<Record<string, string>>;
+}
+
+/** The routes that begin with the same parts. */
+interface Branch<T> {
+  /** Where each fixed part leads. */
+  readonly fixed: Map<string, Branch<T>>;
+  /** Where any other part leads, unless it is empty. */
+  parameter: Branch<T> | undefined;
+  /** The route that ends here, with the names of its parameters. */
+  end: { readonly target: T; readonly names: readonly string[] } | undefined;
 }
 
 /**
@@ -26,26 +35,31 @@ export interface RouteMatch<T> {
  * ```
  */
 export class RouteTable<T> {
-  readonly #router = new TrieRouter<T>();
+  readonly #byMethod = new Map<string, Branch<T>>();
 
   constructor(routes: Iterable<{ readonly route: HttpRoute; readonly target: T }>) {
-    for (const { route: { method, path }, target } of [...routes].sort(byPrecedence)) {
-      this.#router.add(method, path, target);
+    for (const { route: { method, path, parameters }, target } of routes) {
+      let branch = branchAt(this.#byMethod, method);
+      for (const part of path.slice(1).split("/")) {
+        branch = part.startsWith(":") ? branch.parameter ??= newBranch() : branchAt(branch.fixed, part);
+      }
+      branch.end ??= { target, names: parameters };
     }
   }
 
   /** Returns what serves a request. `path` has no query. */
   match(method: string, path: string): RouteMatch<T> | undefined {
-    const [[first]] = this.#router.match(method, path);
-    if (first === undefined) return undefined;
-    const [target, found] = first;
+    const root = this.#byMethod.get(method);
+    const values: string[] = [];
+    const end = root !== undefined && path.startsWith("/") ? search(root, path, 1, values) : undefined;
+    if (end === undefined) return undefined;
     const parameters: Record<string, string> = {};
-    for (const name in found) {
-      const value = decoded(found[name] as string);
+    for (const name of end.names) {
+      const value = decoded(values.pop()!);
       if (value === undefined) return undefined;
       parameters[name] = value;
     }
-    return { target, parameters };
+    return { target: end.target, parameters };
   }
 
   /** Returns the HTTP methods that a path has. */
@@ -63,13 +77,27 @@ function shapeOf({ path }: HttpRoute): string {
   return path.replaceAll(/:\w+/g, ":");
 }
 
-function byPrecedence(a: { readonly route: HttpRoute }, b: { readonly route: HttpRoute }): number {
-  const [left, right] = [a.route.path.split("/"), b.route.path.split("/")];
-  for (const [at, part] of left.entries()) {
-    const difference = Number(part.startsWith(":")) - Number(right[at]?.startsWith(":") ?? false);
-    if (difference !== 0) return difference;
-  }
-  return 0;
+function newBranch<T>(): Branch<T> {
+  return { fixed: new Map(), parameter: undefined, end: undefined };
+}
+
+function branchAt<T>(branches: Map<string, Branch<T>>, key: string): Branch<T> {
+  if (!branches.has(key)) branches.set(key, newBranch());
+  return branches.get(key)!;
+}
+
+/** Finds the route for the rest of a path. Adds the values of its parameters to `values`, the last one first. */
+function search<T>(branch: Branch<T>, path: string, from: number, values: string[]): Branch<T>["end"] {
+  if (from > path.length) return branch.end;
+  const slash = path.indexOf("/", from);
+  const to = slash < 0 ? path.length : slash;
+  const part = path.slice(from, to);
+  const fixed = branch.fixed.get(part);
+  const byFixed = fixed && search(fixed, path, to + 1, values);
+  if (byFixed !== undefined || branch.parameter === undefined || part === "") return byFixed;
+  const byParameter = search(branch.parameter, path, to + 1, values);
+  if (byParameter !== undefined) values.push(part);
+  return byParameter;
 }
 
 function decoded(text: string): string | undefined {

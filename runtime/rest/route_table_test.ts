@@ -30,3 +30,32 @@ test("two routes match the same requests if only the names of parameters differ"
   assert.ok(!same("GET /users/:id", "PUT /users/:id"));
   assert.ok(!same("GET /users/:id", "GET /users/me"));
 });
+
+test("precedence does not depend on the order of the routes, also beside shorter routes", () => {
+  const all = ["GET /users/:id", "GET /users", "GET /users/me", "GET /"];
+  for (let first = 0; first < all.length; first++) {
+    const rotated = [...all.slice(first), ...all.slice(0, first)];
+    for (const routes of [table(...rotated), table(...rotated.toReversed())]) {
+      const found = ["/users/42", "/users", "/users/me", "/"].map((path) =>
+        routes.match("GET", path)?.target
+      );
+      assert.deepEqual(found, all);
+    }
+  }
+});
+
+test("a parameter gets a path that its fixed neighbour does not serve to the end", () => {
+  const routes = table("GET /users/me/settings", "GET /users/:id/posts/:post", "GET /users/:user");
+  assert.deepEqual(routes.match("GET", "/users/me/posts/7")?.parameters, { id: "me", post: "7" });
+  assert.deepEqual(routes.match("GET", "/users/me")?.parameters, { user: "me" });
+  for (const path of ["/users/", "/users//posts/7", "//users/me", "/users/me/settings/", "/"]) {
+    assert.equal(routes.match("GET", path), undefined, path);
+  }
+});
+
+test("of two routes that match the same requests, the first serves them", () => {
+  assert.deepEqual(table("GET /users/:id", "GET /users/:user").match("GET", "/users/1"), {
+    target: "GET /users/:id",
+    parameters: { id: "1" },
+  });
+});
