@@ -22,6 +22,7 @@ const IS_BUN = process.versions.bun !== undefined;
 const IS_DENO = process.versions.deno !== undefined;
 
 let contexts: Contexts | undefined;
+let hooks: typeof import("node:async_hooks") | undefined;
 
 // Loaded when first needed: Deno has its own functions.
 function load(): Contexts {
@@ -50,7 +51,9 @@ export function captureContext(): RunInContext {
  * value of `enterWith` would reach the following requests. Bun passes such a value to pipelined requests.
  */
 export function asOwnRequest<R>(begin: () => R): R {
-  if (IS_BUN) return process.getBuiltinModule("node:async_hooks").AsyncLocalStorage.snapshot()(begin);
+  if (IS_BUN) {
+    return (hooks ??= process.getBuiltinModule("node:async_hooks")).AsyncLocalStorage.snapshot()(begin);
+  }
   if (IS_DENO) return begin();
   const { capture, change } = contexts ??= load();
   return change ? capture().runInAsyncScope(begin) : begin();

@@ -207,11 +207,21 @@ export function sendAnswer(
     const bytes = typeof body === "string" ? utf8(body) : body;
     to.writeHead(status, { ...headers, "content-length": bytes.length });
     // Node sends the headers and a text body in one plain write. With a body of bytes, it needs a slower `writev`.
-    if (bytes.length <= SHORT) to.end(latin1(bytes), "latin1");
-    else to.end(bytes);
+    inOneWrite(to, () => bytes.length <= SHORT ? to.end(latin1(bytes), "latin1") : to.end(bytes));
   }
   discardRest(to.req);
   return undefined;
+}
+
+/** Bun's `node:http` would send the headers and the body of a response in two packets. */
+function inOneWrite({ socket }: ServerResponse, end: () => void): void {
+  if (process.versions.bun === undefined || socket === null) return void end();
+  socket.cork();
+  try {
+    end();
+  } finally {
+    socket.uncork();
+  }
 }
 
 function latin1(bytes: Uint8Array): string {
@@ -243,8 +253,7 @@ async function sendBody(body: ReadableStream<Uint8Array>, to: ServerResponse): P
     } else if (!first.done) {
       next = reader.read();
       if ((await soon(next))?.done) {
-        to.end(first.value);
-        return;
+        return inOneWrite(to, () => to.end(first.value));
       }
       await write(first.value, to);
     }

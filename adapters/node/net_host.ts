@@ -47,6 +47,7 @@ import {
   type FastPathHost,
   serveShortRequests,
 } from "./http_fast_path/fast_path.ts";
+import { sendBatch } from "./http_fast_path/write_batch.ts";
 import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
 import { machineRandom } from "./random.ts";
@@ -349,14 +350,12 @@ class NetHost implements Host {
       const timer = this.#clock.after(renewalAge(age, this.#random), () => connection.aged = true);
       connection.socket.once("close", () => timer.cancel());
     }
-    if (process.versions.bun !== undefined) writeHeadsAsBytes(connection.socket);
-    else if (this.#options.tls !== undefined && process.versions.deno !== undefined) {
-      writeBytes(connection.socket);
-    }
+    if (this.#options.tls !== undefined && process.versions.deno !== undefined) writeBytes(connection.socket);
     connection.fastPath = serveShortRequests(connection, {
       host: this.#fastPath,
       leave: () => {
         connection.fastPath = undefined;
+        if (process.versions.bun !== undefined) writeHeadsAsBytes(connection.socket);
         this.#http ??= this.#makeHttp();
         this.#http.emit("connection", connection.socket);
       },
@@ -546,6 +545,7 @@ class NetHost implements Host {
     const closed = server.listening
       ? new Promise<void>((resolve) => server.close(() => resolve()))
       : Promise.resolve();
+    sendBatch();
     for (const connection of this.#connections.values()) connection.socket.destroy();
     for (const socket of this.#raw) socket.destroy();
     await closed;

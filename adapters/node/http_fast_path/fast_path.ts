@@ -11,11 +11,13 @@
  */
 
 import type { Socket } from "node:net";
+import process from "node:process";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
 import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
+import { joinBatch, sendBatch } from "./write_batch.ts";
 import { asOwnRequest } from "../async_context.ts";
 
 /**
@@ -23,6 +25,7 @@ import { asOwnRequest } from "../async_context.ts";
  * instead of two.
  */
 const SHORT = 4_096;
+const IS_BUN = process.versions.bun !== undefined;
 const NAME = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/;
 const NO_VALUE = /[^\t\x20-\x7e\x80-\xff]/;
 
@@ -133,6 +136,8 @@ class ShortRequestReader implements FastPath {
 
   #giveUp(chunk: Buffer): void {
     const socket = this.#socket;
+    // `node:http` may write past the socket's buffer.
+    sendBatch();
     socket.off("data", this.#read);
     socket.off("end", this.#end);
     socket.off("close", this.#gone);
@@ -162,6 +167,7 @@ class ShortRequestReader implements FastPath {
     }
     // The client disconnected, so nobody can receive the response.
     if (!socket.writable) return;
+    if (body === null || body.length <= SHORT) joinBatch(socket);
     if (body === null) {
       this.#write(`${head}${status === 204 || status === 304 ? "" : "content-length: 0\r\n"}\r\n`);
     } else {
@@ -171,16 +177,19 @@ class ShortRequestReader implements FastPath {
         this.#write(head);
         socket.write(body);
       } else if (typeof body !== "string") this.#write(head + latin1(body));
-      // As many bytes as characters, so it is ASCII.
-      else if (length === body.length) this.#write(head + body);
-      else this.#write(head + latin1(utf8(body)));
+      else {
+        const text = head + body;
+        // Headers have one byte per character, so only those in ASCII can be written as UTF-8 with the body.
+        if (Buffer.byteLength(text) === head.length + length) socket.write(text);
+        else this.#write(head + latin1(utf8(body)));
+      }
     }
     this.#sent(last);
   }
 
-  /** Writes text, one byte per character. */
+  /** Writes text, one byte per character. Bun gets bytes, as in `writeHeadsAsBytes`. */
   #write(text: string): boolean {
-    return this.#socket.write(text, "latin1");
+    return this.#socket.write(IS_BUN ? Buffer.from(text, "latin1") : text, "latin1");
   }
 
   #writeChunk(bytes: Uint8Array): boolean {

@@ -14,6 +14,7 @@ const MOST_HEADS = 1_024;
 const FIRST_LINE = /^(POST|GET) (\/[\x21-\x7e]*) HTTP\/1\.1\r\n/;
 /** Matches a header. Folded lines, and lines that do not end with CR LF, do not match. */
 const HEADER = /([!#$%&'*+\-.^_`|~\dA-Za-z]+):([\t\x20-\x7e\x80-\xff]*)\r\n/y;
+const NO_BODY = new Uint8Array(0);
 const LENGTH = /^\d{1,5}$/;
 /** Headers that change how a request is read, besides its length, or what happens to its connection. */
 const ODD: ReadonlySet<string> = new Set([
@@ -124,7 +125,9 @@ export class ShortRequest extends Departure implements BareRequest, BareHeaders,
     this.method = method;
     this.path = path;
     this.#headers = headers;
-    this.whole = new Uint8Array(chunk.buffer, chunk.byteOffset + text.length, chunk.length - text.length);
+    const size = chunk.length - text.length;
+    // Bun creates the `buffer` of a chunk when it is first read.
+    this.whole = size === 0 ? NO_BODY : new Uint8Array(chunk.buffer, chunk.byteOffset + text.length, size);
   }
 
   get url(): string {
