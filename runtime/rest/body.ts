@@ -56,6 +56,15 @@ export function onlyReads({ method }: BareRequest): boolean {
   return method === "GET" || method === "HEAD";
 }
 
+/** Returns the body of a request if it has arrived with the headers, and {@link readRequestBody} would return it as it is. */
+export function arrivedBody(request: BareRequest, { maxMessage }: Limits): Uint8Array | undefined {
+  const { whole, headers } = request;
+  if (whole === undefined || whole.length > maxMessage || onlyReads(request) || request.bodyUsed) {
+    return undefined;
+  }
+  return headers.get("content-encoding") === null ? whole : undefined;
+}
+
 /**
  * Reads the whole body of a request.
  *

@@ -15,7 +15,7 @@
 import { MuonError } from "../model/errors.ts";
 import { type Cors, type Page, pageHeaders } from "../system/cors.ts";
 import type { BareAnswer, BareRequest, Peer, ProxyAnswer } from "../system/host.ts";
-import { pathOfUrl } from "../system/request_path.ts";
+import { pathOfUrl, withoutQuery } from "../system/request_path.ts";
 import { isPromise } from "../util/async.ts";
 import { isEventSource, withRetry } from "./reconnect.ts";
 import { refuse, type RestTarget } from "./rest_server.ts";
@@ -155,9 +155,7 @@ export function routeMethod(method: string, header: (name: string) => string | n
 
 /** Returns the path of a request, without its query. */
 export function pathOf(request: Pick<BareRequest, "url" | "path">): string {
-  const whole = request.path ?? pathOfUrl(request.url);
-  const mark = whole.indexOf("?");
-  return mark < 0 ? whole : whole.slice(0, mark);
+  return withoutQuery(request.path ?? pathOfUrl(request.url));
 }
 
 /** Returns the response to a request whose path has routes only for other HTTP methods. */

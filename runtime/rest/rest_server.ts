@@ -22,7 +22,7 @@ import { errorHeaders, responseHeaders } from "../transport/http/responses.ts";
 import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
-import { hasBody, readRequestBody, type RequestBody } from "./body.ts";
+import { arrivedBody, hasBody, readRequestBody, type RequestBody } from "./body.ts";
 import { Download } from "./download.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
 import { inputOf, type InputTarget } from "./input.ts";
@@ -252,14 +252,16 @@ export class RestServer<T extends RestTarget> {
     const { download } = target;
     const call = download === undefined ? new HttpCall(options) : new Download(options, Shape.of(download));
     if (input !== undefined) return this.#handOver(call, { target, input });
-    readRequestBody(request, { clock, limits })
-      .then((body) => {
+    const take = (body: RequestBody): void => {
+      try {
         if (!call.over) void this.#handOver(call, { target, input: inputWith(body) });
-      })
-      .catch((thrown) => {
-        const error = forCaller(thrown);
-        call.refuse(error, statusOf(error));
-      });
+      } catch (thrown) {
+        refuseCall(call, thrown);
+      }
+    };
+    const bytes = arrivedBody(request, limits);
+    if (bytes !== undefined) take({ bytes, contentType: given.contentType });
+    else readRequestBody(request, { clock, limits }).then(take, (thrown) => refuseCall(call, thrown));
     return call.answer;
   }
 
@@ -296,6 +298,11 @@ export function refuse(
     body: utf8(errorText(error)),
     error,
   };
+}
+
+function refuseCall(call: HttpCall, thrown: unknown): void {
+  const error = forCaller(thrown);
+  call.refuse(error, statusOf(error));
 }
 
 function forCaller(thrown: unknown): MuonError {

@@ -13,6 +13,7 @@ import { Cors, type CorsOptions } from "../system/cors.ts";
 import type { Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
+import { withoutQuery } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
@@ -134,14 +135,13 @@ export function serviceRoutes(
     name: "rest",
     matches: (head) =>
       isForMethods(head) &&
-      match(routeMethod(head.method, (name) => head.header(name)), head.path.split("?", 1)[0]!) !==
-        undefined,
+      match(routeMethod(head.method, (name) => head.header(name)), withoutQuery(head.path)) !== undefined,
     fetch,
     answer: (request, peer) => door.answer(request, { peer }),
     drain: (signal) => server.drain(signal),
     otherMethods: {
       name: "rest",
-      matches: (head) => isForMethods(head) && table.methodsOf(head.path.split("?", 1)[0]!).length > 0,
+      matches: (head) => isForMethods(head) && table.methodsOf(withoutQuery(head.path)).length > 0,
       fetch,
       answer: (request, peer) => door.answer(request, { peer }),
     },

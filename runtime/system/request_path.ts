@@ -31,6 +31,12 @@ export function pathOfTarget(target: string): string {
   return URL.canParse(target) ? pathOfUrl(new URL(target).href) : `/${target}`;
 }
 
+/** Returns a path without its query. */
+export function withoutQuery(path: string): string {
+  const mark = path.indexOf("?");
+  return mark < 0 ? path : path.slice(0, mark);
+}
+
 /** Returns what follows the host. A proxy may leave out the path: `http://host?query`. */
 function behindHost(url: string): string {
   const host = url.indexOf("://") + 3;

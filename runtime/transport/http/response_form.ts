@@ -61,8 +61,9 @@ export function knownType(header: string): KnownType | undefined {
  * If it reads both, the response decides whether the call streams. So muon's clients need not know it in advance.
  */
 export function formOf({ protocol, form, other }: KnownType, accept: string | null): AnswerForm {
+  if (accept === null || accept === "*/*") return form;
   if (other !== undefined && accepts(accept, other.name)) return other.form;
-  if (accept === null || protocol !== undefined || form.stream === undefined) return form;
+  if (protocol !== undefined || form.stream === undefined) return form;
   const stream = textStreamOf(accept);
   if (wantsEventsAlone(accept)) return { ...form, plain: undefined, stream };
   return stream === form.stream ? form : { ...form, stream };

@@ -35,14 +35,13 @@ export function imitation(
   request: Request,
   options: ImitationOptions,
 ): Passage | Promise<Passage> | undefined {
-  const url = new URL(request.url);
-  if (url.searchParams.has(TYPED_CALL)) {
+  if (request.url.includes("?") && new URL(request.url).searchParams.has(TYPED_CALL)) {
     throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
   }
+  if (options.hasRoute || !options.handlers.includes(browserCalls)) return undefined;
+  const url = new URL(request.url);
   const named = options.door.namedAt(url.pathname);
-  if (named?.route === undefined || options.hasRoute || !options.handlers.includes(browserCalls)) {
-    return undefined;
-  }
+  if (named?.route === undefined) return undefined;
   if (isTagged(request)) return typedCall(request, named, options);
   if (request.method !== "OPTIONS") return undefined;
   // The middleware for CORS may be on the path of the route, too.

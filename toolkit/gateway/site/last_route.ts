@@ -68,7 +68,7 @@ export function checkLastRoute(app: HonoApp): void {
 
 /** Options of {@link runApp}. */
 export interface RunOptions {
-  /** The values of `c.env`. */
+  /** Becomes `c.env`, so each request needs its own. */
   readonly bindings: object;
   /** The function of `c.executionCtx`. */
   readonly waitUntil: (promise: Promise<unknown>) => void;
@@ -90,7 +90,7 @@ export async function runApp(
   // Nothing can use `c.env` before the first context has it.
   let contexts = 0;
   const enter: Enter = (entering) => contexts++ === 0 ? dispatch : inner(entering);
-  const env = { ...bindings, [ENTER]: enter };
+  const env = Object.assign(bindings, { [ENTER]: enter });
   LOGS.set(env, log);
   return await (app as Hono).fetch(request, env, { waitUntil, passThroughOnException() {}, props: {} });
 }

@@ -253,10 +253,7 @@ export class Middleware {
     const path = pathOf(request);
     if (method.route === undefined) return path === this.#door.prefix + namePathOf(method);
     // Hono reads `/users/%6De` as `/users/me`, which may have other guards than `/users/:id`.
-    const seen = path.replace(ESCAPED_ASCII, (escape) => {
-      const character = decodeURIComponent(escape);
-      return /[\w.~!'()-]/.test(character) ? character : escape;
-    });
+    const seen = path.includes("%") ? path.replace(ESCAPED_ASCII, asHonoReads) : path;
     const found = this.#door.routeAt(request.method === "HEAD" ? "GET" : request.method, seen)?.target;
     return found?.service === method.service && found.endpoint === method.endpoint;
   }
@@ -279,6 +276,11 @@ export class Middleware {
       this.#options.log.error("a route failed after its response", { error })
     );
   }
+}
+
+function asHonoReads(escape: string): string {
+  const character = decodeURIComponent(escape);
+  return /[\w.~!'()-]/.test(character) ? character : escape;
 }
 
 /** Returns the application's response, with which the door's streams and the spare body end. */
