@@ -15,6 +15,8 @@ export interface Context {
     param(name: string): string;
     header(name: string): string | undefined;
   };
+  /** Sets a header of the response. */
+  header(name: string, value: string): void;
   /** Answers with JSON. */
   json(body: unknown): Response;
 }
@@ -30,6 +32,8 @@ export interface App {
     path: string,
     handle: (context: Context) => Response | Promise<Response>,
   ): void;
+  /** Adds a middleware for all paths. */
+  use(middleware: (context: Context, next: () => Promise<void>) => Promise<void>): void;
   /** Answers a request. */
   readonly fetch: (request: Request) => Response | Promise<Response>;
 }

@@ -40,7 +40,8 @@ export function runPeer({ script, serve, connect, gateway }: Peer): Promise<void
   });
 }
 
-async function handlerOf({ schemas, handle, users, isTraced }: Workload): Promise<Call> {
+/** Returns the handler of a workload, with its validation, guard and spans. */
+export async function handlerOf({ schemas, handle, users, isTraced }: Workload): Promise<Call> {
   if (schemas === undefined) return handle;
   const checkOutput = (output: unknown) => schemas.output.parse(output);
   const checked: Call = (input) => {
