@@ -66,9 +66,9 @@ export function toRequest(
   options: { readonly secure: boolean; readonly signal: AbortSignal },
 ): Request {
   const { method = "GET" } = message;
-  const headers = new Headers();
+  const headers: [string, string][] = [];
   // Repeated headers are already joined here. Deno's `Headers` would join cookies with a comma.
-  headOf(message).forEach!((value, name) => headers.append(name, value));
+  headOf(message).forEach!((value, name) => headers.push([name, value]));
   const bodiless = method === "GET" || method === "HEAD";
   const init: RequestInit & { duplex: "half" } = {
     method,

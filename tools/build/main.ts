@@ -54,7 +54,7 @@ const BROWSER = ["toolkit/browser/mod.js", "toolkit/browser/queries.js", "decora
 
 /** Is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");
-/** Its router is bundled, so that the routes of methods match alike whichever release of Hono a project has. */
+/** Its router is bundled, so that patterns of middleware are compared alike whichever release of Hono a project has. */
 const HONO = join(ROOT, "node_modules", "hono");
 
 /** The modules of other packages that the build contains. */
