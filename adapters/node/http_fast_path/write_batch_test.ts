@@ -3,41 +3,52 @@ import assert from "node:assert/strict";
 import { Writable } from "node:stream";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { machineClock } from "../clock.ts";
 import { joinBatch } from "./write_batch.ts";
 
-/** Returns what has been sent, and a function that writes a response to a socket of its own at a time in ms. */
-async function sockets(): Promise<[sent: string[], respond: (text: string, now: number) => void]> {
+let now = 0;
+
+/** Returns what has been sent, and a function that writes a socket's name to it, some ms after the last write. */
+async function sockets(): Promise<[sent: string[], respond: (name: string, after?: number) => void]> {
   await nextTurn();
   const sent: string[] = [];
-  return [sent, (text, now) => {
-    const socket = new Writable({
-      write(chunk, _encoding, done): void {
-        sent.push(String(chunk));
-        done();
-      },
-    });
-    joinBatch(socket, now);
-    socket.write(text);
+  const write = (chunk: Uint8Array, _encoding: string, done: () => void): void => {
+    sent.push(String(chunk));
+    done();
+  };
+  const all = new Map([..."abcde"].map((name) => [name, new Writable({ write })]));
+  // Later than all that other tests of this process have written.
+  now = Math.max(now, machineClock.now()) + 100;
+  return [sent, (name, after = 0) => {
+    joinBatch(all.get(name)!, now += after);
+    all.get(name)!.write(name);
   }];
 }
 
-test("the first response of each turn is sent at once, and the others at the end of the turn", async () => {
+test("once two responses have followed each other closely, the others wait for the end of the turn", async () => {
   const [sent, respond] = await sockets();
-  for (const now of [100, 100.5]) {
-    for (const text of ["a", "b", "c"]) respond(text, now);
-    assert.deepEqual(sent, ["a"]);
-    await nextTurn();
-    assert.deepEqual(sent.splice(0), ["a", "b", "c"]);
-  }
+  for (const name of "abcd") respond(name, 0.25);
+  assert.equal(sent.join(""), "ab");
+  await nextTurn();
+  assert.equal(sent.join(""), "abcd");
+  respond("e");
+  assert.equal(sent.join(""), "abcde");
+});
+
+test("responses to a single connection, and rare responses, are sent at once", async () => {
+  const [sent, respond] = await sockets();
+  for (const name of "aaa") respond(name);
+  respond("b", 2);
+  respond("c");
+  assert.equal(sent.join(""), "aaabc");
 });
 
 test("a slow handler ends the batch, so that responses do not wait for a long turn", async () => {
   const [sent, respond] = await sockets();
-  respond("a", 0);
-  respond("b", 0.5);
-  respond("c", 5);
-  respond("d", 5.5);
-  assert.deepEqual(sent, ["a", "b", "c"]);
+  for (const name of "abc") respond(name);
+  respond("d", 5);
+  respond("e", 0.5);
+  assert.equal(sent.join(""), "abcd");
   await nextTurn();
-  assert.deepEqual(sent, ["a", "b", "c", "d"]);
+  assert.equal(sent.join(""), "abcde");
 });
