@@ -3,8 +3,10 @@
  *
  * @module
  */
-import type { Runtime } from "../tools/runtimes.ts";
-import { type Answer, answerTo } from "./page.ts";
+import { type Runtime, RUNTIMES } from "../tools/runtimes.ts";
+import { type Answer, answerTo, type Row, titleOf } from "./page.ts";
+import { DATA_ROWS } from "./page_sections.ts";
+import type { Who } from "./question.ts";
 import { best, measureOf } from "./report.ts";
 
 /** A row of the table. All its figures are from one run of one question. */
@@ -26,13 +28,31 @@ function cpu(question: string, title: string): Headline {
   return { title, question, measure: "cpu", runtime: "bun", of: "muon", beside: PEERS };
 }
 
-/** The rows of the table. */
-export const HEADLINES: readonly Headline[] = [
-  cpu("workload_hello", "CPU for a call of the greeter"),
-  cpu("workload_order", "CPU for a call with an order, 1 kB each way"),
-  cpu("workload_page", "CPU for a call that returns a page of 50 rows, 19 kB"),
-  cpu("workload_gateway", "CPU for that page through an HTTP gateway"),
-  cpu("cold_start", "CPU from the start to the first response"),
+/** Returns the rows of the table. The first two are muon's best and worst call beside the peers, on any runtime. */
+export function headlinesOf(answers: readonly Answer[]): Headline[] {
+  const ranked = DATA_ROWS.flatMap((row) =>
+    RUNTIMES.map((runtime) => ({ row, runtime, ratio: ratioOf(row, answerTo(row, answers), runtime) }))
+  ).filter(({ ratio }) => !Number.isNaN(ratio)).sort((a, b) => a.ratio - b.ratio);
+  const extremes = Object.entries({ best: ranked[0], worst: ranked.at(-1) }).flatMap(([which, found]) => {
+    if (found === undefined) return [];
+    const { row, runtime } = found;
+    return { ...cpu(row.question, `muon's ${which} call: ${row.title}, on ${titleOf(runtime)}`), runtime };
+  });
+  return [...extremes, ...USUAL];
+}
+
+function ratioOf(row: Row, { question, result: all }: Answer, runtime: Runtime): number {
+  const result = all[runtime];
+  const figureOf = (who: Who): number =>
+    (result && best(who, { question, result, measure: measureOf(question, row.measure) })?.value) ?? NaN;
+  return figureOf(row.of) / figureOf(row.by!);
+}
+
+const USUAL: readonly Headline[] = [
+  cpu("workload_order", "a call with an order, 1 kB each way"),
+  cpu("workload_page", "a call that returns a page of 50 rows, 19 kB"),
+  cpu("workload_gateway", "that page through an HTTP gateway"),
+  cpu("cold_start", "from the start to the first response"),
   {
     ...cpu("cold_start", "the same, as a binary with bytecode"),
     of: "muon, a binary",

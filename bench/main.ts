@@ -13,11 +13,11 @@ import process from "node:process";
 import { parseArgs } from "node:util";
 import { ROOT, type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { EarlierCommit } from "./earlier_commit.ts";
-import { HEADLINES, withHeadlines } from "./headlines.ts";
+import { headlinesOf, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
 import { SECTIONS } from "./page_sections.ts";
 import type { Question, Variant } from "./question.ts";
-import { questions } from "./questions.ts";
+import { questions, runsOf } from "./questions.ts";
 import { judge, mark, plain, table } from "./report.ts";
 import {
   commit,
@@ -28,7 +28,7 @@ import {
   type RuntimeResult,
   versionsOf,
 } from "./results.ts";
-import { run } from "./run.ts";
+import { runTogether } from "./run.ts";
 
 const { values: flags, positionals: names } = parseArgs({
   allowPositionals: true,
@@ -80,17 +80,19 @@ async function main(): Promise<void> {
       "--write keeps whole runs alone: leave out --quick, --only, --no-peers and --against",
     );
   }
+  if (flags.write) await checkWholeRuns(asked);
   if (!flags.quick && busy > 0.3) {
     console.log(`The machine is not quiet: its load was ${busy.toFixed(2)} in the last minute.\n`);
   }
   using earlier = flags.against === undefined ? undefined : new EarlierCommit(flags.against);
-  for (const question of asked) {
+  for (const together of runsOf(asked)) {
     for (const runtime of runtimes) {
       try {
-        await answer(earlier?.addTo(question) ?? question, runtime);
+        await answer(together.map((question) => earlier?.addTo(question) ?? question), runtime);
       } catch (error) {
         // The others are still answered, and what they come to is kept.
-        console.error(`${question.name} on ${runtime} failed: ${(error as Error).message}\n`);
+        const names = together.map(({ name }) => name).join(", ");
+        console.error(`${names} on ${runtime} failed: ${(error as Error).message}\n`);
         process.exitCode = 1;
       }
     }
@@ -98,10 +100,17 @@ async function main(): Promise<void> {
   if (flags.write) await writePage();
 }
 
-async function answer(question: Question, runtime: Runtime): Promise<void> {
-  const rounds = flags.quick ? 1 : asCount("rounds", flags.rounds) ?? question.rounds ?? 3;
-  const calls = asCount("calls", flags.calls) ?? (flags.quick ? question.quickCalls ?? 200 : question.calls);
-  const inflight = asCount("inflight", flags.inflight) ?? question.inflight ?? 1;
+/** @throws {RangeError} If some, but not all, of the questions of a run are asked. */
+async function checkWholeRuns(asked: readonly Question[]): Promise<void> {
+  for (const together of runsOf(await questions())) {
+    const left = together.filter((question) => !asked.includes(question));
+    if (left.length > 0 && left.length < together.length) {
+      throw new RangeError(`--write keeps whole runs alone: add ${left.map(({ name }) => name).join(" ")}`);
+    }
+  }
+}
+
+async function answer(together: readonly Question[], runtime: Runtime): Promise<void> {
   const only = (variant: Variant) =>
     (flags.peers && !flags.quick || variant.kind !== "peer" && variant.kind !== "go") &&
     (flags.only === undefined || flags.only.split(",").some((part) => variant.name.includes(part)));
@@ -109,31 +118,37 @@ async function answer(question: Question, runtime: Runtime): Promise<void> {
   const progress = process.stderr.isTTY
     ? (text: string) => void process.stderr.write(`\r\x1b[K${text}`)
     : undefined;
-  const variants = await run(question, {
-    runtime,
-    rounds,
-    calls,
-    inflight,
-    only,
-    pinned: !flags.quick,
-    progress,
-  });
+  const outcomes = await runTogether(together.map((question) => [
+    question,
+    { runtime, ...countsOf(question), only, pinned: !flags.quick, progress },
+  ]));
   progress?.("");
-  const result: RuntimeResult = {
-    date,
-    command: `deno task bench ${question.name} --runtime ${runtime} --rounds ${rounds} --calls ${calls}` +
-      (inflight === 1 ? "" : ` --inflight ${inflight}`),
-    machine: machine(),
-    load: busy,
-    versions: await versionsOf(runtime, question.variants.filter(only)),
-    commit: commit(),
-    calls,
-    inflight,
-    rounds,
-    variants,
+  for (const [index, question] of together.entries()) {
+    const { rounds, calls, inflight } = countsOf(question);
+    const result: RuntimeResult = {
+      date,
+      command: `deno task bench ${question.name} --runtime ${runtime} --rounds ${rounds} --calls ${calls}` +
+        (inflight === 1 ? "" : ` --inflight ${inflight}`),
+      machine: machine(),
+      load: busy,
+      versions: await versionsOf(runtime, question.variants.filter(only)),
+      commit: commit(),
+      calls,
+      inflight,
+      rounds,
+      variants: outcomes[index]!,
+    };
+    show(question, runtime, result);
+    if (flags.write) await keepResult(question.name, { [runtime]: result });
+  }
+}
+
+function countsOf(question: Question): Pick<RuntimeResult, "rounds" | "calls" | "inflight"> {
+  return {
+    rounds: flags.quick ? 1 : asCount("rounds", flags.rounds) ?? question.rounds ?? 3,
+    calls: asCount("calls", flags.calls) ?? (flags.quick ? question.quickCalls ?? 200 : question.calls),
+    inflight: asCount("inflight", flags.inflight) ?? question.inflight ?? 1,
   };
-  show(question, runtime, result);
-  if (flags.write) await keepResult(question.name, { [runtime]: result });
 }
 
 function show(question: Question, runtime: Runtime, result: RuntimeResult): void {
@@ -158,7 +173,7 @@ async function writePage(): Promise<void> {
   await writeFile(path, page(SECTIONS, answers));
   format(path);
   const readme = join(ROOT, "README.md");
-  await writeFile(readme, withHeadlines(await readFile(readme, "utf8"), HEADLINES, answers));
+  await writeFile(readme, withHeadlines(await readFile(readme, "utf8"), headlinesOf(answers), answers));
   format(readme);
   console.log("Wrote docs/project/performance.md, and the figures of README.md");
 }

@@ -5,7 +5,7 @@
  */
 import { type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import type { Question, Who } from "./question.ts";
-import { best, measureOf, number } from "./report.ts";
+import { best, judge, measureOf, number } from "./report.ts";
 import type { Result } from "./results.ts";
 
 /** One figure for each runtime. */
@@ -19,6 +19,8 @@ export interface Row {
   readonly by?: Who | undefined;
   /** Whether the ratio names the variant that was the best of `by`. @default {false} */
   readonly namesBest?: boolean;
+  /** For a figure that is mostly noise: whether the bound of its goal stands for it, if the goal is met. @default {false} */
+  readonly showsBound?: boolean;
 }
 
 /** A table whose columns are the runtimes. */
@@ -60,7 +62,7 @@ the programs, the goals, the figures of each round, and the commit that was meas
 The server and the client run in separate processes, and the client checks every response. Unless the text says otherwise,
 each process has its own core. The compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
 is the figure divided by the table's first row, unless the text names another comparison. Rely on the ratios, because
-absolute times differ between machines, and on a shared machine between rows. A dash means that the program does not run on that runtime, or was not measured.`;
+absolute times differ between machines, and on a shared machine between runs. A dash means that the program does not run on that runtime, or was not measured.`;
 
 /**
  * Returns the page as Markdown.
@@ -89,9 +91,7 @@ function commandFor(tables: readonly Table[]): string {
 function table({ head, rows, onWorkerd, columns }: Table, answers: readonly Answer[]): string {
   if (columns !== undefined) return tableOfVariants({ head, rows }, columns, answers);
   const runtimes: readonly Runtime[] = onWorkerd ? ["bun"] : RUNTIMES;
-  const titles = onWorkerd
-    ? ["workerd"]
-    : runtimes.map((runtime) => runtime[0]!.toUpperCase() + runtime.slice(1));
+  const titles = onWorkerd ? ["workerd"] : runtimes.map(titleOf);
   const lines = [
     [head, ...titles],
     ["---", ...runtimes.map(() => "---:")],
@@ -100,6 +100,11 @@ function table({ head, rows, onWorkerd, columns }: Table, answers: readonly Answ
     ) => [row.title, ...runtimes.map((runtime) => cell(row, answerTo(row, answers), runtime))]),
   ];
   return markdown(lines);
+}
+
+/** Returns the name of a runtime as its makers write it. */
+export function titleOf(runtime: Runtime): string {
+  return runtime[0]!.toUpperCase() + runtime.slice(1);
 }
 
 function tableOfVariants(
@@ -151,7 +156,13 @@ function cell(row: Row, { question, result: all }: Answer, runtime: Runtime): st
   const figure = best(row.of, of);
   if (figure === undefined) return "–";
   const other = row.by && best(row.by, of);
-  const text = number(figure.value, measure.digits) + (result.rounds === 1 ? " †" : "");
+  const verdict = row.showsBound
+    ? judge(question, runtime, result).find(({ goal, between }) =>
+      goal.measure === row.measure && between[0] === figure.name
+    )
+    : undefined;
+  const text = (verdict?.met ? verdict.bound : number(figure.value, measure.digits)) +
+    (result.rounds === 1 ? " †" : "");
   if (!other) return text;
   return `${text} (${number(figure.value / other.value)} ×${row.namesBest ? ` ${other.name}` : ""})`;
 }

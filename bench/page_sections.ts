@@ -44,6 +44,8 @@ function workloads(titles: Readonly<Record<string, string>>): Row[] {
   ));
 }
 
+const DATA_HEAD = "muon's CPU for a call, µs";
+
 const data: Section = {
   title: "Calls with real data",
   tables: [{
@@ -52,28 +54,47 @@ const data: Section = {
 same handlers, and check input and output with the same zod schemas. The figure is the CPU time of all processes, which share
 one core. 16 calls run at a time, unless a row says otherwise.
 
-The peers cache every verified token, and create a span in the client and a span in the server. Their clients get dates as
-text, and muon's client gets \`Date\`s. Hono's gateway passes the service's bytes on. The gateway of NestJS and Moleculer is Hono
-with their client. The peers send JSON, which has no type for bytes.`,
-    head: "muon's CPU for a call, µs",
+The peers cache every verified token, and create a span in the client and a span in the server. All trace with OpenTelemetry's
+context manager and batches. The peers' clients get dates as text, and muon's client gets \`Date\`s. Hono's gateway passes the
+service's bytes on. The gateway of NestJS and Moleculer is Hono with their client. The rows of a table take turns in one run.`,
+    head: DATA_HEAD,
+    rows: workloads({
+      workload_hello: "the greeter, 64 at a time",
+      workload_token: "the greeter with `allow`, 200 users",
+      workload_users: "the same with 20,000 users",
+      workload_order: "an order, 1 kB each way",
+      workload_alone: "the order, one at a time",
+      workload_traced: "the order, sampled by OpenTelemetry",
+      workload_page: "a page of 50 rows with dates, 19 kB",
+      workload_text: "the page, with dates as text",
+      workload_gateway: "the page, through `muon api`",
+      workload_rows: "5,000 rows, one call at a time",
+    }),
+  }, {
+    text: "Generated data of other shapes. The peers send JSON, which has no type for bytes.",
+    head: DATA_HEAD,
     rows: [
       ...workloads({
-        workload_hello: "the greeter, 64 at a time",
-        workload_order: "an order, 1 kB each way",
-        workload_alone: "the order, one at a time",
-        workload_traced: "the order, sampled by OpenTelemetry",
-        workload_page: "a page of 50 rows with dates, 19 kB",
-        workload_text: "the page, with dates as text",
-        workload_gateway: "the page, through `muon api`",
-        workload_rows: "5,000 rows, one call at a time",
-        workload_token: "the greeter with `allow`, 200 users",
-        many_users: "the same with 20,000 users",
         shapes_unicode: "50 rows of non-ASCII text",
         shapes_keys: "100 rows with differing keys",
         shapes_tree: "a tree that is 18 nodes deep",
+        shapes_series: "1,000 points of a time series",
       }),
       ...rows("shapes_bytes", "cpu", { "1 MB of bytes, one call at a time": [OWN] }),
     ],
+  }, {
+    text:
+      `Public data from npm, with schemas that check only the top level, so that the encoding is most of the cost. muon was
+tuned on the first two sets, and not on the others. \`bench/README.md\` names the sources.`,
+    head: DATA_HEAD,
+    rows: workloads({
+      documents_webhooks: "GitHub's webhook payloads",
+      documents_countries: "ten countries, in many scripts",
+      documents_emoji: "40 emoji with Japanese labels",
+      documents_browsers: "browser support of an HTML element",
+      documents_licences: "a licence with its text",
+      documents_map: "a world map in TopoJSON, one at a time",
+    }),
   }],
 };
 
@@ -287,12 +308,6 @@ handled by a subscriber. It is compared with 100 concurrent calls of \`publish\`
     ),
   }, {
     text:
-      `Eight writers save a row with an event in PostgreSQL, and the \`memory\` broker delivers the event. This is their rate
-after 100,000 events, whose rows the server must remove, as a share of their first rate.`,
-    head: "share of the first rate",
-    rows: rows("outbox_postgres", "kept", { outbox: ["muon: outbox"], bucket: ["muon: bucket"] }),
-  }, {
-    text:
       `Caches, 64 operations at a time, and databases for tables, 16 at a time. Each is compared with its bare client at the
 same consistency, and the ring with calls of a service that has a \`Map\`. A \`find\` returns 10 of 1,000 rows.`,
     head: "operations a second",
@@ -329,14 +344,6 @@ runs together.`,
     rows: [
       ...rows("workflow_one", "rate", { "one run at a time": [OWN, PEER] }),
       ...rows("workflow_many", "rate", { "50 runs at a time": [OWN, PEER] }),
-    ],
-  }, {
-    text: "One node finishes runs that have one short sleep, 50 at a time, while the store grows.",
-    head: "",
-    rows: [
-      ...rows("workflow_growth", "kept", { "its rate after 100,000 runs, as a share of the first": [OWN] }),
-      ...rows("workflow_growth", "beside", { "the same beside a million waiting runs": [OWN] }),
-      ...rows("workflow_growth", "memory", { "its memory for those waiting runs, MB": [OWN] }),
     ],
   }],
 };
@@ -397,7 +404,8 @@ const growth: Section = {
   tables: [{
     text:
       `These costs should stay the same as a system grows. The ten million calls include streams, cancellations and timeouts, and
-memory is measured after garbage collections. The idle services have each called one other.`,
+memory is measured after garbage collections. The idle services have each called one other. The outbox and the workflows
+use PostgreSQL. A bound stands for a figure that is only noise.`,
     head: "",
     rows: [
       ...rows("many_nodes", "cpu", {
@@ -411,7 +419,16 @@ memory is measured after garbage collections. The idle services have each called
       }),
       ...rows("deployment", "ms", { "CPU in a client while 1,000 nodes are replaced, ms": [OWN] }),
       ...rows("idle_processes", "more", { "CPU for discovery in 50 idle services, cores": [OWN] }),
-      ...rows("memory", "growth", { "memory that stays of each of ten million calls, bytes": [OWN] }),
+      ...[
+        ...rows("memory", "growth", { "memory that stays of each of ten million calls, bytes": [OWN] }),
+        ...rows("outbox_postgres", "kept", {
+          "an outbox's rate after 100,000 events, as a share of its first": ["muon: outbox"],
+        }),
+        ...rows("workflow_growth", "kept", {
+          "a node's rate of workflow runs after 100,000, as a share of its first": [OWN],
+        }),
+        ...rows("workflow_growth", "memory", { "a node's memory for a million waiting runs, MB": [OWN] }),
+      ].map((row): Row => ({ ...row, showsBound: true })),
     ],
   }, {
     text: "The peak memory for a backlog of 1,000,000 events, divided by the peak for 100,000 events. " +
@@ -422,6 +439,11 @@ memory is measured after garbage collections. The idle services have each called
     ),
   }],
 };
+
+/** The rows that compare a call with the same call of other libraries. */
+export const DATA_ROWS: readonly Row[] = data.tables.flatMap(({ rows }) => rows).filter(({ by }) =>
+  by !== undefined
+);
 
 /** The sections of the page. */
 export const SECTIONS: readonly Section[] = [

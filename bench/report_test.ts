@@ -2,11 +2,11 @@
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { describe, test } from "node:test";
-import { HEADLINES, withHeadlines } from "./headlines.ts";
+import { headlinesOf, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
 import { SECTIONS } from "./page_sections.ts";
 import { perCall, type Question } from "./question.ts";
-import { questions } from "./questions.ts";
+import { questions, runsOf } from "./questions.ts";
 import { best, figureOf, judge, mark, median, plain, table } from "./report.ts";
 import { readResult, type RuntimeResult } from "./results.ts";
 
@@ -246,9 +246,44 @@ describe("what figures come to", () => {
     const words = (text) => text.match(/[\p{L}\d.]+/gu);
     assert.deepEqual(
       words(written),
-      words(withHeadlines(written, HEADLINES, answers)),
+      words(withHeadlines(written, headlinesOf(answers), answers)),
       "run `deno task bench --report`",
     );
+  });
+
+  test("the README's first rows are the best and the worst call on any runtime", async () => {
+    const costing = (muon) => ({
+      ...result,
+      variants: { muon: { rounds: [{ cpu: muon }] }, Hono: { rounds: [{ cpu: 10 }] } },
+    });
+    const stored = {
+      workload_order: { bun: costing(9), node: costing(3) },
+      documents_map: { deno: costing(14), bun: costing(12) },
+    };
+    const answers = (await questions()).map((one) => ({ question: one, result: stored[one.name] ?? {} }));
+    const [first, second] = headlinesOf(answers);
+    assert.deepEqual([first.question, first.runtime], ["workload_order", "node"]);
+    assert.deepEqual([second.question, second.runtime], ["documents_map", "deno"]);
+    assert.match(second.title, /worst call: a world map.*, on Deno/);
+  });
+
+  test("the stored results of questions that take turns are from one run", async () => {
+    for (const together of runsOf(await questions())) {
+      const results = await Promise.all(together.map(({ name }) => readResult(name)));
+      const dates = results.map((one) => Object.values(one).map(({ date }) => date));
+      for (const other of dates) assert.deepEqual(other, dates[0], together[0].name);
+    }
+  });
+
+  test("a bound stands for a figure only if its goal is met", () => {
+    const rows = [{ title: "muon", question: "toy", measure: "cpu", of: "muon", showsBound: true }];
+    const pageOf = (atMost) =>
+      page([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{
+        question: { ...question, goals: [{ says: "", measure: "cpu", divide: "muon", atMost }] },
+        result: { bun: result },
+      }]);
+    assert.match(pageOf(3), /\| ≤ 3 \|/);
+    assert.match(pageOf(2), /\| 2\.50 \|/);
   });
 
   test("a section's command measures all that the section shows", async () => {

@@ -38,6 +38,9 @@ export interface Outcome {
   readonly error?: string;
 }
 
+/** What the variants of a question came to, by name. */
+export type Outcomes = Record<string, Outcome>;
+
 /** How long a process may take to become ready and warm, and how long to measure, in ms: guards, not measures. */
 const PATIENCE = { ready: 120_000, measured: 1_800_000 } as const;
 
@@ -47,7 +50,31 @@ const PATIENCE = { ready: 120_000, measured: 1_800_000 } as const;
  * @returns What its variants came to, by name. A peer that cannot run here says why.
  * @throws {Error} When a variant other than a peer fails.
  */
-export async function run(question: Question, options: RunOptions): Promise<Record<string, Outcome>> {
+export async function run(question: Question, options: RunOptions): Promise<Outcomes> {
+  return (await runTogether([[question, options]]))[0]!;
+}
+
+/**
+ * As {@link run}, for several questions. Their rounds take turns, so that their figures can be compared although the
+ * machine's speed changes.
+ */
+export async function runTogether(asked: readonly (readonly [Question, RunOptions])[]): Promise<Outcomes[]> {
+  await using stack = new AsyncDisposableStack();
+  const runs = asked.map(([question, options]) =>
+    stack.adopt(roundsOf(question, options), async (rounds) => void await rounds.return({}))
+  );
+  const outcomes = new Map<unknown, Outcomes>();
+  while (outcomes.size < runs.length) {
+    for (const rounds of runs.filter((one) => !outcomes.has(one))) {
+      const step = await rounds.next();
+      if (step.done) outcomes.set(rounds, step.value);
+    }
+  }
+  return runs.map((rounds) => outcomes.get(rounds)!);
+}
+
+/** Measures a question, and pauses after each round. */
+async function* roundsOf(question: Question, options: RunOptions): AsyncGenerator<void, Outcomes> {
   const { only = () => true } = options;
   const variants = question.variants.filter((variant) => isOn(variant, options.runtime) && only(variant));
   const peers = variants.some(({ server, load }) =>
@@ -84,6 +111,7 @@ export async function run(question: Question, options: RunOptions): Promise<Reco
         errors.set(variant, (error as Error).message);
       }
     }
+    yield;
   }
   return Object.fromEntries(variants.map((variant) => {
     const error = errors.get(variant);

@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { currentRuntime } from "../tools/runtimes.ts";
 import { PER_CALL, perCall, type Question, type Raw, type Variant } from "./question.ts";
 import { questions } from "./questions.ts";
-import { run } from "./run.ts";
+import { run, runTogether } from "./run.ts";
 
 const runtime = currentRuntime();
 const script = "fixtures/toy.ts";
@@ -69,6 +69,17 @@ describe("running a question", () => {
     });
     assert.deepEqual(order, ["a", "b", "a", "b"]);
     assert.deepEqual(outcome.b!.rounds, [{ made: 80 }, { made: 100 }]);
+  });
+
+  test("the rounds of questions that run together take turns", async () => {
+    const order: string[] = [];
+    const progress = (text: string) => order.push(text.split(": ")[1]!);
+    const asked = (name: string, rounds: number) => [
+      question([variant(name, "muon", "counts")], { warmupRounds: 1, measures: [], figures: () => ({}) }),
+      { runtime, rounds, pinned: false, progress },
+    ];
+    const [a, b] = await runTogether([asked("a", 3), asked("b", 2)]);
+    assert.deepEqual([order, a!.a!.rounds.length, b!.b!.rounds.length], [["a", "b", "a", "b", "a"], 3, 2]);
   });
 
   test("a wrong response fails the benchmark, and is shown", async () => {

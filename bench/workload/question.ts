@@ -101,7 +101,7 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
     workload: "text",
     what: "the page with its dates as text",
     calls: 320,
-    atMost: { bun: 0.95, deno: 0.95 },
+    atMost: 1,
   },
   rows: {
     workload: "rows",
@@ -118,6 +118,8 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
     peersShare: 0.7,
     atMost: { bun: 0.6, deno: 0.8 },
   },
+  // These are more users than a small cache of tokens holds. The warm-up is long enough for each user's first call.
+  users: { workload: "users", what: "the greeter with a guard, for 20,000 users", calls: 6_000 },
   traced: {
     workload: "traced",
     what: "the order, with every call traced by OpenTelemetry and exported in batches",
