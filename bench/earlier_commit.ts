@@ -17,8 +17,6 @@ const CONTEXT_MANAGER = "tests/support/fakes/context_manager.ts";
 export class EarlierCommit implements Disposable {
   readonly #commit: string;
   readonly #root: string;
-  /** The packages of questions that are linked into the tree. */
-  readonly #linked = new Set<string>();
 
   /** @throws {RangeError} If git does not have the commit. */
   constructor(commit: string) {
@@ -33,17 +31,14 @@ export class EarlierCommit implements Disposable {
       filter: (path) => basename(path) !== "node_modules",
     });
     cpSync(join(ROOT, CONTEXT_MANAGER), join(this.#root, CONTEXT_MANAGER));
-    symlinkSync(join(ROOT, "node_modules"), join(this.#root, "node_modules"), "junction");
+    for (const path of ["node_modules", "bench/documents/node_modules"]) {
+      symlinkSync(join(ROOT, path), join(this.#root, path), "junction");
+    }
   }
 
   /** Returns the question with a copy of each of muon's variants that runs on this commit, which becomes the baseline. */
   addTo(question: Question): Question {
     const root = this.#root;
-    if (question.packages !== undefined) {
-      const path = join("bench", question.packages, "node_modules");
-      if (!this.#linked.has(path)) symlinkSync(join(ROOT, path), join(root, path), "junction");
-      this.#linked.add(path);
-    }
     const earlier = question.variants.filter(({ kind }) => kind === "muon").map((variant): Variant => ({
       ...variant,
       name: `${variant.name} at ${this.#commit}`,

@@ -16,6 +16,8 @@ const HEAD = 10;
 export const SHORT = 48;
 /** Size of the buffer that messages share, in bytes. They are written one after the other, and never overwritten. */
 const SLAB = 8_192;
+/** The size of a message's own buffer is a multiple of this. */
+const SIZE_STEP = 16_384;
 /** Free bytes that a new message needs in the shared buffer. If it does not fit, it moves to a buffer of its own. */
 const LEAST = 2_048;
 /** Deepest nesting that is written here, unless the caller allows more. */
@@ -101,7 +103,8 @@ function grow(bytes: number): boolean {
   if (at - start + bytes > LONGEST) return false;
   shared ??= { slab, view, at: start };
   const written = slab.subarray(start, at);
-  slab = takeBuffer(Math.max(SLAB, 2 * written.length) + bytes);
+  // With few sizes, a returned buffer fits the next message more often.
+  slab = takeBuffer(Math.ceil((Math.max(SLAB, 2 * written.length) + bytes) / SIZE_STEP) * SIZE_STEP);
   view = new DataView(slab.buffer);
   slab.set(written);
   start = 0;
@@ -300,10 +303,12 @@ function writeEncoded(text: string): boolean {
     endText(begin, written);
     return true;
   }
-  const bytes = utf8(text);
-  if (!grow(bytes.length)) return false;
-  writeHead(0x60, bytes.length);
-  slab.set(bytes, at);
-  at += bytes.length;
+  // The text has more bytes than units. What is written of it moves to a larger buffer.
+  const rest = utf8(text.slice(read));
+  at = begin + written;
+  if (!grow(rest.length)) return false;
+  slab.set(rest, at);
+  at -= written + headLength(length);
+  endText(at + headLength(length), written + rest.length);
   return true;
 }
