@@ -10,9 +10,6 @@ import { hasCommit, unpack } from "../tools/releases.ts";
 import { ROOT } from "../tools/runtimes.ts";
 import type { Question, Variant } from "./question.ts";
 
-/** The benchmarks of tracing share this file with the tests. */
-const CONTEXT_MANAGER = "tests/support/fakes/context_manager.ts";
-
 /** A temporary tree with the sources of a commit, and with the benchmarks and packages of the checkout. */
 export class EarlierCommit implements Disposable {
   readonly #commit: string;
@@ -30,7 +27,6 @@ export class EarlierCommit implements Disposable {
       recursive: true,
       filter: (path) => basename(path) !== "node_modules",
     });
-    cpSync(join(ROOT, CONTEXT_MANAGER), join(this.#root, CONTEXT_MANAGER));
     for (const path of ["node_modules", "bench/documents/node_modules"]) {
       symlinkSync(join(ROOT, path), join(this.#root, path), "junction");
     }

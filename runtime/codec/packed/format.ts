@@ -11,7 +11,7 @@ export const AS_JSON = 0x1d;
 /** Bytes before the value of a packed message: {@link PACKED}, and the length of the value. */
 export const HEADER = 5;
 
-/** Stands for the next text or object of the message's JSON. It is CBOR's simple value 0. */
+/** Stands for the next text, object or list of the message's JSON. It is CBOR's simple value 0. */
 export const FROM_JSON = 0xe0;
 /** Begins an object with a new shape: the list of its keys follows, then its values. It is CBOR's simple value 1. */
 export const NEW_SHAPE = 0xe1;

@@ -50,7 +50,8 @@ test("keys, short texts and small integers travel as JSON, whatever else the val
   const others = { long: "x".repeat(257), half: 0.5, at: new Date(0), tags: new Set(["a"]), no: undefined };
   const nulls = Object.fromEntries(Object.keys(others).map((key) => [key, null]));
   assert.deepEqual(jsonOf({ ...others, ...fields }), [{ ...nulls, ...fields }]);
-  assert.deepEqual(jsonOf([1, 2, 3, 4, 5, 6, "a", { b: ["c"] }]), ["a", { b: null }, "c"]);
+  assert.deepEqual(jsonOf([1, 2, 3, 4, 5, 6, "a", { b: ["c"] }]), ["a", { b: null }, ["c"]]);
+  assert.deepEqual(jsonOf([..."abcdefg", 1]), [[..."abcdefg", null]]);
 });
 
 test("objects travel as JSON without a prototype, with any key, as instances and 60 levels deep", () => {
@@ -61,7 +62,7 @@ test("objects travel as JSON without a prototype, with any key, as instances and
   for (const item of [{ __proto__: null, a: 1 }, new Item(), { a: 1, constructor: 2, toJSON: 3 }]) {
     assert.deepEqual(jsonOf([...padding, item]), [{ ...item }]);
   }
-  assert.deepEqual(jsonOf(nested(60)), ["the innermost text"]);
+  assert.deepEqual(jsonOf(nested(60)), [["the innermost text"]]);
 });
 
 test("eight or more rows with the same keys have them written once", () => {
@@ -124,7 +125,7 @@ test("values at the limits of shapes and of depth arrive as with CBOR", () => {
   assertAsCbor([ROWS, withKeys(["a", "__proto__"])]);
   assertAsCbor([ROWS, withKeys(["\ud800", "\ud801"])]);
   for (const levels of [13, 14, 15, 16, 61, 62, 63, 64]) {
-    for (const inner of ["text", {}, { a: 1 }, new Set([1]), ROWS]) {
+    for (const inner of ["text", {}, { a: 1 }, ["text", []], new Set([1]), ROWS]) {
       assertAsCbor([ROWS, nested(levels, inner)]);
     }
   }
@@ -148,7 +149,7 @@ test("lists and objects that are not plain keep their own rules beside a value t
 });
 
 test("the reader's maxDepth allows the same values as in CBOR", () => {
-  for (const inner of ["text", {}, { a: [] }, new Set([1]), new Map([[1, []]]), ROWS]) {
+  for (const inner of ["text", {}, { a: [] }, ["text", []], new Set([1]), new Map([[1, []]]), ROWS]) {
     const value = [ROWS, nested(5, inner)];
     for (const maxDepth of [2, 5, 6, 7, 8]) {
       const expected = outcomeOf(() => cbor({ maxDepth }).bind().decode(PLAIN.encode(value)));
@@ -212,7 +213,8 @@ test("a getter may throw, or encode another value", () => {
 test("a toJSON of all arrays changes nothing, as in CBOR", () => {
   Object.defineProperty(Array.prototype, "toJSON", { value: () => "changed", configurable: true });
   try {
-    for (const writer of WRITERS) assert.deepEqual(packed().decode(writer.encode({ ROWS })), { ROWS });
+    const value = { ROWS, tags: ["a"] };
+    for (const writer of WRITERS) assert.deepEqual(packed().decode(writer.encode(value)), value);
   } finally {
     Reflect.deleteProperty(Array.prototype, "toJSON");
   }

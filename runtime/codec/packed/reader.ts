@@ -97,26 +97,15 @@ class PackedReader implements MarkReader {
   readMarked(mark: number, levels: number): unknown {
     if (mark === FROM_JSON) {
       const item = this.#json[this.#next++];
-      return typeof item === "string" ? item : this.#filled(item, levels);
+      if (typeof item === "string") return item;
+      if (typeof item !== "object" || item === null || levels === 0) return NOT_PLAIN;
+      return Array.isArray(item)
+        ? fillList(item, levels)
+        : fillObject(item as Record<string, unknown>, levels);
     }
     if (mark === EMBEDDED) return readEmbedded(levels);
     const shape = mark === NEW_SHAPE ? this.#readShape() : this.#knownShape(mark - FIRST_SHAPE);
     return shape === undefined || levels === 0 ? NOT_PLAIN : readRow(shape.keys, levels);
-  }
-
-  /** Checks an object of the JSON, and reads a value for each of its nulls. */
-  #filled(item: unknown, levels: number): unknown {
-    if (typeof item !== "object" || item === null || Array.isArray(item) || levels === 0) return NOT_PLAIN;
-    const object = item as Record<string, unknown>;
-    for (const key in object) {
-      if (key === "__proto__") return NOT_PLAIN;
-      const field = object[key];
-      if (typeof field !== "object" || !hasOwnProperty.call(object, key)) continue;
-      const value = field === null ? read(levels - 1) : NOT_PLAIN;
-      if (value === NOT_PLAIN) return NOT_PLAIN;
-      if (value !== null) object[key] = value;
-    }
-    return object;
   }
 
   /** Returns `undefined` if there is no such shape, or no room for its keys. */
@@ -140,6 +129,31 @@ class PackedReader implements MarkReader {
     this.#shapes.push(shape);
     return shape.size > MAX_SHAPE_BYTES ? undefined : shape;
   }
+}
+
+/** Checks an object of the JSON, and reads a value for each of its nulls. */
+function fillObject(object: Record<string, unknown>, levels: number): unknown {
+  for (const key in object) {
+    if (key === "__proto__") return NOT_PLAIN;
+    const field = object[key];
+    if (typeof field !== "object" || !hasOwnProperty.call(object, key)) continue;
+    const value = field === null ? read(levels - 1) : NOT_PLAIN;
+    if (value === NOT_PLAIN) return NOT_PLAIN;
+    if (value !== null) object[key] = value;
+  }
+  return object;
+}
+
+/** The same for a list. */
+function fillList(list: unknown[], levels: number): unknown {
+  for (let i = 0; i < list.length; i++) {
+    const item = list[i];
+    if (typeof item !== "object") continue;
+    const value = item === null ? read(levels - 1) : NOT_PLAIN;
+    if (value === NOT_PLAIN) return NOT_PLAIN;
+    list[i] = value;
+  }
+  return list;
 }
 
 function readRow(keys: readonly string[], levels: number): unknown {

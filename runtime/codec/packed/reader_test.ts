@@ -72,9 +72,11 @@ test("a malformed value is refused", () => {
   }
 });
 
-test("each null of an object takes the next value, which may be another object", () => {
+test("each null of an object or a list takes the next value, which may be another object", () => {
   const json = '[{"a":null,"b":1,"c":null,"d":null},{"e":null},"x"]';
   assert.deepEqual(read("e0 e0 f7 f6 81 e0", json), { a: { e: undefined }, b: 1, c: null, d: ["x"] });
+  assert.deepEqual(read("e0 f7 e0", '[["a",null,null],["b"]]'), ["a", undefined, ["b"]]);
+  assertRefused(message("e0", '[["a",null]]'), /malformed/);
   assertRefused(message("e0 01", '[{"a":null,"b":null}]'), /malformed/);
 });
 
@@ -82,7 +84,7 @@ test("malformed JSON is refused, and the error quotes no text", () => {
   for (const list of ["", "[secret]", '"secret"', '{"length":0}', ["a"], 5]) {
     assertRefused(message("81 e0", list), /^cannot read packed CBOR: it does not end with a JSON list$/);
   }
-  for (const list of ["[1]", "[null]", '[["a"]]', '[{"a":{}}]', '[{"a":[]}]']) {
+  for (const list of ["[1]", "[null]", "[[[]]]", "[[{}]]", '[{"a":{}}]', '[{"a":[]}]']) {
     assertRefused(message("81 e0", list), /its value is malformed/);
   }
   assertRefused(message("e0", "[".repeat(100_000) + "]".repeat(100_000)), /malformed|JSON list/);

@@ -34,12 +34,13 @@ import {
 const WORTH_PACKING = 8;
 /** Longest text that goes into the JSON, in UTF-16 units. A longer text is converted faster without escapes. */
 const LONGEST_IN_JSON = 256;
-/** What the copy of an object counts towards {@link LONGEST}, besides its keys and texts. */
-const OBJECT_SIZE = 16;
+/** What the copy of an object or a list counts towards {@link LONGEST}, besides its keys and texts. */
+const COPY_SIZE = 16;
 
 const { hasOwnProperty } = Object.prototype;
 
 type Fields = Readonly<Record<string, unknown>>;
+type JsonItem = string | Fields | readonly unknown[];
 
 /** The keys that the rows of a list have. */
 interface Shape {
@@ -58,7 +59,7 @@ export class PackedWriter implements ContainerWriter {
   /** Fields and items of the message, as far as they are known. */
   #count = 0;
   // The lists are created on first use, because most messages are too small to be packed.
-  #json: (string | Fields)[] | undefined = undefined;
+  #json: JsonItem[] | undefined = undefined;
   #shapes: Shape[] | undefined = undefined;
   /** About the length of the JSON. It stops a value that contains the same list again and again. */
   #jsonLength = 0;
@@ -81,14 +82,15 @@ export class PackedWriter implements ContainerWriter {
     this.#expected = undefined;
     return shape !== undefined && hasKeys(value, shape.keys)
       ? this.#writeRow(value, shape, levels)
-      : this.#writeAsJson(value, levels);
+      : this.#writeObjectAsJson(value, levels);
   }
 
   writeList(value: readonly unknown[], levels: number): boolean {
     const { length } = value;
     if (length > LONGEST) return false;
-    writeHead(0x80, length);
     this.#count += length;
+    if (this.#count >= WORTH_PACKING && isShortText(value[0])) return this.#writeListAsJson(value, levels);
+    writeHead(0x80, length);
     const shape = length < WORTH_PACKING ? undefined : this.#shapeOfRows(value[0], value[1]);
     for (let i = 0; i < length; i++) {
       this.#expected = shape;
@@ -109,9 +111,9 @@ export class PackedWriter implements ContainerWriter {
   finish(): boolean {
     if (this.#json === undefined && this.#writtenShapes === 0) return true;
     const items = this.#json ?? [];
-    // Some old libraries give arrays a `toJSON`, which `JSON.stringify` would call.
-    if ("toJSON" in items) Object.defineProperty(items, "toJSON", { value: undefined });
-    const exact = JSON.stringify(items);
+    // The last copy may have made the JSON too long.
+    if (this.#jsonLength > LONGEST) return false;
+    const exact = JSON.stringify(withoutToJson(items));
     const json = withoutLoneSurrogates(exact);
     // With U+FFFD, two keys can become the same. The reader would then fill the wrong fields.
     if (json !== exact && items.some(hasBrokenKey)) return false;
@@ -130,16 +132,16 @@ export class PackedWriter implements ContainerWriter {
   }
 
   /** Puts a copy of an object into the JSON, with `null` for each field that is written as CBOR. */
-  #writeAsJson(value: Fields, levels: number): boolean {
+  #writeObjectAsJson(value: Fields, levels: number): boolean {
     // Engines copy a whole object, and walk it with `for … in`, much faster than they look up each key.
     const copy: Record<string, unknown> = { ...value };
-    if (levels === 1 || !this.#addToJson(copy, OBJECT_SIZE)) return false;
+    if (levels === 1 || !this.#addToJson(copy, COPY_SIZE)) return false;
     let length = 0;
     for (const key in copy) {
       if (key === "__proto__") return false;
       length += key.length;
       const item = copy[key];
-      if (typeof item === "string" && item.length <= LONGEST_IN_JSON) {
+      if (isShortText(item)) {
         length += item.length;
       } else if (!isIntegerOrBoolean(item) && hasOwnProperty.call(copy, key)) {
         this.#key = key;
@@ -151,15 +153,32 @@ export class PackedWriter implements ContainerWriter {
     return true;
   }
 
+  /** The same for a list of texts, which may have other items, too. */
+  #writeListAsJson(value: readonly unknown[], levels: number): boolean {
+    const copy = value.slice();
+    if (levels === 1 || !this.#addToJson(withoutToJson(copy), COPY_SIZE + copy.length)) return false;
+    for (let i = 0; i < copy.length; i++) {
+      const item = copy[i];
+      if (isShortText(item)) {
+        this.#jsonLength += item.length;
+      } else {
+        this.#key = i;
+        if (!write(item, levels - 1)) return false;
+        copy[i] = null;
+      }
+    }
+    return true;
+  }
+
   #writeItem(item: unknown, key: string | number, levels: number): boolean {
-    if (typeof item === "string" && item.length <= LONGEST_IN_JSON && this.#count >= WORTH_PACKING) {
+    if (isShortText(item) && this.#count >= WORTH_PACKING) {
       return levels > 0 && this.#addToJson(item, item.length);
     }
     this.#key = key;
     return write(item, levels);
   }
 
-  #addToJson(item: string | Fields, length: number): boolean {
+  #addToJson(item: JsonItem, length: number): boolean {
     (this.#json ??= []).push(item);
     return (this.#jsonLength += length) <= LONGEST && writeByte(FROM_JSON);
   }
@@ -200,6 +219,15 @@ export class PackedWriter implements ContainerWriter {
   }
 }
 
+function isShortText(item: unknown): item is string {
+  return typeof item === "string" && item.length <= LONGEST_IN_JSON;
+}
+
+/** Some old libraries give all lists a `toJSON`, which `JSON.stringify` would call. */
+function withoutToJson<T extends object>(list: T): T {
+  return "toJSON" in list ? Object.defineProperty(list, "toJSON", { value: undefined }) : list;
+}
+
 /** Other numbers than integers of 32 bits are converted faster as CBOR, which also has `NaN`. */
 function isIntegerOrBoolean(item: unknown): boolean {
   return typeof item === "number" ? (item | 0) === item : typeof item === "boolean";
@@ -235,6 +263,6 @@ function fitShape(keys: readonly string[]): boolean {
   return bytes <= MAX_SHAPE_BYTES;
 }
 
-function hasBrokenKey(item: string | Fields): boolean {
+function hasBrokenKey(item: JsonItem): boolean {
   return typeof item !== "string" && Object.keys(item).some((key) => !key.isWellFormed());
 }
