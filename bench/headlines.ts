@@ -52,6 +52,11 @@ const USUAL: readonly Headline[] = [
   cpu("workload_order", "a call with an order, 1 kB each way"),
   cpu("workload_page", "a call that returns a page of 50 rows, 19 kB"),
   cpu("workload_gateway", "that page through an HTTP gateway"),
+  {
+    ...cpu("rest_hello", "the greeter as a REST route, only the server"),
+    measure: "server",
+    beside: { Hono: "Hono" },
+  },
   cpu("cold_start", "from the start to the first response"),
   {
     ...cpu("cold_start", "the same, as a binary with bytecode"),

@@ -6,6 +6,7 @@
 import { LIST_STORES, SIZES } from "./lists/question.ts";
 import type { Row, Section } from "./page.ts";
 import type { Who } from "./question.ts";
+import { SERVERS } from "./rest/question.ts";
 import { TYPES } from "./types/question.ts";
 import { GO, LIMITS, MUON } from "./unary/question.ts";
 
@@ -95,6 +96,26 @@ tuned on the first two sets, and not on the others. \`bench/README.md\` names th
       documents_licences: "a licence with its text",
       documents_map: "a world map in TopoJSON, one at a time",
     }),
+  }],
+};
+
+const rest: Section = {
+  title: "REST routes",
+  tables: [{
+    text:
+      `A route at the public port, compared with Hono on the runtime's own server. Both check input and output with zod. The
+public port uses \`node:net\` for its limits on connections and slow clients. With a middleware, which here sets one header for
+muon and for Hono, a request also passes \`node:http\` and becomes a \`Request\`.`,
+    head: "the server's CPU for a request, µs",
+    rows: Object.entries({ rest_hello: "the greeter", rest_order: "the order" }).flatMap((
+      [question, title],
+    ) =>
+      rows(question, "server", {
+        [title]: [SERVERS.muon, SERVERS.hono],
+        [`${title}, with \`web\``]: [SERVERS.web, SERVERS.hono],
+        [`${title}, with a middleware`]: [SERVERS.middleware, SERVERS.honoMiddleware],
+      })
+    ),
   }],
 };
 
@@ -448,6 +469,7 @@ export const DATA_ROWS: readonly Row[] = data.tables.flatMap(({ rows }) => rows)
 /** The sections of the page. */
 export const SECTIONS: readonly Section[] = [
   data,
+  rest,
   calls,
   startUp,
   compiler,

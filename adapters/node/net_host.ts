@@ -47,7 +47,6 @@ import {
   type FastPathHost,
   serveShortRequests,
 } from "./http_fast_path/fast_path.ts";
-import { sendBatch } from "./http_fast_path/write_batch.ts";
 import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
 import { machineRandom } from "./random.ts";
@@ -545,7 +544,6 @@ class NetHost implements Host {
     const closed = server.listening
       ? new Promise<void>((resolve) => server.close(() => resolve()))
       : Promise.resolve();
-    sendBatch();
     for (const connection of this.#connections.values()) connection.socket.destroy();
     for (const socket of this.#raw) socket.destroy();
     await closed;

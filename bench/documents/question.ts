@@ -18,6 +18,6 @@ const ROWS: readonly WorkloadQuestion[] = [
 ];
 
 export default ROWS.map((row): Question => ({
-  ...askAbout(`documents_${row.workload}`, { ...row, atMost: 1.1 }),
+  ...askAbout(`documents_${row.workload}`, { ...row, warmupRounds: 25, atMost: 1.1 }),
   packages: "documents",
 })) as readonly Question[];

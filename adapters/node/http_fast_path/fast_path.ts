@@ -17,7 +17,6 @@ import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
 import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
-import { joinBatch, sendBatch } from "./write_batch.ts";
 import { asOwnRequest } from "../async_context.ts";
 
 /**
@@ -136,8 +135,6 @@ class ShortRequestReader implements FastPath {
 
   #giveUp(chunk: Buffer): void {
     const socket = this.#socket;
-    // `node:http` may write past the socket's buffer.
-    sendBatch();
     socket.off("data", this.#read);
     socket.off("end", this.#end);
     socket.off("close", this.#gone);
@@ -167,7 +164,6 @@ class ShortRequestReader implements FastPath {
     }
     // The client disconnected, so nobody can receive the response.
     if (!socket.writable) return;
-    if (body === null || body.length <= SHORT) joinBatch(socket);
     if (body === null) {
       this.#write(`${head}${status === 204 || status === 304 ? "" : "content-length: 0\r\n"}\r\n`);
     } else {

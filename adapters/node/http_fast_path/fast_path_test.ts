@@ -545,25 +545,6 @@ test("connections on which no request arrives are closed, others are not", async
   assert.equal(clock.pending, 0);
 });
 
-test("responses that wait for the end of their turn arrive although the host is disposed in that turn", async () => {
-  const gate = Promise.withResolvers<BareAnswer>();
-  let waiting = 0;
-  const host = await serveNet();
-  host.mount(protocol(() => (waiting++, gate.promise)));
-  const received = Array.from({ length: 8 }, async () => {
-    const socket = connect({ port: Number(host.addresses[0]!.split(":")[1]) });
-    let all = "";
-    socket.on("data", (piece) => all += piece).write(post("a"));
-    await once(socket, "close");
-    return all;
-  });
-  await until(() => waiting === received.length);
-  gate.resolve({ status: 200, headers: {}, body: "done!" });
-  await gate.promise;
-  await host[Symbol.asyncDispose]();
-  for (const response of await Promise.all(received)) assert.match(response, /\r\n\r\ndone!$/);
-});
-
 test("a text is sent as UTF-8, and a header beside it with one byte for each character", async () => {
   for (const name of ["plain", "gr\u00fc\u00df"]) {
     await using wire = await Wire.to(() => ({ status: 200, headers: { "x-name": name }, body: "\u00fc!" }));

@@ -103,7 +103,11 @@ test("a getter that removes a field shifts no value of a later row", () => {
 });
 
 test("keys that become the same in UTF-8 shift no value", () => {
-  assertAsCbor([ROWS, { "\ud800": 0.5, a: 1.5, "\ud801": 2.5, "\ufffd": 3.5 }, 4.5]);
+  assertAsCbor([
+    ROWS,
+    Object.fromEntries(["\ud800", "a", "\ud801", "\ufffd"].map((key, i) => [key, i + 0.5])),
+    4.5,
+  ]);
 });
 
 test("an enumerable field of Object.prototype is neither sent nor filled", () => {
