@@ -31,7 +31,6 @@ function askAbout(workload: Routed, { what, calls }: { what: string; calls: numb
     inflight: 16,
     rounds: 9,
     warmupRounds: 12,
-    sharesCore: true,
     variants: [
       hono(SERVERS.hono, "plain"),
       muon(SERVERS.muon, "plain"),
