@@ -24,7 +24,7 @@ const IS_DENO = process.versions.deno !== undefined;
 let contexts: Contexts | undefined;
 let hooks: typeof import("node:async_hooks") | undefined;
 
-// Loaded when first needed: Deno has its own functions.
+// Loaded when first needed: Deno has its own functions for all but the net host.
 function load(): Contexts {
   const { AsyncLocalStorage, AsyncResource } = process.getBuiltinModule("node:async_hooks");
   // `AsyncLocalStorage.snapshot` does the same but is much slower.
@@ -48,15 +48,15 @@ export function captureContext(): RunInContext {
 
 /**
  * Begins a request in a copy of the current context. On Node 22, all requests of a connection have one resource, so a
- * value of `enterWith` would reach the following requests. Bun passes such a value to pipelined requests.
+ * value of `enterWith` would reach the following requests. Bun passes such a value to pipelined requests, and Deno to
+ * all later ones.
  */
 export function asOwnRequest<R>(begin: () => R): R {
   if (IS_BUN) {
     return (hooks ??= process.getBuiltinModule("node:async_hooks")).AsyncLocalStorage.snapshot()(begin);
   }
-  if (IS_DENO) return begin();
   const { capture, change } = contexts ??= load();
-  return change ? capture().runInAsyncScope(begin) : begin();
+  return change || IS_DENO ? capture().runInAsyncScope(begin) : begin();
 }
 
 // deno-lint-ignore no-explicit-any -- as node:async_hooks has it

@@ -42,6 +42,14 @@ export function carries({ contentType }: CallEncoding, { contentType: written }:
   return contentType === written || isPacked(contentType) && (written === CBOR || isPacked(written));
 }
 
+/** Whether an attempt can send an input that was encoded in another way, once it is unpacked. */
+export function carriesUnpacked(
+  { contentType }: CallEncoding,
+  { contentType: written }: CallEncoding,
+): boolean {
+  return contentType === CBOR && isPacked(written);
+}
+
 /** Returns a marshal that decodes the inputs of an encoding. Its own marshal decodes outputs. */
 export function inputReaderOf(
   { client: { codecs }, target }: CallPlan,

@@ -26,6 +26,8 @@ export interface Packer {
    * @param json Whether this side `writes` or `reads` outputs as JSON. @default {neither}
    */
   marshal(plain: Marshal, limits: PackingLimits, json?: "writes" | "reads"): Marshal;
+  /** Returns the plain CBOR of a message that this process has written, in other memory. No getter runs again. */
+  unpack(message: Uint8Array): Uint8Array;
 }
 
 /**

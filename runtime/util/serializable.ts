@@ -16,6 +16,8 @@ export interface SerializableOptions {
   readonly maxDepth: number;
   /** The key at which a larger value has this one, for its `toJSON`. @default {""} */
   readonly key?: string;
+  /** The results for parts of the value that were converted before. @default {none} */
+  readonly known?: ReadonlyMap<unknown, unknown>;
 }
 
 /** Maximum number of items and fields in a value. It stops values that contain the same list again and again. */
@@ -75,11 +77,13 @@ class Walk {
   readonly #json: boolean;
   readonly #format: SerializableOptions["format"];
   readonly #maxDepth: number;
+  readonly #known: SerializableOptions["known"];
   #left = MOST;
   /** Nested calls of `toJSON`. */
   #calls = 0;
 
-  constructor({ format, maxDepth }: SerializableOptions) {
+  constructor({ format, maxDepth, known }: SerializableOptions) {
+    this.#known = known;
     this.#json = format === "JSON";
     this.#format = format;
     this.#maxDepth = maxDepth;
@@ -111,6 +115,7 @@ class Walk {
   }
 
   #object(value: object, levels: number, key: string, called: unknown): unknown {
+    if (this.#known?.has(value)) return this.#known.get(value);
     const prototype = Object.getPrototypeOf(value);
     const { toJSON } = value as { toJSON?: unknown };
     const asked = typeof toJSON === "function" && toJSON !== called;

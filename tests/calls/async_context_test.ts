@@ -262,6 +262,48 @@ test("a route that enters a context at once does not pass it to the next request
   assert.deepEqual(bodies.join().match(/route of \w+/g), twice);
 });
 
+test("a REST request does not run in the async context of one before it", async () => {
+  @Service("rest")
+  class Rest {
+    @Method({ http: "GET /who" })
+    get() {
+      return current();
+    }
+
+    @Method({ http: "POST /who" })
+    post() {
+      return current();
+    }
+  }
+  const options = {
+    registry: "memory",
+    broker: "memory",
+    log: SILENT,
+    publicAddress: "127.0.0.1:0",
+  } as const;
+  await using service = createService({ ...options, interceptors: [enters] }).handle(Rest);
+  await service.start();
+  const [hostname, port] = service.publicAddress!.split(":");
+  const ask = async (request: string): Promise<string | undefined> => {
+    // The body arrives with the head.
+    const socket = connectTcp(Number(port), hostname);
+    socket.write(request);
+    for await (const chunk of socket) return /"(\w+)"$/.exec(`${chunk}`)?.[1];
+  };
+  for (
+    const [method, rest] of [["GET", "\r\n"], [
+      "POST",
+      "content-type: application/json\r\ncontent-length: 2\r\n\r\n{}",
+    ]]
+  ) {
+    const head = `${method} /who HTTP/1.1\r\nhost: 127.0.0.1\r\n`;
+    assert.deepEqual([await ask(`${head}x-enter: ann\r\n${rest}`), await ask(head + rest)], [
+      "ann",
+      "nobody",
+    ]);
+  }
+});
+
 for (const broker of ["memory", "http"]) {
   test(`an event over the ${broker} broker does not run in the async context of another`, async () => {
     const options = { registry: "memory", broker, log: SILENT } as const;

@@ -96,6 +96,35 @@ test("a function that wraps the service's handler sees plain CBOR", async () => 
   assert.deepEqual([seen.at(-1), calls[0]!.output], [[CBOR, PLAIN.encode(ROWS)], PLAIN.encode(ROWS)]);
 });
 
+test("an input that was packed for one node is unpacked for another, and no toJSON runs again", async () => {
+  const options = { system: await system(), network: new MemoryNetwork() };
+  const transport = createMemoryTransport(options);
+  const wrapping: Transport = {
+    ...transport,
+    listen: (accept, where) => transport.listen!(Object.assign((call) => accept(call), accept), where),
+  };
+  await using packing = createService({ ...memory, transport }).handle(Rows);
+  await using plain = createService({ ...memory, transport: wrapping }).handle(Rows);
+  await Promise.all([packing.start(), plain.start()]);
+  const { transport: calling, calls } = watched(createMemoryTransport(options));
+  // The input is encoded before the interceptor waits, as for the node of the last call.
+  const waits = (next) => async (call) => next(await call);
+  await using mesh = await connect({
+    ...memory,
+    transport: calling,
+    selector: "roundrobin",
+    callInterceptors: [waits],
+  });
+  for (let call = 0; call < 8; call++) {
+    const ids = [1, 2].values();
+    const tags = new Set(["a"]);
+    const output = await mesh.call("rows", "Rows.Echo", [ROWS, tags, { toJSON: () => [...ids] }]);
+    assert.deepEqual(output, [ROWS, tags, [1, 2]]);
+  }
+  const types = calls.map(({ contentType }) => contentType).join(" ");
+  assert.ok(types.includes(`${PACKED_CBOR} ${CBOR}`), types);
+});
+
 test("maxMessage applies to the size in CBOR, with each connection's own limit", async () => {
   const { length } = PLAIN.encode(ROWS);
   assert.ok(packed().encode(ROWS).length < length - 1);

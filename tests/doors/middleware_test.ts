@@ -523,3 +523,33 @@ test("a typed call fails if a middleware changes its URL, which the method would
   }));
   await site.each((door) => assert.rejects(clientAt(door).user({ id: "7" }), { status: "internal" }));
 });
+
+test("a replaced response has no header of the method, also with a Response that shares its headers", async () => {
+  @Service("reports")
+  class Reports {
+    @Method({ http: "GET /report" })
+    report(_, ctx: Context) {
+      ctx.setHeader({ "x-paid": "yes" });
+    }
+  }
+  const app = new Hono().use(async (c, next) => {
+    await next();
+    c.res = undefined;
+    c.res = c.text("used up", 402);
+  });
+  const site = edge(Reports, { web: defineWeb({ app }), log: SILENT });
+  const original = Response;
+  // As that of @hono/node-server.
+  globalThis.Response = class extends original {
+    constructor(body, init) {
+      super(body, init);
+      if (init?.headers instanceof Headers) Object.defineProperty(this, "headers", { value: init.headers });
+    }
+  };
+  try {
+    const response = await site.fetch(new Request("http://localhost/report"));
+    assert.deepEqual([response.status, response.headers.get("x-paid")], [402, null]);
+  } finally {
+    globalThis.Response = original;
+  }
+});

@@ -59,16 +59,17 @@ let explicitMap = -1;
  * - tags, except those of dates (0, 1), bignums (2, 3), typed arrays (64 to 86, {@link
  *   https://www.rfc-editor.org/rfc/rfc8746 | RFC 8746}), sets (258), maps (259) and CBOR itself (55799)
  *
+ * @param depth How many containers are around the item, if it is part of a larger value.
  * @returns The value, which shares no memory with the bytes.
  * @throws {MuonError} `invalid_argument`, which says what is wrong and at which byte.
  */
-export function readCbor(bytes: Uint8Array, maxDepth: number): unknown {
+export function readCbor(bytes: Uint8Array, maxDepth: number, depth = 0): unknown {
   source = bytes;
   at = 0;
   deepest = maxDepth;
   explicitMap = -1;
   try {
-    const value = item(0);
+    const value = item(depth);
     if (at < bytes.length) throw wrong(`${bytes.length - at} bytes follow the value`, at);
     return value;
   } finally {

@@ -6,6 +6,7 @@
  */
 
 import { lend } from "../../util/message_buffer.ts";
+import { serializable } from "../../util/serializable.ts";
 import type { CborMarshal } from "../cbor/cbor.ts";
 import { DEEPEST, encodePlain } from "../cbor/plain_writer.ts";
 import type { Marshal, PackingLimits } from "../codec.ts";
@@ -20,6 +21,7 @@ export function createPacker(cbor: CborMarshal): Packer {
   return {
     readsAnyJson: cbor.maxDepth >= DEEPEST,
     marshal: (plain, limits, json) => new PackedMarshal(cbor, { plain, limits, json }),
+    unpack: (message) => unpack(message, cbor),
   };
 }
 
@@ -45,6 +47,7 @@ class PackedMarshal implements Marshal {
       return this.#plain.encode(value);
     }
     let data: unknown = value;
+    const writer = new PackedWriter(this.#cbor);
     try {
       if (this.#json === "writes") {
         const snapshot = new Snapshot(value, this.#limits.maxSent);
@@ -52,12 +55,15 @@ class PackedMarshal implements Marshal {
         if (json !== undefined) return json;
         data = snapshot.toValue();
       }
-      const packed = this.#packed(data);
-      if (packed !== undefined) return packed;
+      const message = encodePlain(data, writer, levelsOf(this.#cbor));
+      if (message !== undefined) return this.#withinLimit(message, writer.keyBytes);
     } catch {
-      // A getter threw. It throws again below, where the error says which one it is.
+      // A getter threw, or a part is refused. That happens again below, where the error says which part it is.
     }
-    return this.#cbor.encodeOther(data);
+    const { maxDepth } = this.#cbor;
+    return this.#cbor.encodeData(
+      serializable(data, { format: "CBOR", maxDepth, known: new Map(writer.converted) }),
+    );
   }
 
   encodeToSend(value: unknown): Uint8Array {
@@ -72,15 +78,21 @@ class PackedMarshal implements Marshal {
     return this.#plain === this.#cbor ? value : this.#plain.decode(this.#cbor.encode(value));
   }
 
-  /** Returns `undefined` if the writer has given up, as it does for a value that CBOR refuses. */
-  #packed(value: unknown): Uint8Array | undefined {
-    const writer = new PackedWriter(this.#cbor);
-    const levels = Math.max(this.#cbor.maxDepth, DEEPEST);
-    const message = encodePlain(value, writer, levels);
-    if (message?.[0] !== PACKED) return message;
+  /** Near the limit, only the plain CBOR tells whether a value fits. Returns that CBOR then. */
+  #withinLimit(message: Uint8Array, keyBytes: number): Uint8Array {
     // The plain CBOR is no longer than this. Only a key of 65,536 bytes or more takes fewer bytes in JSON.
-    if (message.length + writer.keyBytes + (message.length >> 15) <= this.#limits.maxSent) return message;
-    // Near the limit, only the plain CBOR tells whether the value fits. It is made from a copy, so that no getter runs again.
-    return this.#cbor.encode(decodePacked(message, Infinity, levels));
+    const most = message.length + keyBytes + (message.length >> 15);
+    return message[0] === PACKED && most > this.#limits.maxSent ? unpack(message, this.#cbor) : message;
   }
+}
+
+/** As in plain CBOR, a low `maxDepth` does not limit what is written. */
+function levelsOf(cbor: CborMarshal): number {
+  return Math.max(cbor.maxDepth, DEEPEST);
+}
+
+function unpack(message: Uint8Array, cbor: CborMarshal): Uint8Array {
+  if (message[0] !== PACKED) return message.slice();
+  const data = decodePacked(message, Infinity, levelsOf(cbor));
+  return encodePlain(data) ?? cbor.encodeData(data);
 }

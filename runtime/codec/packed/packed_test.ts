@@ -148,6 +148,7 @@ test("lists and objects that are not plain keep their own rules beside a value t
     Object.assign([1], { toJSON: () => "a list" }),
     Object.defineProperty({ a: 1 }, "toJSON", { value: () => "an object" }),
     Object.assign(Object.create({}), { a: 1, method() {} }),
+    Object.setPrototypeOf([1], null),
   ];
   for (const value of values) assertAsCbor([value, new URL("http://a/")]);
 });
@@ -159,7 +160,10 @@ test("the reader's maxDepth allows the same values as in CBOR", () => {
       const expected = outcomeOf(() => cbor({ maxDepth }).bind().decode(PLAIN.encode(value)));
       const read = () => packed({ maxDepth }).decode(packed().encode(value));
       if (typeof expected !== "string") assert.deepEqual(read(), expected);
-      else assert.throws(read, { status: "invalid_argument", detail: /nested deeper than/ });
+      else {assert.throws(read, {
+          status: "invalid_argument",
+          detail: RegExp(`nested deeper than ${maxDepth}`),
+        });}
     }
   }
 });
@@ -198,6 +202,21 @@ test("getters and toJSON run no more often than for CBOR", () => {
         assert.ok(calls.every((count, i) => count <= most[i]!), `${json} ${index}: ${calls} against ${most}`);
       }
     }
+  }
+});
+
+test("a toJSON runs once, also if the writer gives up after it", () => {
+  const rests = [
+    { "\ud800": 1 },
+    Object.assign(Object.create({}), { a: 1, method() {} }),
+    "x".repeat(2 ** 24),
+  ];
+  for (const rest of rests) {
+    const ids = [1, 2, 3].values();
+    const [, drained] = packed().decode(
+      packed().encode([ROWS, { toJSON: () => [...ids] }, rest]),
+    ) as unknown[];
+    assert.deepEqual(drained, [1, 2, 3]);
   }
 });
 

@@ -40,7 +40,7 @@ const { hasOwnProperty } = Object.prototype;
 export function decodePacked(bytes: Uint8Array, maxMessage: number, maxDepth: number): unknown {
   const end = HEADER + bytes[1]! * 0x1000000 + (bytes[2]! << 16 | bytes[3]! << 8 | bytes[4]!);
   if (!(end < bytes.length)) throw malformed("it is cut");
-  const reader = new PackedReader(jsonItemsOf(bytes.subarray(end)), maxMessage - bytes.length);
+  const reader = new PackedReader(jsonItemsOf(bytes.subarray(end)), maxMessage - bytes.length, maxDepth);
   const value = decodePlain(bytes.subarray(HEADER, end), maxDepth, reader);
   if (reader.room < 0) {
     throw new MuonError(
@@ -82,11 +82,13 @@ class PackedReader implements MarkReader {
   /** Bytes that the marks of shapes may still stand for. */
   room: number;
   readonly #json: readonly unknown[];
+  readonly #maxDepth: number;
   #next = 0;
   readonly #shapes: Shape[] = [];
 
-  constructor(json: readonly unknown[], room: number) {
+  constructor(json: readonly unknown[], room: number, maxDepth: number) {
     this.#json = json;
+    this.#maxDepth = maxDepth;
     this.room = room;
   }
 
@@ -103,7 +105,7 @@ class PackedReader implements MarkReader {
         ? fillList(item, levels)
         : fillObject(item as Record<string, unknown>, levels);
     }
-    if (mark === EMBEDDED) return readEmbedded(levels);
+    if (mark === EMBEDDED) return readEmbedded(levels, this.#maxDepth);
     const shape = mark === NEW_SHAPE ? this.#readShape() : this.#knownShape(mark - FIRST_SHAPE);
     return shape === undefined || levels === 0 ? NOT_PLAIN : readRow(shape.keys, levels);
   }
@@ -166,10 +168,10 @@ function readRow(keys: readonly string[], levels: number): unknown {
   return row;
 }
 
-function readEmbedded(levels: number): unknown {
+function readEmbedded(levels: number, maxDepth: number): unknown {
   const length = readHead(0x40);
   const bytes = length === -1 ? NOT_PLAIN : readBytes(length);
-  return bytes === NOT_PLAIN ? bytes : readCbor(bytes, levels);
+  return bytes === NOT_PLAIN ? bytes : readCbor(bytes, maxDepth, maxDepth - levels);
 }
 
 function malformed(what: string): MuonError {

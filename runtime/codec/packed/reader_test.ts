@@ -121,7 +121,7 @@ test("lists, maps, shapes and objects of the JSON may be nested as deep as the l
   assert.equal(JSON.stringify(decodePacked(objects(16), Infinity, 16)).match(/{/g)!.length, 16);
   for (const levels of [17, 100_000]) assertRefused(objects(levels), /nested deeper than 16/);
   assert.deepEqual(read(`${"81".repeat(15)} fc 41 80`), nested(15, []));
-  assertRefused(message(`${"81".repeat(16)} fc 41 80`), /nested deeper/);
+  assertRefused(message(`${"81".repeat(16)} fc 41 80`), /nested deeper than 16/);
 });
 
 test("a message has up to 18 shapes, each with up to 64 keys in 4,096 bytes", () => {

@@ -55,6 +55,8 @@ interface Shape {
 export class PackedWriter implements ContainerWriter {
   /** Bytes of the keys that shapes have left out. */
   keyBytes = 0;
+  /** What each value that is not plain has become. If the writer gives up, no `toJSON` need run again. */
+  converted: [value: unknown, data: unknown][] | undefined = undefined;
   readonly #cbor: CborMarshal;
   /** Fields and items of the message, as far as they are known. */
   #count = 0;
@@ -103,6 +105,7 @@ export class PackedWriter implements ContainerWriter {
     if (value instanceof Uint8Array) return write(plainBytes(value), levels);
     if (isBareObject(value)) return this.writeObject(value, levels);
     const data = serializable(value, { format: "CBOR", maxDepth: levels, key: `${this.#key}` });
+    (this.converted ??= []).push([value, data]);
     if (data !== value && !(data instanceof Map || data instanceof Set)) return write(data, levels);
     this.#json ??= [];
     return writeByte(EMBEDDED) && write(plainBytes(this.#cbor.encodeData(data)), levels);
@@ -239,7 +242,8 @@ function isPlainObject(value: unknown): value is Fields {
 
 /** Whether a value is plain data, although it has no prototype, or a field named `constructor` or `toJSON`. */
 function isBareObject(value: unknown): value is Fields {
-  if (typeof value !== "object" || typeof (value as Fields).toJSON === "function") return false;
+  if (typeof value !== "object" || Array.isArray(value)) return false;
+  if (typeof (value as Fields).toJSON === "function") return false;
   const prototype = Object.getPrototypeOf(value);
   return prototype === null || prototype === Object.prototype;
 }

@@ -20,9 +20,8 @@ export interface RespondOptions {
  * route, the other headers of the answer replace those of the middleware.
  */
 export function respondWith(context: Context, answer: BareAnswer, { isDownload }: RespondOptions): Response {
-  const init = { status: answer.status, headers: context.res.headers };
-  const response = new Response(answer.body as BodyInit | null, init);
-  const { headers } = response;
+  // The `Response` of @hono/node-server would share its headers with Hono's own.
+  const headers = new Headers(context.res.headers);
   for (const [name, value] of headerList(answer)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
     else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
@@ -32,7 +31,7 @@ export function respondWith(context: Context, answer: BareAnswer, { isDownload }
   }
   // Hono would merge the two responses by replacing the cookies and `Vary` of the later response.
   context.res = undefined;
-  return context.res = response;
+  return context.res = new Response(answer.body as BodyInit | null, { status: answer.status, headers });
 }
 
 function yields(answer: BareAnswer, name: string): boolean {
