@@ -116,10 +116,10 @@ test("an input that was packed for one node is unpacked for another, and no toJS
     callInterceptors: [waits],
   });
   for (let call = 0; call < 8; call++) {
-    const ids = [1, 2].values();
+    let runs = 0;
     const tags = new Set(["a"]);
-    const output = await mesh.call("rows", "Rows.Echo", [ROWS, tags, { toJSON: () => [...ids] }]);
-    assert.deepEqual(output, [ROWS, tags, [1, 2]]);
+    const output = await mesh.call("rows", "Rows.Echo", [ROWS, tags, { toJSON: () => ++runs }]);
+    assert.deepEqual([output, runs], [[ROWS, tags, 1], 1]);
   }
   const types = calls.map(({ contentType }) => contentType).join(" ");
   assert.ok(types.includes(`${PACKED_CBOR} ${CBOR}`), types);
