@@ -29,7 +29,7 @@ function askAbout(workload: Routed, { what, calls }: { what: string; calls: numb
     calls,
     quickCalls: 50,
     inflight: 16,
-    rounds: 9,
+    rounds: 15,
     warmupRounds: 12,
     variants: [
       hono(SERVERS.hono, "plain"),

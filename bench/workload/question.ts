@@ -18,7 +18,7 @@ export interface WorkloadQuestion {
   readonly calls: number;
   /** Calls at a time. @default {16} */
   readonly inflight?: number;
-  /** The length of the warm-up, in rounds. Bun compiles the code of a small call for about 17,000 calls. @default {6} */
+  /** The length of the warm-up, in rounds. Bun compiles the code of a small call for about 17,000 calls. @default {20} */
   readonly warmupRounds?: number;
   /** The share of the calls that the peers make, where they are much slower. @default {1} */
   readonly peersShare?: number;
@@ -46,8 +46,8 @@ export function askAbout(name: string, asked: WorkloadQuestion): Question {
     calls,
     quickCalls: Math.min(calls, 50),
     inflight,
-    rounds: 9,
-    warmupRounds: asked.warmupRounds ?? 6,
+    rounds: 15,
+    warmupRounds: asked.warmupRounds ?? 20,
     sharesCore: true,
     variants: [{ name: LIBRARIES.muon, kind: "muon", ...ends("workload/muon.ts") }, ...hasPeers ? peers : []],
     measures: PER_CALL.filter(({ key }) => ["client", "server", "cpu"].includes(key)).map((measure) => ({
@@ -119,12 +119,16 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
     atMost: { bun: 0.6, deno: 0.8 },
   },
   // These are more users than a small cache of tokens holds. The warm-up is long enough for each user's first call.
-  users: { workload: "users", what: "the greeter with a guard, for 20,000 users", calls: 6_000 },
+  users: {
+    workload: "users",
+    what: "the greeter with a guard, for 20,000 users",
+    calls: 6_000,
+    warmupRounds: 6,
+  },
   traced: {
     workload: "traced",
     what: "the order, with every call traced by OpenTelemetry and exported in batches",
     calls: 800,
-    warmupRounds: 20,
     atMost: 1.1,
   },
   gateway: {
