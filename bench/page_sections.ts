@@ -57,7 +57,8 @@ one core. 16 calls run at a time, unless a row says otherwise.
 
 The peers cache every verified token, and create a span in the client and a span in the server. All trace with OpenTelemetry's
 context manager and batches. The peers' clients get dates as text, and muon's client gets \`Date\`s. Hono's gateway passes the
-service's bytes on. The gateway of NestJS and Moleculer is Hono with their client. The rows of a table take turns in one run.`,
+service's bytes on. The gateway of NestJS and Moleculer is Hono with their client. The three rows of the greeter, of the order
+and of the page each take turns in one run.`,
     head: DATA_HEAD,
     rows: workloads({
       workload_hello: "the greeter, 64 at a time",

@@ -118,6 +118,13 @@ export interface Question {
    * @default None: each round has new processes.
    */
   readonly warmupRounds?: number;
+  /**
+   * Questions with the same `run` take turns, so that their figures can be compared. Keep them few: a process that has been
+   * idle for seconds is cold again.
+   *
+   * @default {it runs alone}
+   */
+  readonly run?: string | undefined;
   /** Whether all processes share one core, so that no CPU time is spent on waking another core. @default {false} */
   readonly sharesCore?: boolean;
   /** Calls at a time. @default {1} */

@@ -42,11 +42,9 @@ export async function questions(names: readonly string[] = []): Promise<Question
   return names.length === 0 ? all : [...new Set(chosen)];
 }
 
-/** Divides questions into runs. The questions of one folder whose processes stay for all rounds are one run. */
+/** Divides questions into those that take turns in one run. */
 export function runsOf(asked: readonly Question[]): Question[][] {
-  const runOf = ({ name, warmupRounds }: Question): string =>
-    warmupRounds === undefined ? name : name.split("_")[0]!;
-  return [...Map.groupBy(asked, runOf).values()];
+  return [...Map.groupBy(asked, ({ name, run }) => run ?? name).values()];
 }
 
 function isOf(name: string, group: string): boolean {

@@ -14,11 +14,13 @@ export interface WorkloadQuestion {
   readonly workload: WorkloadName;
   /** The call, in words. */
   readonly what: string;
+  /** The name of its run, for rows that readers compare. @default {it runs alone} */
+  readonly run?: string;
   /** Calls in a round. */
   readonly calls: number;
   /** Calls at a time. @default {16} */
   readonly inflight?: number;
-  /** The length of the warm-up, in rounds. Bun compiles the code of a small call for about 17,000 calls. @default {20} */
+  /** The length of the warm-up, in rounds. Bun compiles the code of a small call for about 17,000 calls. @default {12} */
   readonly warmupRounds?: number;
   /** The share of the calls that the peers make, where they are much slower. @default {1} */
   readonly peersShare?: number;
@@ -47,7 +49,8 @@ export function askAbout(name: string, asked: WorkloadQuestion): Question {
     quickCalls: Math.min(calls, 50),
     inflight,
     rounds: 15,
-    warmupRounds: asked.warmupRounds ?? 20,
+    warmupRounds: asked.warmupRounds ?? 12,
+    run: asked.run,
     sharesCore: true,
     variants: [{ name: LIBRARIES.muon, kind: "muon", ...ends("workload/muon.ts") }, ...hasPeers ? peers : []],
     measures: PER_CALL.filter(({ key }) => ["client", "server", "cpu"].includes(key)).map((measure) => ({
@@ -68,6 +71,7 @@ export function askAbout(name: string, asked: WorkloadQuestion): Question {
 
 const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
   hello: {
+    run: "greeter",
     workload: "hello",
     what: "the greeter",
     calls: 10_000,
@@ -77,6 +81,7 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
     atMost: { bun: 0.4, deno: 0.55 },
   },
   order: {
+    run: "order",
     workload: "order",
     what: "an order of 1 kB each way",
     calls: 1_200,
@@ -84,6 +89,7 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
     atMost: { bun: 0.85, deno: 0.85 },
   },
   alone: {
+    run: "order",
     workload: "order",
     what: "the order, one call at a time",
     calls: 500,
@@ -92,12 +98,14 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
     atMost: { bun: 1.1, deno: 1.15 },
   },
   page: {
+    run: "page",
     workload: "page",
     what: "a page of 50 rows with dates, 19 kB",
     calls: 320,
     atMost: { bun: 0.75, deno: 0.65 },
   },
   text: {
+    run: "page",
     workload: "text",
     what: "the page with its dates as text",
     calls: 320,
@@ -111,6 +119,7 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
     atMost: { bun: 0.75, deno: 0.7 },
   },
   token: {
+    run: "greeter",
     workload: "token",
     what: "the greeter with a guard, for 200 users",
     calls: 2_500,
@@ -120,18 +129,22 @@ const ROWS: Readonly<Record<string, WorkloadQuestion>> = {
   },
   // These are more users than a small cache of tokens holds. The warm-up is long enough for each user's first call.
   users: {
+    run: "greeter",
     workload: "users",
     what: "the greeter with a guard, for 20,000 users",
     calls: 6_000,
     warmupRounds: 6,
   },
   traced: {
+    run: "order",
     workload: "traced",
     what: "the order, with every call traced by OpenTelemetry and exported in batches",
     calls: 800,
+    warmupRounds: 25,
     atMost: 1.1,
   },
   gateway: {
+    run: "page",
     workload: "page",
     what: "the page through a gateway",
     calls: 240,
