@@ -57,6 +57,12 @@ const USUAL: readonly Headline[] = [
     measure: "server",
     beside: { Hono: "Hono" },
   },
+  {
+    ...cpu("rest_hello", "the same with a middleware"),
+    measure: "server",
+    of: "muon with a middleware",
+    beside: { Hono: "Hono with a middleware" },
+  },
   cpu("cold_start", "from the start to the first response"),
   {
     ...cpu("cold_start", "the same, as a binary with bytecode"),

@@ -119,8 +119,8 @@ export interface Question {
    */
   readonly warmupRounds?: number;
   /**
-   * Questions with the same `run` take turns, so that their figures can be compared. Keep them few: a process that has been
-   * idle for seconds is cold again.
+   * Questions with the same `run` take turns, so that their figures can be compared. A process that has been idle for
+   * seconds is cold again, so a turn that is not counted comes before each of theirs.
    *
    * @default {it runs alone}
    */

@@ -96,6 +96,8 @@ async function* roundsOf(question: Question, options: RunOptions): AsyncGenerato
     if (!warm.has(variant)) {
       warm.set(variant, kept.use(await start(question, variant, { ...options, shared })));
     }
+    // The process has been idle while other questions had their turns, and may have to compile its code again.
+    if (question.run !== undefined) await warm.get(variant)!.measure();
     return await warm.get(variant)!.measure();
   };
   for (let round = 0; round < options.rounds; round++) {

@@ -17,7 +17,7 @@ export interface SerializableOptions {
   /** The key at which a larger value has this one, for its `toJSON`. @default {""} */
   readonly key?: string;
   /** The results for parts of the value that were converted before. @default {none} */
-  readonly known?: ReadonlyMap<unknown, unknown>;
+  readonly known?: ReadonlyMap<unknown, unknown> | undefined;
 }
 
 /** Maximum number of items and fields in a value. It stops values that contain the same list again and again. */

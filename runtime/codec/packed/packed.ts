@@ -62,7 +62,7 @@ class PackedMarshal implements Marshal {
     }
     const { maxDepth } = this.#cbor;
     return this.#cbor.encodeData(
-      serializable(data, { format: "CBOR", maxDepth, known: new Map(writer.converted) }),
+      serializable(data, { format: "CBOR", maxDepth, known: writer.converted }),
     );
   }
 

@@ -56,7 +56,7 @@ export class PackedWriter implements ContainerWriter {
   /** Bytes of the keys that shapes have left out. */
   keyBytes = 0;
   /** What each value that is not plain has become. If the writer gives up, no `toJSON` need run again. */
-  converted: [value: unknown, data: unknown][] | undefined = undefined;
+  converted: Map<unknown, unknown> | undefined = undefined;
   readonly #cbor: CborMarshal;
   /** Fields and items of the message, as far as they are known. */
   #count = 0;
@@ -105,7 +105,7 @@ export class PackedWriter implements ContainerWriter {
     if (value instanceof Uint8Array) return write(plainBytes(value), levels);
     if (isBareObject(value)) return this.writeObject(value, levels);
     const data = serializable(value, { format: "CBOR", maxDepth: levels, key: `${this.#key}` });
-    (this.converted ??= []).push([value, data]);
+    (this.converted ??= new Map()).set(value, data);
     if (data !== value && !(data instanceof Map || data instanceof Set)) return write(data, levels);
     this.#json ??= [];
     return writeByte(EMBEDDED) && write(plainBytes(this.#cbor.encodeData(data)), levels);
