@@ -4,7 +4,7 @@
  * @module
  */
 import { LIST_STORES, SIZES } from "./lists/question.ts";
-import type { Row, Section } from "./page.ts";
+import type { Row, Section, Table } from "./page.ts";
 import type { Who } from "./question.ts";
 import { SERVERS } from "./rest/question.ts";
 import { TYPES } from "./types/question.ts";
@@ -58,25 +58,20 @@ one core. 16 calls run at a time, unless a row says otherwise.
 The peers cache every verified token, and create a span in the client and a span in the server. All trace with OpenTelemetry's
 context manager and batches. The peers' clients get dates as text, and muon's client gets \`Date\`s. Hono's gateway passes the
 service's bytes on. The gateway of NestJS and Moleculer is Hono with their client. The three rows of the greeter, of the order
-and of the page each take turns in one run.`,
-    head: DATA_HEAD,
-    rows: workloads({
-      workload_hello: "the greeter, 64 at a time",
-      workload_token: "the greeter with `allow`, 200 users",
-      workload_users: "the same with 20,000 users",
-      workload_order: "an order, 1 kB each way",
-      workload_alone: "the order, one at a time",
-      workload_traced: "the order, sampled by OpenTelemetry",
-      workload_page: "a page of 50 rows with dates, 19 kB",
-      workload_text: "the page, with dates as text",
-      workload_gateway: "the page, through `muon api`",
-      workload_rows: "5,000 rows, one call at a time",
-    }),
-  }, {
-    text: "Generated data of other shapes. The peers send JSON, which has no type for bytes.",
+and of the page each take turns in one run. The peers send JSON, which has no type for bytes.`,
     head: DATA_HEAD,
     rows: [
       ...workloads({
+        workload_hello: "the greeter, 64 at a time",
+        workload_token: "the greeter with `allow`, 200 users",
+        workload_users: "the same with 20,000 users",
+        workload_order: "an order, 1 kB each way",
+        workload_alone: "the order, one at a time",
+        workload_traced: "the order, sampled by OpenTelemetry",
+        workload_page: "a page of 50 rows with dates, 19 kB",
+        workload_text: "the page, with dates as text",
+        workload_gateway: "the page, through `muon api`",
+        workload_rows: "5,000 rows, one call at a time",
         shapes_unicode: "50 rows of non-ASCII text",
         shapes_keys: "100 rows with differing keys",
         shapes_tree: "a tree that is 18 nodes deep",
@@ -100,87 +95,91 @@ tuned on the first two sets, and not on the others. \`bench/README.md\` names th
   }],
 };
 
-const rest: Section = {
-  title: "REST routes",
-  tables: [{
-    text:
-      `A route at the public port, compared with Hono on the runtime's own server. Both check input and output with zod. The
+const rest: Table = {
+  text:
+    `A REST route at the public port, compared with Hono on the runtime's own server. Both check input and output with zod. The
 public port uses \`node:net\` for its limits on connections and slow clients. With a middleware, which here sets one header for
 muon and for Hono, a request also passes \`node:http\` and becomes a \`Request\`.`,
-    head: "the server's CPU for a request, µs",
-    rows: Object.entries({ rest_hello: "the greeter", rest_order: "the order" }).flatMap((
-      [question, title],
-    ) =>
-      rows(question, "server", {
-        [title]: [SERVERS.muon, SERVERS.hono],
-        [`${title}, with \`web\``]: [SERVERS.web, SERVERS.hono],
-        [`${title}, with a middleware`]: [SERVERS.middleware, SERVERS.honoMiddleware],
-      })
-    ),
-  }],
+  head: "the server's CPU for a request, µs",
+  rows: Object.entries({ rest_hello: "the greeter", rest_order: "the order" }).flatMap((
+    [question, title],
+  ) =>
+    rows(question, "server", {
+      [title]: [SERVERS.muon, SERVERS.hono],
+      [`${title}, with \`web\``]: [SERVERS.web, SERVERS.hono],
+      [`${title}, with a middleware`]: [SERVERS.middleware, SERVERS.honoMiddleware],
+    })
+  ),
 };
 
 const calls: Section = {
   title: "Calls",
-  tables: [{
-    text:
-      `A call is \`{name}\` → \`{greeting}\`, 64 at a time on one connection. The figure is the CPU time of client and
+  tables: [
+    {
+      text:
+        `A call is \`{name}\` → \`{greeting}\`, 64 at a time on one connection. The figure is the CPU time of client and
 server together. Here muon validates input and output, and has three interceptors on each side, a deadline and metadata.
 The other libraries run with the fastest settings that were found, and check at most the input. The bare loop sends batches of CBOR frames over a WebSocket, and has no
 deadlines, validation or errors. The Go programs have one core each, as the others do.`,
-    head: "CPU for a call, µs",
-    rows: beside("unary", "cpu", {
-      "muon": MUON.full,
-      "muon without schemas and interceptors": MUON.bare,
-      "a bare loop": [LIMITS.cut, LIMITS.turn],
-      "NestJS over TCP": "NestJS TCP",
-      "Moleculer over TCP": "Moleculer TCP",
-      "Cap'n Web over WebSocket": "Cap'n Web ws",
-      "tRPC over WebSocket": "tRPC ws",
-      "NATS request and reply": "NATS request/reply",
-      "Hono, called by `fetch`": "Hono, JSON over HTTP",
-      "grpc-js": "grpc-js",
-      "grpc-go": GO.grpc,
-      "Go Micro": GO.micro,
-    }),
-  }, {
-    text:
-      `The same calls, one after the other, so that muon cannot batch them. The bare echo sends 32 bytes there and back.
-muon's extra time pays for encoding, validation, the deadline and the choice of a node.`,
-    head: "median time of a call, ms",
-    rows: beside("latency", "p50", {
-      "muon": MUON.full,
-      "a bare WebSocket echo": BARE,
-      "the fastest JavaScript peer": PEER,
-      "grpc-go": GO.grpc,
-    }),
-  }, {
-    text: "The same calls over gRPC, with protobuf and without TLS.",
-    head: "CPU for a call, µs",
-    rows: beside("grpc", "cpu", {
-      "muon": "call: muon gRPC",
-      "grpc-go": "call: grpc-go",
-      "grpc-js": "call: grpc-js",
-      "connect-node": "call: connect-node",
-    }),
-  }, {
-    text:
-      `JSON over HTTP/1.1, on 64 connections. Hono with zod checks only the input, and bare Hono checks nothing. muon checks input and output, reads all
-headers as metadata, and finds out which protocol the request uses.`,
-    head: "the server's CPU for a request, µs",
-    rows: [
-      ...beside("http_json", "server", {
-        "Hono with zod": "Hono, input checked by zod",
-        "bare Hono": "bare Hono",
+      head: "CPU for a call, µs",
+      rows: beside("unary", "cpu", {
         "muon": MUON.full,
+        "muon without schemas and interceptors": MUON.bare,
+        "a bare loop": [LIMITS.cut, LIMITS.turn],
+        "NestJS over TCP": "NestJS TCP",
+        "Moleculer over TCP": "Moleculer TCP",
+        "Cap'n Web over WebSocket": "Cap'n Web ws",
+        "tRPC over WebSocket": "tRPC ws",
+        "NATS request and reply": "NATS request/reply",
+        "Hono, called by `fetch`": "Hono, JSON over HTTP",
+        "grpc-js": "grpc-js",
+        "grpc-go": GO.grpc,
+        "Go Micro": GO.micro,
       }),
-    ],
-  }, {
-    text:
-      "Streams of 10,000 small items from the server. The bare loop has no backpressure and no validation.",
-    head: "CPU for an item, µs",
-    rows: beside("server_stream", "cpu", { "muon": MUON.full, "a bare loop": BARE }),
-  }],
+    },
+    {
+      text:
+        `The same calls, one after the other, so that muon cannot batch them. The bare echo sends 32 bytes there and back.
+muon's extra time pays for encoding, validation, the deadline and the choice of a node.`,
+      head: "median time of a call, ms",
+      rows: beside("latency", "p50", {
+        "muon": MUON.full,
+        "a bare WebSocket echo": BARE,
+        "the fastest JavaScript peer": PEER,
+        "grpc-go": GO.grpc,
+      }),
+    },
+    {
+      text: "The same calls over gRPC, with protobuf and without TLS.",
+      head: "CPU for a call, µs",
+      rows: beside("grpc", "cpu", {
+        "muon": "call: muon gRPC",
+        "grpc-go": "call: grpc-go",
+        "grpc-js": "call: grpc-js",
+        "connect-node": "call: connect-node",
+      }),
+    },
+    rest,
+    {
+      text:
+        `JSON over HTTP/1.1 at the service's own port, on 64 connections. Hono with zod checks only the input, and bare Hono checks nothing. muon checks input and output, reads all
+headers as metadata, and finds out which protocol the request uses.`,
+      head: "the server's CPU for a request, µs",
+      rows: [
+        ...beside("http_json", "server", {
+          "Hono with zod": "Hono, input checked by zod",
+          "bare Hono": "bare Hono",
+          "muon": MUON.full,
+        }),
+      ],
+    },
+    {
+      text:
+        "Streams of 10,000 small items from the server. The bare loop has no backpressure and no validation.",
+      head: "CPU for an item, µs",
+      rows: beside("server_stream", "cpu", { "muon": MUON.full, "a bare loop": BARE }),
+    },
+  ],
 };
 
 const startUp: Section = {
@@ -277,6 +276,18 @@ function writers(place: string): Row[] {
   );
 }
 
+const lists: Table = {
+  text:
+    `A query with \`has\` for the newest 20 articles with a tag. A rare tag is in 20 rows, and a common tag in a tenth of all
+rows. The ratio compares with a table of 10,000 rows. Only SQLite and PostgreSQL have an index of the list.`,
+  head: "time with 100,000 rows, ms",
+  rows: ["rare", "common"].flatMap((tag) =>
+    LIST_STORES.flatMap((store) =>
+      rows(`lists_${store}`, tag, { [`${store}: ${tag} tag`]: [SIZES[1]!, SIZES[0]!] })
+    )
+  ),
+};
+
 const stores: Section = {
   title: "Stores",
   tables: [{
@@ -337,22 +348,7 @@ same consistency, and the ring with calls of a service that has a \`Map\`. A \`f
       ...["memcached", "ring"].flatMap((engine) => operations(engine, "bucket", ["get", "set"])),
       ...["cassandra", "opensearch"].flatMap((engine) => operations(engine, "table", ["get", "set", "find"])),
     ],
-  }],
-};
-
-const lists: Section = {
-  title: "Lists in tables",
-  tables: [{
-    text:
-      `A query with \`has\` for the newest 20 articles with a tag. A rare tag is in 20 rows, and a common tag in a tenth of all
-rows. The ratio compares with a table of 10,000 rows. Only SQLite and PostgreSQL have an index of the list.`,
-    head: "time with 100,000 rows, ms",
-    rows: ["rare", "common"].flatMap((tag) =>
-      LIST_STORES.flatMap((store) =>
-        rows(`lists_${store}`, tag, { [`${store}: ${tag} tag`]: [SIZES[1]!, SIZES[0]!] })
-      )
-    ),
-  }],
+  }, lists],
 };
 
 const workflows: Section = {
@@ -408,22 +404,19 @@ muon does that once in an isolate, and asks for revoked tokens every 2 s.`,
   }],
 };
 
-const discovery: Section = {
-  title: "Discovery",
-  tables: [{
-    text: "From the registration of a node until a caller knows of it, compared with the server's own watch.",
-    head: "median time, ms",
-    rows: engines("lookup", "p50", {
-      consul: "`consul`",
-      kubernetes: "`kubernetes`",
-      zookeeper: "`zookeeper`",
-    }),
-  }],
+const discovery: Table = {
+  text: "From the registration of a node until a caller knows of it, compared with the server's own watch.",
+  head: "median time, ms",
+  rows: engines("lookup", "p50", {
+    consul: "`consul`",
+    kubernetes: "`kubernetes`",
+    zookeeper: "`zookeeper`",
+  }),
 };
 
 const growth: Section = {
-  title: "Growth",
-  tables: [{
+  title: "Discovery and growth",
+  tables: [discovery, {
     text:
       `These costs should stay the same as a system grows. The ten million calls include streams, cancellations and timeouts, and
 memory is measured after garbage collections. The idle services have each called one other. The outbox and the workflows
@@ -470,15 +463,12 @@ export const DATA_ROWS: readonly Row[] = data.tables.flatMap(({ rows }) => rows)
 /** The sections of the page. */
 export const SECTIONS: readonly Section[] = [
   data,
-  rest,
   calls,
   startUp,
   compiler,
   edge,
   events,
   stores,
-  lists,
   workflows,
-  discovery,
   growth,
 ];
