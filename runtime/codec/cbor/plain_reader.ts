@@ -22,7 +22,7 @@ let source: Uint8Array = EMPTY;
 let sourceView: DataView | undefined;
 let from = 0;
 let end = 0;
-/** Reads the marks of the current message, if it has any. */
+/** Set while a packed message is read. */
 let marks: MarkReader | undefined;
 
 /** Reads values that begin with a byte from `e0` on that plain CBOR does not have. */
