@@ -17,7 +17,15 @@ export interface SerializableOptions {
   /** The key at which a larger value has this one, for its `toJSON`. @default {""} */
   readonly key?: string;
   /** The results for parts of the value that were converted before. @default {none} */
-  readonly known?: ReadonlyMap<unknown, unknown> | undefined;
+  readonly known?: ReadonlyMap<unknown, Converted> | undefined;
+}
+
+/** What a part of a value has become. A `toJSON` may return something else for another key. */
+export interface Converted {
+  /** The key or index at which the part was. */
+  readonly key: string;
+  /** The result. */
+  readonly data: unknown;
 }
 
 /** Maximum number of items and fields in a value. It stops values that contain the same list again and again. */
@@ -115,7 +123,8 @@ class Walk {
   }
 
   #object(value: object, levels: number, key: string, called: unknown): unknown {
-    if (this.#known?.has(value)) return this.#known.get(value);
+    const known = this.#known?.get(value);
+    if (known?.key === key) return known.data;
     const prototype = Object.getPrototypeOf(value);
     const { toJSON } = value as { toJSON?: unknown };
     const asked = typeof toJSON === "function" && toJSON !== called;

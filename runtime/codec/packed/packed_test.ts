@@ -220,6 +220,11 @@ test("a toJSON runs once, also if the writer gives up after it", () => {
   }
 });
 
+test("a toJSON that is in a value twice gets each key, also if the writer gives up after it", () => {
+  const named = { toJSON: (key: string) => key };
+  assertAsCbor([ROWS, { a: named, b: named }, { "\ud800": 1 }]);
+});
+
 test("a getter may throw, or encode another value", () => {
   assertAsCbor([ROWS, {
     get broken() {

@@ -7,7 +7,7 @@
 
 import { plainBytes } from "../../util/bytes.ts";
 import { withoutLoneSurrogates } from "../../util/json.ts";
-import { serializable } from "../../util/serializable.ts";
+import { type Converted, serializable } from "../../util/serializable.ts";
 import type { CborMarshal } from "../cbor/cbor.ts";
 import {
   type ContainerWriter,
@@ -56,7 +56,7 @@ export class PackedWriter implements ContainerWriter {
   /** Bytes of the keys that shapes have left out. */
   keyBytes = 0;
   /** What each value that is not plain has become. If the writer gives up, no `toJSON` need run again. */
-  converted: Map<unknown, unknown> | undefined = undefined;
+  converted: Map<unknown, Converted> | undefined = undefined;
   readonly #cbor: CborMarshal;
   /** Fields and items of the message, as far as they are known. */
   #count = 0;
@@ -104,8 +104,9 @@ export class PackedWriter implements ContainerWriter {
   writeOther(value: unknown, levels: number): boolean {
     if (value instanceof Uint8Array) return write(plainBytes(value), levels);
     if (isBareObject(value)) return this.writeObject(value, levels);
-    const data = serializable(value, { format: "CBOR", maxDepth: levels, key: `${this.#key}` });
-    (this.converted ??= new Map()).set(value, data);
+    const key = `${this.#key}`;
+    const data = serializable(value, { format: "CBOR", maxDepth: levels, key });
+    (this.converted ??= new Map()).set(value, { key, data });
     if (data !== value && !(data instanceof Map || data instanceof Set)) return write(data, levels);
     this.#json ??= [];
     return writeByte(EMBEDDED) && write(plainBytes(this.#cbor.encodeData(data)), levels);
