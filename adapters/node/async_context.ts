@@ -18,13 +18,9 @@ interface Contexts {
   readonly change: boolean;
 }
 
-const IS_BUN = process.versions.bun !== undefined;
-const IS_DENO = process.versions.deno !== undefined;
-
 let contexts: Contexts | undefined;
-let hooks: typeof import("node:async_hooks") | undefined;
 
-// Loaded when first needed: Deno has its own functions for all but the net host.
+// Loaded when first needed: Deno has its own functions.
 function load(): Contexts {
   const { AsyncLocalStorage, AsyncResource } = process.getBuiltinModule("node:async_hooks");
   // `AsyncLocalStorage.snapshot` does the same but is much slower.
@@ -44,19 +40,6 @@ export function captureContext(): RunInContext {
   const scope = change ? () => held.runInAsyncScope(capture) : () => held;
   return (callback, ...args) =>
     scope().runInAsyncScope(callback as Callback<typeof callback>, undefined, ...args);
-}
-
-/**
- * Begins a request in a copy of the current context. On Node 22, all requests of a connection have one resource, so a
- * value of `enterWith` would reach the following requests. Bun passes such a value to pipelined requests, and Deno to
- * all later ones.
- */
-export function asOwnRequest<R>(begin: () => R): R {
-  if (IS_BUN) {
-    return (hooks ??= process.getBuiltinModule("node:async_hooks")).AsyncLocalStorage.snapshot()(begin);
-  }
-  const { capture, change } = contexts ??= load();
-  return change || IS_DENO ? capture().runInAsyncScope(begin) : begin();
 }
 
 // deno-lint-ignore no-explicit-any -- as node:async_hooks has it

@@ -10,7 +10,7 @@ import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
-import { asOwnRequest, captureContext as captureOnNode } from "./async_context.ts";
+import { captureContext as captureOnNode } from "./async_context.ts";
 import { loadOnce } from "../../runtime/util/async.ts";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
@@ -162,6 +162,12 @@ class NetHost implements Host {
   readonly #mounts: ProtocolRouter;
   #http: HttpServer | undefined;
   readonly #fastPath: FastPathHost;
+  /**
+   * Begins a request in a copy of the current async context. On Node 22, all requests of a connection have one resource,
+   * so a value of `enterWith` would reach the following requests. Bun passes such a value to pipelined requests, and Deno
+   * to all later ones.
+   */
+  readonly #asOwnRequest: FastPathHost["asOwnRequest"];
   readonly #http2: NetHttp2;
   readonly #raw = new Set<Socket>();
   readonly #connections = new Map<Duplex, Connection>();
@@ -197,7 +203,9 @@ class NetHost implements Host {
       report: this.#report,
       draining,
     }, captureContext);
+    this.#asOwnRequest = (begin) => captureContext()(begin);
     this.#fastPath = {
+      asOwnRequest: this.#asOwnRequest,
       get draining() {
         return draining();
       },
@@ -228,7 +236,7 @@ class NetHost implements Host {
       ...ignoringH2c(),
     };
     const request = (message: IncomingMessage, response: ServerResponse): void =>
-      void asOwnRequest(() => this.#answer(message, response));
+      void this.#asOwnRequest(() => this.#answer(message, response));
     const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
       continueUnlessRefused(response);
       request(message, response);

@@ -17,7 +17,6 @@ import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
 import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
-import { asOwnRequest } from "../async_context.ts";
 
 /**
  * Maximum size of a response body that is sent as text together with the headers, in bytes. That needs one write
@@ -36,6 +35,8 @@ export interface FastPathHost {
   readonly leaving?: boolean;
   /** Headers of responses that keep the connection open. They say for how long. */
   readonly keeps: string;
+  /** Begins a request in an async context of its own. */
+  asOwnRequest<R>(begin: () => R): R;
   /** Returns the protocol that answers a request. `undefined`: `node:http` must handle the request. */
   find(head: RequestHead): AnswerProtocol | undefined;
   /** Reports that a protocol or its response failed. Returns the response for a client that has none yet. */
@@ -122,7 +123,7 @@ class ShortRequestReader implements FastPath {
     this.#connection.quiet = 0;
     this.#connection.served++;
     try {
-      const answer = asOwnRequest(() => protocol.answer(request, this.#connection.peer));
+      const answer = this.#host.asOwnRequest(() => protocol.answer(request, this.#connection.peer));
       if (isPromise(answer)) {
         answer.then((answer) => this.#send(answer, protocol)).catch((error) =>
           this.#fail(error, { head: request, protocol })
