@@ -6,7 +6,6 @@
  */
 
 import type { Socket } from "node:net";
-import process from "node:process";
 import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
 import type { MessageSocket } from "../../runtime/system/host.ts";
 import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
@@ -14,10 +13,6 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import { badAnswer, noConnection, noSubprotocol } from "../web/dial_error.ts";
 import { importWs } from "./import_ws.ts";
 import { WsSocket } from "./ws_socket.ts";
-
-// Not a static import: in a bundled program, that would load the module at startup on every runtime. The same is true
-// of `ws`.
-const { randomFillSync } = process.getBuiltinModule("node:crypto");
 
 /**
  * Dials a WebSocket.
@@ -34,7 +29,6 @@ export async function dialWs(url: string, options: DialWebSocketOptions): Promis
     const socket = new WebSocket(url, protocol === "" ? [] : [protocol], {
       perMessageDeflate: false,
       maxPayload: maxMessage,
-      generateMask,
       headers: { ...options.headers },
       // The types of `ws` have a wrong signature for `checkServerIdentity`.
       ...(options.tls === undefined ? {} : nodeTlsOptions(new URL(url).hostname, options.tls) as object),
@@ -62,8 +56,9 @@ export async function dialWs(url: string, options: DialWebSocketOptions): Promis
         /subprotocol/.test(error.message) ? noSubprotocol(url, protocol, error) : noConnection(url, error),
       );
     };
-    let connection: Socket;
-    socket.once("upgrade", (response) => connection = response.socket);
+    let connection: Socket | undefined;
+    // Bun's built-in `ws` has no socket of `node:net`.
+    socket.once("upgrade", (response) => connection = response.socket ?? undefined);
     signal?.addEventListener("abort", abort, { once: true });
     socket.once("open", opened);
     socket.on("error", failed);
@@ -89,25 +84,4 @@ export async function dialWs(url: string, options: DialWebSocketOptions): Promis
       response.on("error", give);
     });
   });
-}
-
-const pool = new Uint8Array(8192);
-let used = pool.length;
-
-/**
- * Returns a random mask that is never zero. `ws` masks into its own buffer, but with a zero mask it passes the caller's
- * bytes directly to the socket, and then `copies` would be wrong.
- */
-function generateMask(mask: Uint8Array): void {
-  do {
-    if (used === pool.length) {
-      randomFillSync(pool);
-      used = 0;
-    }
-    mask[0] = pool[used]!;
-    mask[1] = pool[used + 1]!;
-    mask[2] = pool[used + 2]!;
-    mask[3] = pool[used + 3]!;
-    used += 4;
-  } while ((mask[0] | mask[1]! | mask[2]! | mask[3]!) === 0);
 }

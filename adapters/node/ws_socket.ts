@@ -9,6 +9,7 @@ import type { Socket } from "node:net";
 import type { WebSocket } from "ws";
 import type { MessageSocket } from "../../runtime/system/host.ts";
 import { EventSocket } from "../web/event_socket.ts";
+import { maskedFrame } from "./masked_frame.ts";
 
 const BINARY = { binary: true, compress: false, fin: true };
 const TEXT = { ...BINARY, binary: false };
@@ -35,15 +36,15 @@ export class WsSocket extends EventSocket implements MessageSocket {
   /**
    * @param socket An open WebSocket.
    * @param options `copies`: whether `send` has copied the bytes when it returns, as clients do when they mask.
-   * `maxMessage`: the limit set in `ws`, for the close reason. `connection`: the underlying connection of a client. `text`:
-   * whether messages are text.
+   * `maxMessage`: the limit set in `ws`, for the close reason. `connection`: the underlying connection of a client,
+   * to which its messages are written as binary frames. `text`: whether a server's messages are text.
    */
   constructor(
     socket: WebSocket,
     options: {
       readonly copies: boolean;
       readonly maxMessage: number;
-      readonly connection?: Socket;
+      readonly connection?: Socket | undefined;
       readonly text?: boolean | undefined;
     },
   ) {
@@ -87,7 +88,9 @@ export class WsSocket extends EventSocket implements MessageSocket {
   send(data: Uint8Array): void {
     const socket = this.#socket;
     if (socket.readyState !== socket.OPEN) return;
-    socket.send(data, this.#frame, this.#written);
+    // Without compression, `ws` queues nothing, so its own frames and these stay in order.
+    if (this.#connection === undefined) socket.send(data, this.#frame, this.#written);
+    else this.#connection.write(maskedFrame(data), this.#written);
     if (socket.bufferedAmount > 0) this.#waits = true;
   }
 
