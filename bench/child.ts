@@ -21,7 +21,19 @@ export interface ChildOptions {
   readonly core?: number;
   /** Added to this process's environment, of which `MICRO_*` and `MUON_*` are left out. @default {{}} */
   readonly env?: Readonly<Record<string, string>>;
+  /** Whether the process waits between its turns, but must stay as it is under steady load. @default {false} */
+  readonly staysWarm?: boolean;
 }
+
+/**
+ * After some idle seconds, V8 shrinks the heap, and discards the compiled code that refers to what it has collected. To
+ * compile that code again takes longer than many rounds.
+ */
+const STAYS_WARM: Readonly<Record<Runtime, readonly string[]>> = {
+  deno: ["--v8-flags=--no-memory-reducer"],
+  bun: [],
+  node: ["--no-memory-reducer"],
+};
 
 /** How much of what a process wrote to its standard error is kept, in characters. */
 const KEPT = 4_000;
@@ -43,7 +55,10 @@ export class Child {
    * @throws {Error} When a Go module cannot be built.
    */
   constructor(program: Program, options: ChildOptions) {
-    const { file, args, env } = commandOf(program, options.runtime);
+    const { file, args: given, env } = commandOf(program, options.runtime);
+    const flags = options.staysWarm && program.script !== undefined ? STAYS_WARM[options.runtime] : [];
+    // Deno takes its flags after the word `run`.
+    const args = given.toSpliced(options.runtime === "deno" ? 1 : 0, 0, ...flags);
     this.#name = program.script ?? program.go ?? file;
     const inherited = Object.entries(process.env).filter(([name]) => !/^(MICRO|MUON)_/.test(name));
     const pinned = options.core === undefined

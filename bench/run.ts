@@ -45,6 +45,12 @@ export type Outcomes = Record<string, Outcome>;
 const PATIENCE = { ready: 120_000, measured: 1_800_000 } as const;
 
 /**
+ * The rounds that a question has in a row while the others of its run wait. After a pause of seconds, a process needs more
+ * CPU for some rounds, whatever its library, so each block begins with rounds that do not count.
+ */
+const BLOCK = { leadIn: 4, counted: 5 } as const;
+
+/**
  * Runs a question on one runtime.
  *
  * @returns What its variants came to, by name. A peer that cannot run here says why.
@@ -55,7 +61,7 @@ export async function run(question: Question, options: RunOptions): Promise<Outc
 }
 
 /**
- * As {@link run}, for several questions. Their rounds take turns, so that their figures can be compared although the
+ * As {@link run}, for several questions. Their blocks take turns, so that their figures can be compared although the
  * machine's speed changes.
  */
 export async function runTogether(asked: readonly (readonly [Question, RunOptions])[]): Promise<Outcomes[]> {
@@ -73,7 +79,7 @@ export async function runTogether(asked: readonly (readonly [Question, RunOption
   return runs.map((rounds) => outcomes.get(rounds)!);
 }
 
-/** Measures a question, and pauses after each round. */
+/** Measures a question, and pauses before each block of rounds. */
 async function* roundsOf(question: Question, options: RunOptions): AsyncGenerator<void, Outcomes> {
   const { only = () => true } = options;
   const variants = question.variants.filter((variant) => isOn(variant, options.runtime) && only(variant));
@@ -96,24 +102,29 @@ async function* roundsOf(question: Question, options: RunOptions): AsyncGenerato
     if (!warm.has(variant)) {
       warm.set(variant, kept.use(await start(question, variant, { ...options, shared })));
     }
-    // The process has been idle while other questions had their turns, and may have to compile its code again.
-    if (question.run !== undefined) await warm.get(variant)!.measure();
     return await warm.get(variant)!.measure();
   };
-  for (let round = 0; round < options.rounds; round++) {
+  const play = async (round: number, { counts }: { readonly counts: boolean }): Promise<void> => {
     // A process that stays would be faster in the second of two turns in a row, so its order is never reversed.
     const isReversed = round % 2 === 1 && question.warmupRounds === undefined;
     for (const variant of isReversed ? variants.toReversed() : variants) {
       if (errors.has(variant)) continue;
       options.progress?.(`${question.name}, ${options.runtime}, round ${round + 1}: ${variant.name}`);
       try {
-        rounds.get(variant)!.push(await measure(variant));
+        const figures = await measure(variant);
+        if (counts) rounds.get(variant)!.push(figures);
       } catch (error) {
         if (variant.kind !== "peer" && variant.kind !== "go") throw error;
         errors.set(variant, (error as Error).message);
       }
     }
-    yield;
+  };
+  for (let round = 0; round < options.rounds; round++) {
+    if (question.run !== undefined && round % BLOCK.counted === 0) {
+      yield;
+      for (let i = 0; i < BLOCK.leadIn; i++) await play(round, { counts: false });
+    }
+    await play(round, { counts: true });
   }
   return Object.fromEntries(variants.map((variant) => {
     const error = errors.get(variant);
@@ -149,6 +160,7 @@ async function start(
       new Child(program, {
         runtime,
         core: pinned ? core : undefined,
+        staysWarm: question.warmupRounds !== undefined,
         env: { ...env, BENCH_ADDRESS: address },
       }),
       (child) => child.stop(),

@@ -71,15 +71,22 @@ describe("running a question", () => {
     assert.deepEqual(outcome.b!.rounds, [{ made: 80 }, { made: 100 }]);
   });
 
-  test("the rounds of questions that run together take turns", async () => {
-    const order: string[] = [];
-    const progress = (text: string) => order.push(text.split(": ")[1]!);
+  test("questions of one run take turns in blocks, whose first rounds do not count", async () => {
+    let order = "";
+    const progress = (text: string) => order += text.split(": ")[1]!;
     const asked = (name: string, rounds: number) => [
-      question([variant(name, "muon", "counts")], { warmupRounds: 1, measures: [], figures: () => ({}) }),
+      question([variant(name, "muon", "counts")], {
+        run: "both",
+        warmupRounds: 1,
+        measures: [],
+        figures: ({ load }) => ({ made: load.made! }),
+      }),
       { runtime, rounds, pinned: false, progress },
     ];
-    const [a, b] = await runTogether([asked("a", 3), asked("b", 2)]);
-    assert.deepEqual([order, a!.a!.rounds.length, b!.b!.rounds.length], [["a", "b", "a", "b", "a"], 3, 2]);
+    const [a, b] = await runTogether([asked("a", 6), asked("b", 2)]);
+    assert.equal(order, "a".repeat(4 + 5) + "b".repeat(4 + 2) + "a".repeat(4 + 1));
+    assert.deepEqual(a!.a!.rounds.map(({ made }) => made), [120, 140, 160, 180, 200, 300]);
+    assert.deepEqual(b!.b!.rounds.map(({ made }) => made), [120, 140]);
   });
 
   test("a wrong response fails the benchmark, and is shown", async () => {

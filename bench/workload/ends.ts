@@ -66,6 +66,7 @@ export async function runEnd(library: Library): Promise<void> {
 async function runGateway(library: Library, name: string, workload: Workload): Promise<void> {
   const service = new Child({ script: library.script, args: ["server", name] }, {
     runtime: currentRuntime(),
+    staysWarm: true,
   });
   const address = await library.gateway(await service.expect("ready", PATIENCE), workload);
   serve(address, {
