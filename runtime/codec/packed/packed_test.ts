@@ -176,6 +176,11 @@ test("a value that repeats a text or an object without end is too large, as in C
   }
 });
 
+test("an object whose JSON alone is too long to be packed is sent as plain CBOR", () => {
+  const value = Object.fromEntries(Array.from({ length: 66_000 }, (_, i) => [`k${i}`, "x".repeat(256)]));
+  assert.equal(Buffer.compare(packed().encode(value), PLAIN.encode(value)), 0);
+});
+
 test("getters and toJSON run no more often than for CBOR", () => {
   const neighbours = [1, NaN, 5n, "\ud800", new Map(), new Date(NaN), nested(20), "x".repeat(10_000)];
   const callsWith = (marshal: Marshal, neighbour: unknown, hasToJson: boolean) => {

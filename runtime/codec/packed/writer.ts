@@ -115,8 +115,6 @@ export class PackedWriter implements ContainerWriter {
   finish(): boolean {
     if (this.#json === undefined && this.#writtenShapes === 0) return true;
     const items = this.#json ?? [];
-    // The last copy may have made the JSON too long.
-    if (this.#jsonLength > LONGEST) return false;
     const exact = JSON.stringify(withoutToJson(items));
     const json = withoutLoneSurrogates(exact);
     // With U+FFFD, two keys can become the same. The reader would then fill the wrong fields.
