@@ -73,6 +73,22 @@ test("eight or more rows with the same keys have them written once", () => {
   assert.ok(packed().encode(ROWS).length < 0.75 * PLAIN.encode(ROWS).length);
 });
 
+test("rows that are instances, or have no prototype, are written as plain rows are", () => {
+  for (const prototype of [null, class Row {}.prototype]) {
+    const rows = ROWS.map((row) => Object.assign(Object.create(prototype), row));
+    assert.equal(toHex(packed().encode(rows)), toHex(packed().encode(ROWS)));
+  }
+});
+
+test("items whose fields look like a row, but are not what is sent, arrive as with CBOR", () => {
+  const items = [{ toJSON: () => "a text" }, { toJSON: () => ({ b: 2 }) }, { method() {} }].map((members) =>
+    Object.assign(new class Item {}(), { a: 1 }, members)
+  );
+  for (const item of [...items, Object.assign(new Map([[1, { a: 1 }]]), { a: 1 }), new Date(0)]) {
+    assertAsCbor([Array(9).fill(item), { a: 1 }, {}]);
+  }
+});
+
 test("a row with other keys than the rows before it arrives as with CBOR", () => {
   const odd = [
     { b: 2, a: 1 },

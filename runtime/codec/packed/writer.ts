@@ -187,7 +187,7 @@ export class PackedWriter implements ContainerWriter {
 
   /** Returns the shape of a list's first two items; `undefined` if they have none, or there is no room for it. */
   #shapeOfRows(first: unknown, second: unknown): Shape | undefined {
-    if (!isPlainObject(first) || !isPlainObject(second)) return undefined;
+    if (!mayBeRow(first) || !mayBeRow(second)) return undefined;
     const shapes = this.#shapes ??= [];
     const known = shapes.find(({ keys }) => hasKeys(first, keys));
     if (known !== undefined || shapes.length === MAX_SHAPES) return known;
@@ -235,8 +235,9 @@ function isIntegerOrBoolean(item: unknown): boolean {
   return typeof item === "number" ? (item | 0) === item : typeof item === "boolean";
 }
 
-function isPlainObject(value: unknown): value is Fields {
-  return typeof value === "object" && value !== null && value.constructor === Object;
+/** Database drivers return rows as instances, or without a prototype. */
+function mayBeRow(value: unknown): value is Fields {
+  return typeof value === "object" && value !== null && !Array.isArray(value) && !ArrayBuffer.isView(value);
 }
 
 /** Whether a value is plain data, although it has no prototype, or a field named `constructor` or `toJSON`. */
