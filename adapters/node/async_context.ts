@@ -42,5 +42,18 @@ export function captureContext(): RunInContext {
     scope().runInAsyncScope(callback as Callback<typeof callback>, undefined, ...args);
 }
 
+/**
+ * Returns a function that begins a request in a copy of the current context. On Node 22, all requests of a connection
+ * have one resource, so a value of `enterWith` would reach the following requests. Bun passes such a value to pipelined
+ * requests, and Deno to all later ones. Newer versions of Node need no copy.
+ *
+ * @param capture The runtime's own way to capture a context.
+ */
+export function separatingRequests(capture: () => RunInContext): <R>(begin: () => R) => R {
+  const { bun, deno } = process.versions;
+  const needsCopy = bun !== undefined || deno !== undefined || (contexts ??= load()).change;
+  return needsCopy ? (begin) => capture()(begin) : (begin) => begin();
+}
+
 // deno-lint-ignore no-explicit-any -- as node:async_hooks has it
 type Callback<F extends (...args: any) => unknown> = (...args: any[]) => ReturnType<F>;

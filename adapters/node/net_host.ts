@@ -10,7 +10,7 @@ import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
-import { captureContext as captureOnNode } from "./async_context.ts";
+import { captureContext as captureOnNode, separatingRequests } from "./async_context.ts";
 import { loadOnce } from "../../runtime/util/async.ts";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
@@ -162,11 +162,6 @@ class NetHost implements Host {
   readonly #mounts: ProtocolRouter;
   #http: HttpServer | undefined;
   readonly #fastPath: FastPathHost;
-  /**
-   * Begins a request in a copy of the current async context. On Node 22, all requests of a connection have one resource,
-   * so a value of `enterWith` would reach the following requests. Bun passes such a value to pipelined requests, and Deno
-   * to all later ones.
-   */
   readonly #asOwnRequest: FastPathHost["asOwnRequest"];
   readonly #http2: NetHttp2;
   readonly #raw = new Set<Socket>();
@@ -203,7 +198,7 @@ class NetHost implements Host {
       report: this.#report,
       draining,
     }, captureContext);
-    this.#asOwnRequest = (begin) => captureContext()(begin);
+    this.#asOwnRequest = separatingRequests(captureContext);
     this.#fastPath = {
       asOwnRequest: this.#asOwnRequest,
       get draining() {
