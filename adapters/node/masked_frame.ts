@@ -5,7 +5,6 @@
  * @module
  */
 
-import { Buffer } from "node:buffer";
 import process from "node:process";
 
 /** First byte of the last frame of a binary message. */
