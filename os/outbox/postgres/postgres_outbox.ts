@@ -21,6 +21,7 @@ import { type Expressions, PAGE, pageUpdateOf, type Update } from "../sql/sql_ta
 import { POSTGRES_MARK as MARK } from "../sql/tables.ts";
 import { notWritable, WriteCheck } from "../sql/write_check.ts";
 import type { NewEvent, Writer } from "../sql/writer.ts";
+import { CallOrder } from "./call_order.ts";
 import { repeatConflicts } from "./conflicts.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { lenderOf, type RunSql } from "./loans.ts";
@@ -85,6 +86,7 @@ export interface PostgresOutboxOptions extends SqlOutboxOptions {
 export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
   tables: Tables | undefined;
   readonly listens: boolean;
+  readonly order: CallOrder = new CallOrder();
   readonly #client: unknown;
   readonly #options: PostgresOutboxOptions;
   readonly #borrowed: BorrowedPool<RunSql>;

@@ -305,6 +305,49 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       await world.until(() => shop.heard.length === 1);
     });
 
+    /** Runs two calls in one transaction. The relay finds the tables between the first statements of the two. */
+    async function whileTablesAreFound(world, calls) {
+      const relayMayRun = Promise.withResolvers();
+      let connection = Promise.resolve();
+      let statements = 0;
+      const events = outbox({ name: "sql", open: () => pool, close() {} }, {
+        run(on, sql, values) {
+          if (on === pool) return relayMayRun.promise.then(() => on.unsafe(sql, values));
+          const isSecond = ++statements === 2;
+          return connection = connection.then(async () => {
+            if (isSecond) {
+              relayMayRun.resolve();
+              await shop.state();
+            }
+            return await on.unsafe(sql, values);
+          });
+        },
+      });
+      await pool.unsafe(outboxTables("postgres").join(";"));
+      const shop = await world.process("a", undefined, { open() {} });
+      await pool.begin((open) => Promise.all(calls(shop.mesh.use(events), open)));
+      return shop;
+    }
+
+    test("concurrent events of a transaction keep their order while the relay finds the tables", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await whileTablesAreFound(
+        world,
+        (events, open) => numbers(2).map((word) => events.publish(open, "a", word)),
+      );
+      await world.until(() => shop.heard.length === 2);
+      assert.deepEqual(shop.heard, numbers(2));
+    });
+
+    test("a cancellation does not delete the timer of a later call while the relay finds the tables", async () => {
+      await using world = await start(() => storageIn(pool));
+      await whileTablesAreFound(world, (events, open) => [
+        events.cancelEvent(open, "a", "trial"),
+        events.publish(open, "a", "x", { id: "trial", delay: DAY }),
+      ]);
+      assert.deepEqual(await world.column("SELECT id FROM muon_outbox WHERE id = 'trial'"), ["trial"]);
+    });
+
     test("a key may be any text", async () => {
       await using world = await start(() => storageIn(pool));
       const shop = await world.process("a");

@@ -13,6 +13,7 @@ import type { EventName } from "../outbox_entries.ts";
 import { type Claim, record, timersOf } from "../sql/handled.ts";
 import { columnsOf, isTimerOf, type Statement } from "../sql/rows.ts";
 import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../sql/writer.ts";
+import type { CallOrder } from "./call_order.ts";
 import { hasState, LOCKS, type PostgresConnection, qualified } from "./query.ts";
 import { sequenceIsBehind, type Tables } from "./tables.ts";
 
@@ -30,6 +31,8 @@ export interface PostgresWriterHost {
   readonly tables: Tables | undefined;
   /** Whether the relay listens on {@link CHANNEL}. */
   readonly listens: boolean;
+  /** Orders the changes of concurrent calls. */
+  readonly order: CallOrder;
   /** Checks the tables, and creates missing ones. */
   ensureTables(on: PostgresConnection): Promise<Tables>;
   /** Called after events were added. */
@@ -80,6 +83,8 @@ interface Entered {
   readonly id: string;
   readonly database: string;
   readonly hasTables: boolean;
+  /** The tables that the statement has looked for, or `undefined` for those in the search path. */
+  readonly known: Tables | undefined;
 }
 
 /** The id of a transaction, and the tables that it writes to. */
@@ -98,10 +103,9 @@ export class PostgresWriter implements Writer {
 
   async add(events: readonly NewEvent[]): Promise<void> {
     for (const { key } of events) checkKey(key);
-    const transaction = await this.#open(keysToLock(events));
     const timers = events.filter((event) => event.isNamedTimer);
     const rows = events.map((event) => ({ ...columnsOf(event), body: toBase64(event.body) }));
-    if (timers.length > 0) await this.#lockTimers(transaction, timers);
+    const transaction = await this.#prepare(keysToLock(events), timers);
     // One statement replaces the timers, so that concurrent calls within a transaction leave one timer, too.
     const added = await this.#change([INSERT_EVENTS, transaction.id, toJson(rows), namesOf(timers)], {
       before: timers.length > 0 ? { replaced: this.#deletion("$3") } : {},
@@ -112,8 +116,7 @@ export class PostgresWriter implements Writer {
   }
 
   async cancel(timer: EventName): Promise<boolean> {
-    const transaction = await this.#open([]);
-    await this.#lockTimers(transaction, [timer]);
+    const transaction = await this.#prepare([], [timer]);
     return await this.#change([this.#deletion("$2"), transaction.id, namesOf([timer])]) > 0;
   }
 
@@ -122,10 +125,10 @@ export class PostgresWriter implements Writer {
     // These records need no relay. So a tenant's schema or another database may have tables of its own for them.
     const byPath = await this.#enter([]);
     const isKnown = byPath.hasTables && this.#host.tables !== undefined;
-    const transaction = isKnown ? byPath : await this.#open([], byPath.id);
+    if (!isKnown) await this.#turnToOutbox(await this.#enter([], this.#host.tables));
     return await record(claim, {
       insert: async ({ id, handler }, time) =>
-        await this.#change([INSERT_HANDLED, transaction.id, id, handler, time]).catch(explainLongKey) > 0,
+        await this.#change([INSERT_HANDLED, byPath.id, id, handler, time]).catch(explainLongKey) > 0,
       timeOf: async ({ id, handler }) => {
         const [found] = await this.#on.query([HANDLED_TIME, id, handler]);
         return found && Number(found.time);
@@ -133,15 +136,23 @@ export class PostgresWriter implements Writer {
     });
   }
 
+  /** Locks keys and timers, and resolves when the earlier calls of the transaction have got as far. */
+  async #prepare(keys: readonly string[], timers: readonly EventName[]): Promise<Open> {
+    const entered = await this.#enter(keys, this.#host.tables);
+    const ready = this.#turnToOutbox(entered).then(async (tables) => {
+      const transaction = { id: entered.id, tables };
+      if (timers.length > 0) await this.#lockTimers(transaction, timers);
+      return transaction;
+    });
+    return await this.#host.order.inTurn(entered.id, ready);
+  }
+
   /**
-   * Locks keys, and turns to the outbox's tables, whatever the search path. Missing tables are created within the
-   * transaction, as the pool may have no other connection left.
-   *
-   * @param id The id of the transaction, if an earlier statement has found it.
+   * Turns to the outbox's tables, whatever the search path. Missing tables are created within the transaction, as the pool
+   * may have no other connection left.
    */
-  async #open(keys: readonly string[], id?: string): Promise<Open> {
-    const known = this.#host.tables;
-    const entered = await this.#enter(keys, known);
+  async #turnToOutbox(entered: Entered): Promise<Tables> {
+    const { known } = entered;
     if (known !== undefined && entered.database !== known.database) {
       throw new MuonError(
         "failed_precondition",
@@ -152,16 +163,16 @@ export class PostgresWriter implements Writer {
     }
     const tables = known !== undefined && entered.hasTables ? known : await this.#host.ensureTables(this.#on);
     this.#on = this.#on.in(tables);
-    return { id: id ?? entered.id, tables };
+    return tables;
   }
 
-  /** @param tables The tables to look for. @default {those in the search path} */
-  async #enter(keys: readonly string[], tables?: Tables): Promise<Entered> {
+  /** @param known The tables to look for. @default {those in the search path} */
+  async #enter(keys: readonly string[], known?: Tables): Promise<Entered> {
     const names = (["muon_outbox", "muon_handled"] as const).map((name) =>
-      tables ? qualified(tables, name) : name
+      known ? qualified(known, name) : name
     );
     const [row] = await this.#on.query([ENTER, toJson(keys), ...names]);
-    return row as unknown as Entered;
+    return { ...row, known } as Entered;
   }
 
   async #lockTimers({ id, tables }: Open, timers: readonly EventName[]): Promise<void> {

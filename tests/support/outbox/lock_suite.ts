@@ -54,6 +54,18 @@ export function lockTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual([world.shop.heard, await world.column(TIMERS)], [numbers(2), ["trial"]]);
   });
 
+  test("a call that needs fewer statements does not overtake an earlier call of its transaction", async () => {
+    await using world = await startShop(create);
+    await world.transact((open) =>
+      Promise.all([
+        world.outbox.publishAll(open, [timer("trial"), event("a", "0", { key: "ada" })]),
+        world.outbox.publish(open, "a", "1", { key: "ada" }),
+      ])
+    );
+    await world.until(() => world.shop.heard.length === 2);
+    assert.deepEqual(world.shop.heard, numbers(2));
+  });
+
   test("publishAll takes keys and timers in opposite orders without a deadlock", async () => {
     await using world = await startShop(create);
     for (const events of [numbers(20).map((key) => event("a", key, { key })), numbers(20).map(timer)]) {

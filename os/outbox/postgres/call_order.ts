@@ -1,0 +1,24 @@
+/**
+ * Keeps the order of concurrent calls within a transaction of PostgreSQL.
+ *
+ * Before its change, a call needs one statement or several: it may have to find the tables, or to lock timers. So a later
+ * call could be ready first. A call waits only until the earlier calls are ready too, and not for the results of their
+ * changes, so a client can still send all changes in one round trip.
+ *
+ * @module
+ */
+
+/** The calls of one outbox that are not ready for their change yet. */
+export class CallOrder {
+  /** By the id of the transaction, because a layer of the program may pass one object for all its transactions. */
+  readonly #lastCalls = new Map<string, Promise<unknown>>();
+
+  /** Settles as `ready` does, but only after all that was passed earlier for this transaction. */
+  async inTurn<T>(transaction: string, ready: Promise<T>): Promise<T> {
+    const turn = Promise.allSettled([this.#lastCalls.get(transaction), ready]);
+    this.#lastCalls.set(transaction, turn);
+    await turn;
+    if (this.#lastCalls.get(transaction) === turn) this.#lastCalls.delete(transaction);
+    return await ready;
+  }
+}
