@@ -13,7 +13,8 @@ import { tcpAnswers } from "./probes.ts";
 
 function ownFiles({ folder }: Setup): string[] {
   const user = process.getuid?.() === 0 ? ["--user=root"] : [];
-  return ["--no-defaults", ...user, `--datadir=${join(folder, "data")}`];
+  // At its start, a server deletes all temporary tables in its `tmpdir`. MariaDB crashes if it loses one that it is using.
+  return ["--no-defaults", ...user, `--datadir=${join(folder, "data")}`, `--tmpdir=${folder}`];
 }
 
 function kindOf(scheme: string, args: readonly string[]): Omit<ServerKind, "program"> {

@@ -4,9 +4,11 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
+import { existsSync, rmSync, writeFileSync } from "node:fs";
 import { createConnection } from "node:net";
+import { tmpdir } from "node:os";
 import { join } from "node:path";
+import process from "node:process";
 import { describe, test } from "node:test";
 import { until } from "../../testing/conformance/real_time.ts";
 import { spawnOn } from "../../tests/support/processes.ts";
@@ -45,6 +47,18 @@ describe("startServer", () => {
     assert.ok(await listens(server.port));
     await closed;
   });
+
+  test(
+    "MariaDB leaves the temporary tables of other servers alone",
+    { skip: without("mariadb") },
+    async () => {
+      const table = join(tmpdir(), `#sql-temptable-of-test-${process.pid}.MAI`);
+      writeFileSync(table, "");
+      await using _server = await startServer("mariadb");
+      assert.ok(existsSync(table));
+      rmSync(table);
+    },
+  );
 
   test("keeps the data when a server is killed", { skip: without("redis") }, async () => {
     await using redis = await startServer("redis");
