@@ -344,13 +344,12 @@ class Events {
         `The schema of ${topic.name} is asynchronous, and a transaction of SQLite cannot wait for it`,
       );
     });
-    const add = (): string[] | Promise<string[]> => {
+    return this.#write(validations, () => {
       const encoded = taken.map((event) => this.#encode(event));
       const ids = encoded.map(({ id }) => id);
       const added = this.store.writerIn(transaction).add(withoutReplaced(encoded));
       return isPromise(added) ? added.then(() => ids) : ids;
-    };
-    return isSynchronous ? add() : Promise.all(validations).then(add);
+    });
   }
 
   cancelEvent(
@@ -358,11 +357,11 @@ class Events {
     given: Pick<Topic, "name"> | string,
     id: string,
   ): boolean | Promise<boolean> {
-    const writer = this.#writerIn(transaction);
+    this.#writerIn(transaction);
     const topic = topicOf(given);
     checkTopicName(topic?.name);
     checkEventId(id, "The id of an event");
-    return writer.cancel({ topic: topic.name, id });
+    return this.#write([undefined], () => this.store.writerIn(transaction).cancel({ topic: topic.name, id }));
   }
 
   first(transaction: unknown, ...given: readonly unknown[]): boolean | Promise<boolean> {
@@ -379,6 +378,18 @@ class Events {
   #writerIn(transaction: unknown): Writer {
     this.#parts.setUp.gets(transaction);
     return this.store.writerIn(transaction);
+  }
+
+  /**
+   * Runs a change after its validations. Changes that have none to wait for start in the order of their calls.
+   *
+   * @param validations For each event of the change, the validation that is still running, or `undefined`.
+   */
+  #write<T>(
+    validations: readonly (Promise<unknown> | undefined)[],
+    change: () => T | Promise<T>,
+  ): T | Promise<T> {
+    return this.store instanceof SqliteOutbox ? change() : Promise.all(validations).then(change);
   }
 
   #encode(event: TakenEvent): NewEvent {

@@ -13,12 +13,18 @@ export class CallOrder {
   /** By the id of the transaction, because a layer of the program may pass one object for all its transactions. */
   readonly #lastCalls = new Map<string, Promise<unknown>>();
 
-  /** Settles as `ready` does, but only after all that was passed earlier for this transaction. */
+  /**
+   * Settles as `ready` does, but only after the earlier calls of the transaction. If an earlier call fails meanwhile, this
+   * rejects with the same error: the program may be rolling back to a savepoint, and a later change would outlast that.
+   */
   async inTurn<T>(transaction: string, ready: Promise<T>): Promise<T> {
-    const turn = Promise.allSettled([this.#lastCalls.get(transaction), ready]);
+    const earlier = this.#lastCalls.get(transaction);
+    const turn = Promise.allSettled([earlier, ready]).then(() => earlier).then(() => ready);
     this.#lastCalls.set(transaction, turn);
-    await turn;
-    if (this.#lastCalls.get(transaction) === turn) this.#lastCalls.delete(transaction);
-    return await ready;
+    try {
+      return await turn;
+    } finally {
+      if (this.#lastCalls.get(transaction) === turn) this.#lastCalls.delete(transaction);
+    }
   }
 }

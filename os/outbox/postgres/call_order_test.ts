@@ -29,14 +29,15 @@ test("a call waits for the second call of its transaction, also after the first 
   assert.deepEqual(done, ["first", "second", "third"]);
 });
 
-test("a call that fails keeps its place, and fails no other call", async () => {
+test("a call that fails keeps its place, and fails only the calls that wait behind it", async () => {
   const { call, done } = calls();
   const first = call("1", "first");
   await call("1", "second").fail();
   await call("1", "third").succeed();
   assert.deepEqual(done, []);
   await first.succeed();
-  assert.deepEqual(done.toSorted(), ["first", "second failed", "third"]);
+  await call("1", "fourth").succeed();
+  assert.deepEqual(done, ["first", "second failed", "second failed", "fourth"]);
 });
 
 test("a call does not wait for another transaction", async () => {

@@ -348,6 +348,30 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       assert.deepEqual(await world.column("SELECT id FROM muon_outbox WHERE id = 'trial'"), ["trial"]);
     });
 
+    test("a call that waits behind a failing call writes nothing, and the transaction can go on", async () => {
+      await using world = await start(() => storageIn(pool));
+      const shop = await world.process("a");
+      const events = shop.mesh.use(world.events);
+      const setTimer = (open) => events.publish(open, "a", "timer", { id: "trial", delay: DAY });
+      await shop.state();
+      await pool.begin(async (holder) => {
+        await setTimer(holder);
+        await pool.begin(async (open) => {
+          await open`SET LOCAL lock_timeout = 50`;
+          let calls;
+          await assert.rejects(open.savepoint(async (inner) => {
+            calls = await Promise.allSettled([setTimer(inner), events.publish(inner, "a", "rolled back")]);
+            throw calls[0].reason;
+          }));
+          // A statement of the second call would have got 25P02, or been stored if the program had rolled back first.
+          assert.deepEqual(calls.map(({ reason }) => reason.code), ["55P03", "55P03"]);
+          await events.publish(open, "a", "kept");
+        });
+      });
+      await world.until(() => shop.heard.length > 0);
+      assert.deepEqual(shop.heard, ["kept"]);
+    });
+
     test("a key may be any text", async () => {
       await using world = await start(() => storageIn(pool));
       const shop = await world.process("a");

@@ -66,6 +66,19 @@ export function lockTests(create: CreateStorage<SqlStorage>): void {
     assert.deepEqual(world.shop.heard, numbers(2));
   });
 
+  test("concurrent calls within one transaction set and cancel a timer in their order", async () => {
+    await using world = await startShop(create);
+    const [, canceledAfter, canceledBefore] = await world.transact((open) =>
+      Promise.all([
+        world.outbox.publishAll(open, [timer("canceled")]),
+        world.outbox.cancelEvent(open, "a", "canceled"),
+        world.outbox.cancelEvent(open, "a", "kept"),
+        world.outbox.publishAll(open, [timer("kept")]),
+      ])
+    );
+    assert.deepEqual([canceledAfter, canceledBefore, await world.column(TIMERS)], [true, false, ["kept"]]);
+  });
+
   test("publishAll takes keys and timers in opposite orders without a deadlock", async () => {
     await using world = await startShop(create);
     for (const events of [numbers(20).map((key) => event("a", key, { key })), numbers(20).map(timer)]) {
