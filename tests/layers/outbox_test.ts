@@ -78,7 +78,7 @@ function layerTests(startWorld) {
     world.clock.block(2 * DAY);
     await world.until(async () => (await world.column("SELECT id FROM muon_outbox")).length === 0);
     assert.deepEqual([shop.heard, shop.messages[0].key], [[word, "timer"], "$2?"]);
-    assert.equal(world.logged(/events wait|"level":"error"/), 0);
+    assert.deepEqual(world.lines.filter((line) => /events wait|"level":"error"/.test(line)), []);
   });
 
   test("a key of first that is too long for PostgreSQL fails with muon's own error", async () => {

@@ -207,8 +207,9 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
 
   protected async repair(): Promise<void> {
     await this.#borrow("repair", async (on) => {
+      const found = this.losses.beforeQuery();
       const missing = await this.missingTables(on);
-      this.losses.found(missing);
+      found(missing);
       for (const statement of outboxTables("mysql", missing)) {
         await on.change([statement]).catch((error) => {
           throw error?.code === "ER_TABLEACCESS_DENIED_ERROR" ? mayNotCreate("mysql", missing) : error;

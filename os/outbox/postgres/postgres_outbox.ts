@@ -143,7 +143,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     const mayDiffer = this.tables === undefined && location.isOfSession;
     // The pool may have no other connection, and a virtual clock would never end the wait.
     if (mayDiffer && !this.#options.clock.virtual) await this.#briefly(this.prepare());
-    return await ensureTables(on, this.tables ?? location, (missing) => this.losses.found(missing));
+    return await ensureTables(on, this.tables ?? location, this.losses.beforeQuery());
   }
 
   added(events: readonly NewEvent[]): void {
@@ -254,7 +254,7 @@ export class PostgresOutbox extends SqlOutbox implements PostgresWriterHost {
     const { log, layer } = this.#options;
     const isFirst = this.tables === undefined;
     const location = this.tables ?? await locate(this.#pool, log);
-    const tables = await ensureTables(this.#pool, location, (missing) => this.losses.found(missing));
+    const tables = await ensureTables(this.#pool, location, this.losses.beforeQuery());
     this.#pool = this.#pool.in(tables);
     await advanceSequence(this.#pool, tables, log);
     this.tables = tables;

@@ -372,6 +372,26 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
       assert.deepEqual(shop.heard, ["kept"]);
     });
 
+    test("a late answer that the tables are missing is no loss, if the relay has created them meanwhile", async () => {
+      await using world = await start(() => storageIn(pool));
+      const relayMayRun = Promise.withResolvers();
+      const events = outbox({ name: "sql", open: () => pool, close() {} }, {
+        async run(on, sql, values) {
+          if (on === pool) await relayMayRun.promise;
+          const rows = await on.unsafe(sql, values);
+          if (on !== pool && /"muon_outbox":false/.test(rows[0]?.result)) {
+            relayMayRun.resolve();
+            await shop.state();
+          }
+          return rows;
+        },
+      });
+      const shop = await world.process("a", undefined, { open() {} });
+      await pool.begin((open) => shop.mesh.use(events).publish(open, "a", "x"));
+      await world.until(() => shop.heard.length === 1);
+      assert.equal(world.logged(/were dropped/), 0);
+    });
+
     test("a key may be any text", async () => {
       await using world = await start(() => storageIn(pool));
       const shop = await world.process("a");

@@ -83,6 +83,17 @@ export class LossDetector {
     this.#hasTables = missing.length === 0;
   }
 
+  /**
+   * Returns {@link LossDetector.found} for a query that is about to be sent. If another connection creates the tables
+   * before its answer arrives, that answer shows no loss.
+   */
+  beforeQuery(): (missing: readonly string[]) => void {
+    const hadTables = this.#hasTables;
+    return (missing) => {
+      if (hadTables || missing.length === 0) this.found(missing);
+    };
+  }
+
   /** Whether a check should not wait, as timers have appeared or gone. `next`: when the next timer is due. */
   isOutdated(next: number): boolean {
     return this.#timers.length === 0 ? next < Infinity && this.#isFarAhead(next) : next === Infinity;
