@@ -63,7 +63,7 @@ async function main(): Promise<boolean> {
   const run = async ({ path, golden }: PublicTest): Promise<void> => {
     using _ = output.running(path);
     const env = { MUON_TEST_BARE: String(!flags.servers), WRITE_GOLDEN: golden ? "1" : "" };
-    const outcome = await runner.runFile(path, { runtime: "bun", root, shared, timeout, strict: false, env });
+    const outcome = await runner.runFile(path, { runtime: "bun", root, shared, timeout, env });
     const differences = golden ? await goldenDifferences() : [];
     output.add({
       ...outcome,

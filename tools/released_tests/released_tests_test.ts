@@ -29,7 +29,7 @@ function treeOf(files) {
 }
 
 /** Stands for the runner of a release. A first line such as `// heavy` sets that mark. */
-const readTestFile = (path, text) => ({ path, [/^\/\/ (\w+)/.exec(text)?.[1]]: true });
+const readTestFile = (path, text) => ({ path, marks: new Set(text.match(/(?<=^\/\/ ).+/)) });
 const testsIn = async (root) => await publicTestsIn(root, { entries: await entriesIn(root), readTestFile });
 
 const load = async (root, path) => ({ ...await import(pathToFileURL(join(root, path)).href) });
@@ -198,7 +198,7 @@ test("--quick runs the golden test, and the light files that need no program and
     "os/private_test.ts": `${usesEntry}\nimport { a } from "./private.ts";`,
     "os/alone_test.ts": `// alone\n${usesEntry}`,
     "os/heavy_test.ts": `// heavy\n${usesEntry}`,
-    "os/slow_test.ts": `// slowOn\n${usesEntry}`,
+    "os/slow_test.ts": `// slow, on node\n${usesEntry}`,
     "os/server_test.ts": `${usesEntry}\nimport { serverOrSkip } from "../tests/server.ts";`,
     "tests/server.ts": 'import { without } from "../tools/programs.ts";',
     "toolkit/cli/golden_test.ts": '// heavy\nimport { run } from "../../mod.ts";\nassertGolden("a", run());',

@@ -9,14 +9,12 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Outcome } from "../test/file.ts";
 
-/** A test file of the release, with the marks that this task uses. */
+/** A test file of the release. */
 export interface MarkedFile {
   /** From the release's root, with `/`. */
   readonly path: string;
-  readonly alone: boolean;
-  readonly installs: boolean;
-  readonly heavy: boolean;
-  readonly slowOn: string | undefined;
+  /** What its lines `// test: …` say. */
+  readonly marks: ReadonlySet<string>;
 }
 
 /** What this task uses of the release's runner. */
@@ -27,7 +25,6 @@ export interface ReleasedRunner {
     readonly root: string;
     readonly shared: string;
     readonly timeout: number;
-    readonly strict: boolean;
     readonly env: Readonly<Record<string, string>>;
   }): Promise<Outcome>;
   killAll(): void;
@@ -36,5 +33,5 @@ export interface ReleasedRunner {
 /** Loads the runner from the folder of the release. */
 export async function runnerIn(root: string): Promise<ReleasedRunner> {
   const load = (name: string) => import(pathToFileURL(join(root, "tools", "test", name)).href);
-  return { ...await load("plan.ts"), ...await load("file.ts") };
+  return { ...await load("plan.ts"), ...await load("file.ts"), ...await load("process.ts") };
 }

@@ -19,6 +19,9 @@ const PROCESSES = "tests/support/processes.ts";
 /** A test that imports this file needs a server or another program, at least for some of its tests. */
 const PROGRAMS = "tools/programs.ts";
 
+/** The marks of the files that take much time. */
+const DEAR = /^(alone|heavy|very heavy|slow, on \w+)$/;
+
 /** The test of what all commands print. */
 const GOLDEN_TEST = "toolkit/cli/golden_test.ts";
 
@@ -61,13 +64,13 @@ export async function publicTestsIn(
   const isPrivate = (path: string) => paths.has(path) && !isOfTests(path) && !entries.has(path);
   return [...texts].flatMap(([path, text]) => {
     if (!path.endsWith("_test.ts") || LEFT_OUT.test(path)) return [];
-    const { alone, installs, heavy, slowOn } = readTestFile(path, text);
+    const { marks } = readTestFile(path, text);
     const reached = new Set([path]);
     for (const file of reached) for (const imported of imports.get(file) ?? []) reached.add(imported);
-    if (installs || !reached.values().some(isPublic)) return [];
-    const isLight = !alone && !heavy && slowOn === undefined && !reached.has(PROGRAMS);
+    if (marks.has("installs") || !reached.values().some(isPublic)) return [];
+    const isLight = !marks.values().some((mark) => DEAR.test(mark)) && !reached.has(PROGRAMS);
     const quick = isLight && !imports.get(path)!.some(isPrivate) || path === GOLDEN_TEST;
-    return { path, alone, quick, golden: text.includes("assertGolden(") };
+    return { path, alone: marks.has("alone"), quick, golden: text.includes("assertGolden(") };
   });
 }
 

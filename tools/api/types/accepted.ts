@@ -15,12 +15,4 @@ export interface Accepted {
 }
 
 /** Empty this list after a release. */
-export const ACCEPTED: readonly Accepted[] = [
-  {
-    name: "muon/gateway Gateway",
-    message: "Property '#private' is missing in type 'GatewayCatalog' but required in type 'Catalog'.",
-    reason:
-      "A handler's catalog must be assignable to a gateway's, and users may fake it. The class is not exported, " +
-      "so only a program that disposes the catalog instead of its gateway sees the difference.",
-  },
-];
+export const ACCEPTED: readonly Accepted[] = [];
