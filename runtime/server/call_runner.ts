@@ -1,0 +1,264 @@
+/**
+ * Runs the handler of a call that the server has admitted, and sends the response.
+ *
+ * @module
+ */
+
+import type { Marshal } from "../codec/codec.ts";
+import { declaredOf } from "../model/declared_detail.ts";
+import { isEndless } from "../model/endless.ts";
+import { MuonError } from "../model/errors.ts";
+import { ENDED_BY_STOP } from "../model/http_response.ts";
+import { withoutAddresses } from "../rest/without_addresses.ts";
+import type { Clock, Timer } from "../system/clock.ts";
+import { uuid } from "../system/entropy.ts";
+import type { IncomingCall } from "../transport/transport.ts";
+import { isPromise, isStream } from "../util/async.ts";
+import { type CallOutcomes, type Failed, SLACK, type Success } from "./call_outcomes.ts";
+import { joinSpan, spanOf } from "./call_span.ts";
+import type { FoundEndpoint } from "./endpoint_lookup.ts";
+import { reportHandlerStart } from "./handler_start.ts";
+import { RECHECKS, repeatCheck, stopCall, withEndedPermission } from "./rechecks.ts";
+import { asReply, isOfInnerCall, typeDetails } from "./reply_error.ts";
+import type { RunningStream, RunningStreams } from "./running_streams.ts";
+import type { ServerOptions } from "./server.ts";
+import { type Carrier, ServerCall, type ServerCallHost } from "./server_call.ts";
+import { decodedStream, meansOneInput, onlyItem, singleInput } from "./stream_input.ts";
+import { sendStream, unencodable } from "./stream_output.ts";
+import type { TableEntry } from "./table.ts";
+
+/** Runs the handlers of a server, and counts those that have not ended. */
+export class CallRunner {
+  /** Calls whose handler has not ended, without those of `Debug` endpoints. They count even if the caller has disconnected. */
+  running = 0;
+  readonly #options: ServerOptions;
+  readonly #outcomes: CallOutcomes;
+  readonly #streams: RunningStreams | undefined;
+  readonly #host: ServerCallHost;
+
+  constructor(options: ServerOptions, outcomes: CallOutcomes) {
+    const { clock, outgoing, log, entropy } = options;
+    this.#options = options;
+    this.#outcomes = outcomes;
+    this.#streams = options.streams;
+    this.#host = {
+      clock,
+      outgoing,
+      log,
+      entropy,
+      ended: (context, status, detail) => outcomes.ended(context, status, detail),
+      // A new signal each time: on the edge, requests must not share one.
+      get stopping() {
+        return options.stopping ?? new AbortController().signal;
+      },
+    };
+  }
+
+  /** Starts the handler of a call. Its output or its error ends the call. */
+  start(call: IncomingCall, found: FoundEndpoint): void {
+    const { entry } = found;
+    const marshal = call.marshal ?? found.marshal;
+    if (!entry.internal) this.running++;
+    const { stats } = entry;
+    stats.requests++;
+    stats.inflight++;
+    const started = call.arrived ?? this.#options.clock.now();
+    const { body } = call;
+    if (body === undefined && meansOneInput(call, entry.definition.kind)) {
+      onlyItem(call, entry.definition.name).then(
+        (item) => this.#run(call, entry, { marshal, started, body: item }),
+        (error) => this.#fail(call, entry, { error, started, context: undefined }),
+      );
+    } else {
+      this.#run(call, entry, { marshal, started, body });
+    }
+  }
+
+  #run(
+    call: IncomingCall,
+    entry: TableEntry,
+    { marshal: plain, started, body }: {
+      readonly marshal: Marshal;
+      readonly started: number;
+      readonly body: Uint8Array | undefined;
+    },
+  ): void {
+    const { head } = call;
+    const { clock, recorder } = this.#options;
+    if (isEndless(entry.definition.metadata)) this.#streams?.add(call, endlessStreamOf(call, entry));
+    const tap = entry.internal ? undefined : recorder?.payloads?.tap(plain, head.endpoint);
+    const marshal: Marshal = tap ?? plain;
+    let context: ServerCall | undefined;
+    let output: unknown;
+    try {
+      context = new ServerCall(this.#host, {
+        service: entry.service,
+        definition: entry.definition,
+        endpoint: head.endpoint,
+        kind: entry.definition.kind,
+        input: body === undefined
+          ? decodedStream(call, marshal)
+          : singleInput(marshal.decode(body), entry.definition.kind),
+        metadata: head.metadata,
+        carrier: call.over && call.signal.aborted ? endingSoon(call, clock) : call,
+      });
+      call.watcher = context;
+      if (recorder !== undefined && !entry.internal) joinSpan(context, spanOf(call, { recorder, entry }));
+      const { span } = context;
+      if (span !== undefined) tap?.keepFor(span);
+      output = span?.within === undefined ? entry.handle(context) : span.within(() => entry.handle(context!));
+    } catch (error) {
+      return this.#fail(call, entry, { error, started, context });
+    }
+    if (isPromise(output)) {
+      const bound = context;
+      // A handler may read a stream for long before it returns, and its guards may not have run yet.
+      if (body === undefined || context.kind === "server") {
+        const { cancel } = this.#repeatGuards(call, context);
+        output.then(cancel, cancel);
+      }
+      output.then(
+        (value) => this.#answer(call, entry, { marshal, started, context: bound, output: value }),
+        (error) => this.#fail(call, entry, { error, started, context: bound }),
+      );
+    } else {
+      this.#answer(call, entry, { marshal, started, context, output });
+    }
+  }
+
+  #answer(call: IncomingCall, entry: TableEntry, answered: Answered): void {
+    const { marshal, started, context, output } = answered;
+    if (isStream(output)) {
+      // The stream runs in the async context that interceptors set for the handler.
+      const { streamContext } = context;
+      if (streamContext === undefined) void this.#stream(call, entry, answered);
+      else void streamContext(() => this.#stream(call, entry, answered));
+      return;
+    }
+    this.#streams?.delete(call);
+    let body: Uint8Array | string;
+    try {
+      // If both the codec and the transport support text, this avoids a conversion to bytes and back.
+      body = (call.replyText === undefined ? undefined : marshal.text?.(output)) ??
+        marshal.encodeToSend?.(output) ?? marshal.encode(output);
+    } catch (error) {
+      return this.#fail(call, entry, { error: unencodable(entry.definition.name, error), started, context });
+    }
+    this.#outcomes.beforeAnswer(call, context);
+    context.sendHeader(call);
+    if (typeof body === "string") call.replyText!(body, context.trailer);
+    else call.reply(body, context.trailer);
+    this.#done(entry, context, started);
+  }
+
+  async #stream(call: IncomingCall, entry: TableEntry, answered: Answered): Promise<void> {
+    const { marshal, started, context, output } = answered;
+    const checks = context.values.get(RECHECKS).length > 0 ? this.#repeatGuards(call, context) : undefined;
+    if (!entry.internal) this.#streams?.add(call, nameOf(entry));
+    try {
+      const sent = await sendStream(call, { context, marshal, output: output as AsyncIterable<unknown> });
+      this.#outcomes.beforeAnswer(call, context);
+      context.sendHeader(call);
+      call.end(context.hasSeenStop ? context.trailer.with({ [ENDED_BY_STOP]: "true" }) : context.trailer);
+      this.#done(entry, context, started, { items: sent });
+    } catch (thrown) {
+      const error = checks === undefined ? thrown : withEndedPermission(thrown);
+      this.#fail(call, entry, { error, started, context });
+    } finally {
+      checks?.cancel();
+      this.#streams?.delete(call);
+    }
+  }
+
+  /** Ends a call when one of its guards no longer admits the caller. */
+  #repeatGuards(call: IncomingCall, { values }: ServerCall): Pick<Timer, "cancel"> {
+    const checks = repeatCheck(this.#options.clock, async () => {
+      // A handler that ignores its signal may never end.
+      if (call.over) return checks.cancel();
+      for (const check of values.get(RECHECKS)) await check();
+    }, (error) => stopCall(call, error));
+    return checks;
+  }
+
+  #done(entry: TableEntry, context: ServerCall, started: number, how?: Success): void {
+    this.#leave(entry);
+    this.#outcomes.succeeded(entry, context, started, how);
+  }
+
+  #fail(call: IncomingCall, entry: TableEntry, { error, started, context }: Failed): void {
+    this.#streams?.delete(call);
+    const { clock, recorder, entropy } = this.#options;
+    const over = call.over || (call.deadline !== undefined && clock.now() >= call.deadline - SLACK);
+    const service = entry.service.name;
+    const failure = asReply(error, { entry, over });
+    const declared = declaredOf(failure)?.type;
+    if (declared !== undefined && context !== undefined) {
+      if (context.span !== undefined) recorder?.payloads?.add(context.span, "output", declaredOf(failure));
+      this.#outcomes.beforeAnswer(call, context);
+      context.sendHeader(call);
+      call.fail(failure, context.trailer);
+      return this.#done(entry, context, started, { declared });
+    }
+    this.#leave(entry);
+    const isHidden = failure.status === "internal" && !isOfInnerCall(failure) &&
+      !(error instanceof MuonError) &&
+      call.hidesUnknownErrors === true;
+    const errorId = isHidden ? uuid(entropy) : undefined;
+    let reply = isHidden
+      ? new MuonError("internal", `internal error ${errorId}`, { id: service, cause: error })
+      : failure;
+    if (call.isPublic === true) reply = withoutAddresses(reply, service);
+    else if (failure.status === "unauthenticated" && context !== undefined) reportHandlerStart(context);
+    if (context !== undefined) this.#outcomes.beforeAnswer(call, context);
+    this.#outcomes.failed(call, entry, { error, started, context, failure, errorId });
+    context?.sendHeader(call);
+    try {
+      typeDetails(reply, entry.definition);
+      call.fail(reply, context?.trailer);
+    } catch (cause) {
+      // The error's details throw when they are read: send the error without them.
+      call.fail(new MuonError(reply.status, reply.detail, { id: reply.id, code: reply.code, cause }));
+    }
+  }
+
+  /** Called when a handler has ended. */
+  #leave({ stats, internal }: TableEntry): void {
+    stats.inflight--;
+    if (internal) return;
+    this.running--;
+    this.#options.queue?.ended(stats);
+  }
+}
+
+/**
+ * Returns the carrier of a call that has ended while it waited. Its signal is aborted only after the handler has started,
+ * because a handler that listens for that event would otherwise never end.
+ */
+function endingSoon({ peer, deadline, arrived, traceparent, signal }: IncomingCall, clock: Clock): Carrier {
+  const later = new AbortController();
+  clock.after(0, () => later.abort(signal.reason));
+  return { peer, deadline, arrived, traceparent, signal: later.signal };
+}
+
+function nameOf({ service, definition }: TableEntry): RunningStream {
+  return { service: service.name, endpoint: definition.name };
+}
+
+function endlessStreamOf(call: IncomingCall, entry: TableEntry): RunningStream {
+  return {
+    ...nameOf(entry),
+    end(error) {
+      // The log and the metrics must not show a failure at each deployment.
+      if (!call.over) call.watcher?.ended("canceled", error.detail);
+      stopCall(call, error);
+    },
+  };
+}
+
+/** What a handler returned, and what is needed to send it. */
+interface Answered {
+  readonly marshal: Marshal;
+  readonly started: number;
+  readonly context: ServerCall;
+  readonly output: unknown;
+}
