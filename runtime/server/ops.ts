@@ -85,7 +85,7 @@ export async function scrape(options: OpsOptions): Promise<string> {
 
 /** Returns the failed checks, with the reasons. */
 export async function unready(
-  { clock, debug, checks, checkTimeout }: OpsOptions,
+  { clock, debug, checks, checkTimeout }: Omit<OpsOptions, "metrics">,
 ): Promise<Record<string, string>> {
   const health = debug.health();
   return health === "ok" ? await runChecks(checks, clock, checkTimeout) : { service: health };

@@ -1,11 +1,11 @@
 /**
- * Creates the parts of a service, starts them in order, and stops them in an order that loses no call.
+ * Creates the parts of a service, starts them in order, and closes them. `stop_order.ts` has the steps of a stop, and
+ * `node_report.ts` what the node reports about itself.
  *
  * @module
  */
 
 import { namedNamespace } from "../model/peer_namespace.ts";
-import { openRowsOf } from "../server/edition_rows.ts";
 import { uuid } from "../system/entropy.ts";
 import { MuonError } from "../model/errors.ts";
 import type { AnyResource } from "../model/resource.ts";
@@ -21,13 +21,13 @@ import { checkGuards } from "../server/guards.ts";
 import { prepareInterceptors } from "../server/interceptor_needs.ts";
 import { type JobStats, runJobs } from "../mesh/jobs.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
-import { type OpsOptions, scrape, unready } from "../server/ops.ts";
+import { type OpsOptions, scrape } from "../server/ops.ts";
 import { Neighbour } from "../mesh/neighbours.ts";
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { renewTls } from "./tls_renewal.ts";
-import { closeAll, type Deadline, deadlineIn, Phases, until } from "../mesh/phases.ts";
+import { closeAll, type Deadline, deadlineIn, Phases } from "../mesh/phases.ts";
 import { warnOfMesh } from "./mesh_warnings.ts";
-import { Records } from "./debug_records.ts";
+import { debugInfoOf, readinessOf } from "./node_report.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 import { OwnRecords } from "./own_records.ts";
 import { serviceMetrics } from "./service_metrics.ts";
@@ -37,19 +37,7 @@ import { Readiness } from "./readiness.ts";
 import { jobWork, type SharedWork, takenByOthers } from "./shared_work.ts";
 import { StoredQueues } from "./stored_queues.ts";
 import { Subscriptions } from "./subscriptions.ts";
-import { trafficWithGateways } from "../mesh/gateway_traffic.ts";
-
-/**
- * How long a stop waits for the registry before it tells callers to use other nodes: a quarter of `stopTimeout`, within
- * these limits in ms.
- */
-const LEAVING = { least: 100, most: 1_000 };
-
-/**
- * If a stop runs out of time, connections stay open for this long, in ms, so that the errors of unfinished calls reach
- * their callers.
- */
-const LAST_WORDS = 200;
+import { finishWork } from "./stop_order.ts";
 
 /** After a failed start, handlers have this long to finish events that have already arrived, in ms. */
 const FAILED_START = 1_000;
@@ -60,23 +48,26 @@ export class ServiceRuntime {
   readonly mesh: MeshCore;
   readonly server: Server;
   readonly readiness: Readiness;
-  readonly #how: ServiceRuntimeOptions;
-  readonly #id: string;
-  readonly #uses: readonly AnyResource[];
+  readonly how: ServiceRuntimeOptions;
+  /** Id of the node. */
+  readonly id: string;
+  /** The resources that the services and their interceptors use. */
+  readonly uses: readonly AnyResource[];
+  readonly ports: Ports;
+  readonly subscriptions: Subscriptions;
+  readonly queue: CallQueue | undefined;
+  readonly streams: RunningStreams;
+  readonly backlog: Backlog;
+  readonly own: OwnRecords;
+  /** This service, as the other services of its process see it. */
+  neighbour: Neighbour | undefined;
+  /** Resolves when the last run of a job has ended, after the stop has begun. */
+  jobs: Promise<void> = Promise.resolve();
   readonly #closing: AsyncDisposable[] = [];
-  readonly #ports: Ports;
-  readonly #subscriptions: Subscriptions;
-  readonly #queue: CallQueue | undefined;
-  readonly #streams: RunningStreams;
   readonly #storedQueues: StoredQueues;
-  readonly #backlog: Backlog;
   readonly #jobStats: JobStats[] = [];
   readonly #metrics: OpsOptions["metrics"];
-  readonly #own: OwnRecords;
-  #neighbour: Neighbour | undefined;
   readonly #stopping = new AbortController();
-  /** Resolves when the last run of a job has ended, after the stop has begun. */
-  #jobs: Promise<void> = Promise.resolve();
 
   /**
    * Creates the parts. Opens nothing yet.
@@ -84,7 +75,7 @@ export class ServiceRuntime {
    * @throws {TypeError} If the broker cannot do what a subscription needs, or an implementation lacks a member.
    */
   constructor(how: ServiceRuntimeOptions) {
-    this.#how = how;
+    this.how = how;
     const { system, components, options, handled } = how;
     const { clock } = system;
     this.components = components;
@@ -93,7 +84,7 @@ export class ServiceRuntime {
     for (const { definition } of handled) {
       checkAbilities(definition, { broker, plugins, origins, process: options });
     }
-    this.#uses = [
+    this.uses = [
       ...new Set([
         ...handled.flatMap((
           { definition },
@@ -105,30 +96,30 @@ export class ServiceRuntime {
         ...options.uses ?? [],
       ]),
     ];
-    this.#id = options.id ?? uuid(system.entropy);
-    this.#own = new OwnRecords(how, () => this.readiness.unready);
+    this.id = options.id ?? uuid(system.entropy);
+    this.own = new OwnRecords(how, () => this.readiness.unready);
     this.mesh = new MeshCore(this.components, options, {
       accept: (call) => this.server.accept(call),
-      address: () => this.#own.records[0]?.nodes[0]?.address,
+      address: () => this.own.records[0]?.nodes[0]?.address,
       services: handled.map(({ definition }) => definition),
     });
     this.#closing.push(this.mesh);
     this.#storedQueues = new StoredQueues((work) => this.#leftToOthers(work), log);
     this.readiness = new Readiness({
-      checks: { ...this.mesh.resources.checks(this.#uses), ...options.checks },
+      checks: { ...this.mesh.resources.checks(this.uses), ...options.checks },
       timeout: options.checkTimeout,
       hidden: options.ops === false,
       seesAllWork: how.routes.length === 0 && options.web === undefined,
       checked: () => {
-        this.#own.update();
+        this.own.update();
         void this.#storedQueues.update();
       },
       system,
       log,
     });
     // A handler takes no time on a virtual clock.
-    this.#queue = (options.overloadQueue ?? !clock.virtual) ? new CallQueue(system) : undefined;
-    this.#streams = new RunningStreams({ clock, log });
+    this.queue = (options.overloadQueue ?? !clock.virtual) ? new CallQueue(system) : undefined;
+    this.streams = new RunningStreams({ clock, log });
     this.server = createServer({
       clock,
       platform: system.platform,
@@ -138,49 +129,13 @@ export class ServiceRuntime {
       interceptors: options.interceptors ?? [],
       inScope: components.inScope,
       maxConcurrentCalls: options.maxConcurrentCalls,
-      queue: this.#queue,
+      queue: this.queue,
       namespace: namedNamespace(components.registry, options.registry),
       stopping: this.#stopping.signal,
-      streams: this.#streams,
+      streams: this.streams,
       entropy: system.entropy,
       recorder,
-      debug: {
-        node: this.#id,
-        started: clock.wall(),
-        now: () => clock.wall(),
-        health: how.health,
-        // Any caller may ask, so it shows no more than `/readyz`.
-        failing: () => unready(options.ops === false ? { ...this.#ops, checks: {} } : this.#ops),
-        unready: () => this.readiness.failing,
-        isReady: async () => await this.readiness.probe() && this.#deafness.length === 0,
-        work: (service) => this.#workOf(service),
-        routes: () => this.#ports.appRoutes,
-        interceptors: options.interceptors,
-        editionRows: (service) => openRowsOf(service, handled, options),
-        deaf: () => this.#subscriptions.deaf,
-        warnings: () => this.#subscriptions.warnings,
-        stalled: () => this.#backlog.stalled,
-        memory: () => system.platform.memory?.(),
-        cpuTime: () => system.platform.cpuTime?.(),
-        registryAway: () => this.#registryAway(),
-        unregistered: () => this.#own.registration?.mayHaveExpired === true,
-        traffic: () => ({
-          ...how.routes.length > 0 ? trafficWithGateways(this.mesh) : this.mesh.traffic,
-          handled: this.#subscriptions.stats.map((stats) => stats.row),
-        }),
-        ...(recorder === undefined ? {} : {
-          records: new Records({
-            system,
-            log,
-            recorder,
-            mesh: this.mesh,
-            address: () => this.#ports.recordAddress,
-            backlog: () => this.#backlog.own(),
-            uses: options.uses ?? [],
-            checkTimeout: options.checkTimeout,
-          }),
-        }),
-      },
+      debug: debugInfoOf(this),
     });
     for (const { definition, implementation } of handled) this.server.handle(definition, implementation);
     const shared = {
@@ -196,8 +151,8 @@ export class ServiceRuntime {
     Object.assign(noteAndAccept, this.server.accept);
     const accept = this.readiness.hasChecks ? noteAndAccept : this.server.accept;
     offerPacking(accept);
-    this.#ports = new Ports({ ...shared, accept, ops: () => this.#ops, mesh: this.mesh });
-    this.#subscriptions = new Subscriptions({
+    this.ports = new Ports({ ...shared, accept, ops: () => this.#ops, mesh: this.mesh });
+    this.subscriptions = new Subscriptions({
       ...shared,
       outgoing: this.mesh,
       readiness: this.readiness,
@@ -207,40 +162,40 @@ export class ServiceRuntime {
         await late.drain(deadline.signal);
       },
     });
-    this.#backlog = new Backlog({ clock, mesh: this.mesh, subscriptions: this.#subscriptions });
+    this.backlog = new Backlog({ clock, mesh: this.mesh, subscriptions: this.subscriptions });
     this.#metrics = serviceMetrics({
       clock,
       server: this.server,
       mesh: this.mesh,
-      subscriptions: this.#subscriptions,
-      backlog: this.#backlog,
+      subscriptions: this.subscriptions,
+      backlog: this.backlog,
       jobs: this.#jobStats,
     });
   }
 
   /** Address that other processes call, `host:port`; `undefined` until the service listens. */
   get address(): string | undefined {
-    return this.#ports.address;
+    return this.ports.address;
   }
 
   /** Address of the port that serves only the user's routes. */
   get publicAddress(): string | undefined {
-    return this.#ports.publicAddress;
+    return this.ports.publicAddress;
   }
 
   /** What that port serves, as `GET /orders/:id`. */
   get publicPaths(): readonly string[] {
-    return this.#ports.publicPaths;
+    return this.ports.publicPaths;
   }
 
   /** Serves the requests of `fetchHandler`; `undefined` without one, and until the service listens. */
   get fetchDoor(): FetchDoor | undefined {
-    return this.#ports.fetchDoor;
+    return this.ports.fetchDoor;
   }
 
   /** Names of the protocols that the service speaks. */
   get protocols(): readonly string[] {
-    return this.#ports.protocols;
+    return this.ports.protocols;
   }
 
   /**
@@ -249,10 +204,10 @@ export class ServiceRuntime {
    * @throws {StartError} If one cannot be opened.
    */
   async open(signal: AbortSignal): Promise<void> {
-    if (this.#uses.length === 0) return;
-    const names = this.#uses.map(({ name }) => name).join(", ");
-    const phases = new Phases({ clock: this.#how.system.clock, log: this.components.log });
-    await phases.do("opened", () => this.mesh.resources.start(this.#uses, signal), `resources: ${names}`);
+    if (this.uses.length === 0) return;
+    const names = this.uses.map(({ name }) => name).join(", ");
+    const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
+    await phases.do("opened", () => this.mesh.resources.start(this.uses, signal), `resources: ${names}`);
   }
 
   /**
@@ -261,34 +216,34 @@ export class ServiceRuntime {
    * @param signal Cancels the start. After that, or if a step fails, close everything with {@link ServiceRuntime.close}.
    */
   async start(signal: AbortSignal): Promise<void> {
-    const phases = new Phases({ clock: this.#how.system.clock, log: this.components.log });
-    if (this.#how.options.grpc === true) {
+    const phases = new Phases({ clock: this.how.system.clock, log: this.components.log });
+    if (this.how.options.grpc === true) {
       (await import("../protobuf/derive.ts")).checkFieldNumbers(
-        this.#how.handled.map(({ definition }) => definition),
+        this.how.handled.map(({ definition }) => definition),
       );
     }
-    await phases.do("listening", () => this.#ports.listen(signal));
+    await phases.do("listening", () => this.ports.listen(signal));
     if (this.readiness.hasChecks) await phases.do("checked", () => this.readiness.start(signal));
     const { broker, registry } = this.components;
-    const subscribe = () => this.#subscriptions.subscribe(signal);
+    const subscribe = () => this.subscriptions.subscribe(signal);
     // By default, Kafka makes the first member of a group wait for 3 s.
     await phases.do("subscribed", subscribe, {
       what: `the broker "${broker.name}" to take the subscriptions`,
       after: 8_000,
     });
     const register = () =>
-      this.#own.register({
-        id: this.#id,
-        ports: this.#ports,
+      this.own.register({
+        id: this.id,
+        ports: this.ports,
         server: this.server,
         opened: this.mesh.resources.opened,
         closing: this.#closing,
       }, signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
-    this.#ports.started();
+    this.ports.started();
     this.components.within?.neighbours.started.add(this.#asNeighbour(this.components.within));
-    this.#jobs = runJobs({
-      ...this.#how,
+    this.jobs = runJobs({
+      ...this.how,
       mesh: this.mesh,
       stopping: this.#stopping.signal,
       stats: this.#jobStats,
@@ -298,14 +253,14 @@ export class ServiceRuntime {
       },
     });
     void warnOfMesh(registry, {
-      own: this.#own.records,
+      own: this.own.records,
       broker: broker.name,
       log: this.components.log,
       signal: this.#stopping.signal,
     });
-    const { system, options: { tls }, origins, readTls } = this.#how;
+    const { system, options: { tls }, origins, readTls } = this.how;
     if (tls === undefined || readTls === undefined) return;
-    const hosts = () => this.#ports.hosts;
+    const hosts = () => this.ports.hosts;
     this.#closing.push(renewTls({ system, log: this.components.log, origins, tls, read: readTls, hosts }));
   }
 
@@ -314,19 +269,19 @@ export class ServiceRuntime {
     this.readiness.stop();
     const { within } = this.components;
     if (within === undefined) return;
-    const neighbour = this.#neighbour ?? this.#asNeighbour(within);
+    const neighbour = this.neighbour ?? this.#asNeighbour(within);
     within.neighbours.add(neighbour);
     this.mesh.preferNear(neighbour);
   }
 
   #asNeighbour(within: NonNullable<Components["within"]>): Neighbour {
-    const neighbour = this.#neighbour = new Neighbour({
+    const neighbour = this.neighbour = new Neighbour({
       ...within,
       components: this.components,
       accept: this.server.accept,
-      records: this.#own.records,
-      filters: this.#how.options.filters ?? [],
-      handling: this.#subscriptions.handling,
+      records: this.own.records,
+      filters: this.how.options.filters ?? [],
+      handling: this.subscriptions.handling,
     });
     this.#closing.push(neighbour);
     return neighbour;
@@ -334,120 +289,41 @@ export class ServiceRuntime {
 
   /** Resolves when the calls that now wait for the thread have started. Those whose callers have left get `patience` ms. */
   async caughtUp(patience: number): Promise<void> {
-    await this.#queue?.caughtUp(patience);
+    await this.queue?.caughtUp(patience);
   }
 
   /** Finishes calls and events until the signal is aborted, then closes everything. Returns the errors. */
   async stop(signal: AbortSignal): Promise<unknown[]> {
-    const { log } = this.components;
-    const { clock } = this.#how.system;
-    const phases = new Phases({ clock, log });
-    const errors: unknown[] = [];
-    // Before the node leaves the registry: the last requests may call other services of this process.
-    if (this.#how.open?.reusePort) {
-      using share = deadlineIn(clock, (this.#how.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout) / 4);
-      await this.#ports.handOverPublic(AbortSignal.any([signal, share.signal]));
-    }
-    const left = this.#own.registration?.stop(signal);
-    try {
-      // The order matters. The node leaves the registry first, so that no new caller finds it. It accepts calls until
-      // all connected callers know that it stops. Subscriptions are removed from the registry, too, and may wait for
-      // it.
-      await phases.do("deregistered", () => this.#leave(left));
-      // Later calls that still wait when the time is up are refused while their connections are open.
-      signal.addEventListener("abort", () => this.#queue?.close(), { once: true });
-      const drained = this.#ports.drainCalls(signal);
-      // Connected callers know by now that this node stops. If their stream ends, they retry on another node.
-      this.#streams.stop(signal);
-      this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
-      const calls = phases.do("calls finished", async () => {
-        await drained;
-        await until(signal, this.#jobs).catch(() => {});
-        await this.mesh.waited(signal);
-      });
-      const routes = this.#ports.drainPublic(signal);
-      await this.#untilHandlersDone(calls, signal);
-      await Promise.all([
-        calls,
-        phases.do("events handled", () => this.#subscriptions.drain(signal)),
-        routes,
-      ]);
-      await this.mesh.waited(signal);
-      await this.#neighbour?.finished("events", signal);
-      await this.#neighbour?.drain(signal);
-      await phases.do("own calls done", () => this.mesh.drain(signal));
-      // The errors of calls that ran out of time must still reach their callers.
-      using last = signal.aborted ? deadlineIn(clock, LAST_WORDS) : undefined;
-      await phases.do("connections gone", () => this.#ports.drainConnections(last?.signal ?? signal));
-    } catch (error) {
-      errors.push(error);
-    }
-    await left;
+    const errors = await finishWork(this, signal);
     return [...errors, ...await this.close()];
   }
 
-  /**
-   * Handlers may publish events for this process, so its subscriptions continue until the handlers in progress are
-   * done. This takes at most half of the time: the events received by then need the rest.
-   */
-  async #untilHandlersDone(calls: Promise<void>, signal: AbortSignal): Promise<void> {
-    const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#how;
-    using half = deadlineIn(clock, stopTimeout / 2);
-    const either = AbortSignal.any([signal, half.signal]);
-    await until(either, calls).catch(() => {});
-    await this.#neighbour?.finished("calls", either);
-    await this.#neighbour?.handled(either);
-  }
-
-  /** Waits for the registry, but leaves enough time for calls. */
-  async #leave(left: Promise<void> | undefined): Promise<void> {
-    if (left === undefined) return;
-    const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#how;
-    using share = deadlineIn(clock, Math.min(LEAVING.most, Math.max(LEAVING.least, stopTimeout / 4)));
-    const { log, registry } = this.components;
-    await until(share.signal, left).catch(() => {
-      log.warn("the registry does not respond; the stop goes on without it", { registry: registry.name });
-    });
+  /** Aborts `ctx.stopping` of the handlers, and the signal at which the parts end their own work. */
+  announceStop(): void {
+    this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
   }
 
   /** Closes everything immediately. After a failed start, finishes events that have already arrived first. */
   async close(): Promise<unknown[]> {
     this.readiness.stop();
-    this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
+    this.announceStop();
     const errors: unknown[] = [];
-    this.#queue?.close();
+    this.queue?.close();
     this.server.flushLog();
-    if (this.#subscriptions.isOpen) {
+    if (this.subscriptions.isOpen) {
       using deadline = this.#failedStart();
-      await this.#subscriptions.drain(deadline.signal).catch((error) => errors.push(error));
+      await this.subscriptions.drain(deadline.signal).catch((error) => errors.push(error));
     }
     return [...errors, ...await closeAll(this.#closing.splice(0))];
   }
 
   #failedStart(): Deadline {
-    const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.#how;
+    const { system: { clock }, options: { stopTimeout = SERVICE_DEFAULTS.stopTimeout } } = this.how;
     return deadlineIn(clock, Math.min(stopTimeout, FAILED_START));
-  }
-
-  /** Returns the keys of the queues and jobs that other nodes may leave to this node. */
-  #workOf(service: string): readonly string[] {
-    if (this.#how.health() !== "ok" || this.readiness.failing !== undefined) return [];
-    const jobs = this.#how.handled.flatMap(({ definition }) =>
-      (definition.jobs ?? []).map((job) => jobWork(definition, job))
-    );
-    return [...this.#subscriptions.work, ...jobs].filter((work) => work.service === service).map(({ key }) =>
-      key
-    );
   }
 
   async #leftToOthers(work: readonly SharedWork[]): Promise<ReadonlySet<SharedWork>> {
     return this.readiness.failing === undefined ? new Set() : await takenByOthers(work, this);
-  }
-
-  /** How long the registry has been unreachable, in ms. Reads and renewals may notice it at different times. */
-  #registryAway(): number {
-    const { registry, selector } = this.components;
-    return Math.max(registry.away ?? 0, selector.away, this.#own.registration?.away ?? 0);
   }
 
   /** Returns metrics of calls and events, in Prometheus' text format. */
@@ -455,30 +331,7 @@ export class ServiceRuntime {
     return scrape(this.#ops);
   }
 
-  /** The subscriptions that keep the node from being ready, each with its problem. */
-  get #deafness(): [name: string, problem: string][] {
-    const { handled, routes } = this.#how;
-    // A broker that is away makes all nodes deaf at once. They must go on serving calls.
-    const onlySubscribes = routes.length === 0 &&
-      handled.every(({ definition }) => definition.endpoints.length === 0);
-    return Object.entries(onlySubscribes ? this.#subscriptions.deaf : {});
-  }
-
   get #ops(): OpsOptions {
-    const { server, mesh } = this;
-    const { system: { clock }, options } = this.#how;
-    return {
-      clock,
-      debug: server.debug,
-      checks: {
-        ...Object.fromEntries(
-          this.#deafness.map(([name, problem]) => [name, () => Promise.reject(new Error(problem))]),
-        ),
-        ...mesh.resources.checks(this.#uses),
-        ...options.checks,
-      },
-      checkTimeout: options.checkTimeout,
-      metrics: this.#metrics,
-    };
+    return { ...readinessOf(this), metrics: this.#metrics };
   }
 }

@@ -1,0 +1,99 @@
+/**
+ * What a node reports about itself, through its `Debug` endpoints and `/readyz`.
+ *
+ * @module
+ */
+
+import { trafficWithGateways } from "../mesh/gateway_traffic.ts";
+import type { DebugInfo } from "../server/debug.ts";
+import { openRowsOf } from "../server/edition_rows.ts";
+import { type OpsOptions, unready } from "../server/ops.ts";
+import { Records } from "./debug_records.ts";
+import type { ServiceRuntime } from "./service_runtime.ts";
+import { jobWork } from "./shared_work.ts";
+
+/** Returns the source of the `Debug` endpoints. Its functions read the parts of the service, which need not exist yet. */
+export function debugInfoOf(parts: ServiceRuntime): DebugInfo {
+  const { how, mesh, components: { log, recorder } } = parts;
+  const { system, options, handled } = how;
+  const { clock } = system;
+  return {
+    node: parts.id,
+    started: clock.wall(),
+    now: () => clock.wall(),
+    health: how.health,
+    // Any caller may ask, so it shows no more than `/readyz`.
+    failing: () =>
+      unready(options.ops === false ? { ...readinessOf(parts), checks: {} } : readinessOf(parts)),
+    unready: () => parts.readiness.failing,
+    isReady: async () => await parts.readiness.probe() && deafnessOf(parts).length === 0,
+    work: (service) => workOf(parts, service),
+    routes: () => parts.ports.appRoutes,
+    interceptors: options.interceptors,
+    editionRows: (service) => openRowsOf(service, handled, options),
+    deaf: () => parts.subscriptions.deaf,
+    warnings: () => parts.subscriptions.warnings,
+    stalled: () => parts.backlog.stalled,
+    memory: () => system.platform.memory?.(),
+    cpuTime: () => system.platform.cpuTime?.(),
+    registryAway: () => registryAway(parts),
+    unregistered: () => parts.own.registration?.mayHaveExpired === true,
+    traffic: () => ({
+      ...how.routes.length > 0 ? trafficWithGateways(mesh) : mesh.traffic,
+      handled: parts.subscriptions.stats.map((stats) => stats.row),
+    }),
+    ...(recorder === undefined ? {} : {
+      records: new Records({
+        system,
+        log,
+        recorder,
+        mesh,
+        address: () => parts.ports.recordAddress,
+        backlog: () => parts.backlog.own(),
+        uses: options.uses ?? [],
+        checkTimeout: options.checkTimeout,
+      }),
+    }),
+  };
+}
+
+/** Returns the checks that now decide whether the node is ready. */
+export function readinessOf(parts: ServiceRuntime): Omit<OpsOptions, "metrics"> {
+  const { system: { clock }, options } = parts.how;
+  return {
+    clock,
+    debug: parts.server.debug,
+    checks: {
+      ...Object.fromEntries(
+        deafnessOf(parts).map(([name, problem]) => [name, () => Promise.reject(new Error(problem))]),
+      ),
+      ...parts.mesh.resources.checks(parts.uses),
+      ...options.checks,
+    },
+    checkTimeout: options.checkTimeout,
+  };
+}
+
+/** Returns the subscriptions that keep the node from being ready, each with its problem. */
+function deafnessOf(
+  { how: { handled, routes }, subscriptions }: ServiceRuntime,
+): [name: string, problem: string][] {
+  // A broker that is away makes all nodes deaf at once. They must go on serving calls.
+  const onlySubscribes = routes.length === 0 &&
+    handled.every(({ definition }) => definition.endpoints.length === 0);
+  return Object.entries(onlySubscribes ? subscriptions.deaf : {});
+}
+
+/** Returns the keys of the queues and jobs that other nodes may leave to this node. */
+function workOf({ how, readiness, subscriptions }: ServiceRuntime, service: string): readonly string[] {
+  if (how.health() !== "ok" || readiness.failing !== undefined) return [];
+  const jobs = how.handled.flatMap(({ definition }) =>
+    (definition.jobs ?? []).map((job) => jobWork(definition, job))
+  );
+  return [...subscriptions.work, ...jobs].filter((work) => work.service === service).map(({ key }) => key);
+}
+
+/** How long the registry has been unreachable, in ms. Reads and renewals may notice it at different times. */
+function registryAway({ components: { registry, selector }, own }: ServiceRuntime): number {
+  return Math.max(registry.away ?? 0, selector.away, own.registration?.away ?? 0);
+}
