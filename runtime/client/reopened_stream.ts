@@ -4,13 +4,15 @@
  * @module
  */
 
-import { isEndOfEndless } from "../model/endless.ts";
+import { isEndOfEndless, ONE_STREAM } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Metadata } from "../model/metadata.ts";
 import type { Stream } from "../model/call.ts";
 import { untilAborted } from "../util/async.ts";
-import type { ClientCore } from "./client_core.ts";
-import { type Answers, canceled, type PendingCall } from "./pending_call.ts";
+import type { CallPlan, ClientCore } from "./client_core.ts";
+import type { PassedInput } from "./passed_input.ts";
+import { type Answers, canceled, PendingCall } from "./pending_call.ts";
+import type { Route } from "./target.ts";
 
 /** The longest pause before a call, in ms. Its length is random, so that the readers of a node do not all call at once. */
 const PAUSE = 1_000;
@@ -23,6 +25,42 @@ export interface OpenedStream extends Pick<Stream<unknown>, "trailer" | "cancel"
   readonly items: AsyncIterable<unknown>;
   /** Returns the metadata that comes before the first item. */
   readonly header: () => Promise<Metadata>;
+}
+
+/** The call whose stream is opened again. */
+export interface FirstCall {
+  /** Its input. */
+  readonly passed: PassedInput;
+  /** Its metadata. */
+  readonly metadata: Metadata;
+  /** What its node has declared about the endpoint. */
+  readonly route: Route | undefined;
+}
+
+/** Whether the method of a call is called again after a stop. An input that is a stream cannot be sent twice. */
+export function isReopened({ options }: CallPlan, { route, passed }: FirstCall): boolean {
+  return route?.endless === true && !passed.isStream && !(ONE_STREAM in (options ?? {}));
+}
+
+/**
+ * Returns a function that calls the method again, for one stream. Each such call is like a retry: it has the first input,
+ * and the call's interceptors see one stream.
+ *
+ * @param start Starts a call.
+ */
+export function furtherCalls(
+  plan: CallPlan,
+  { passed, metadata }: FirstCall,
+  start: (plan: CallPlan) => void,
+): () => PendingCall {
+  const input = passed.copy();
+  const options = { ...plan.options, metadata, [ONE_STREAM]: true };
+  return () => {
+    const pending = new PendingCall(() => {});
+    const client = { ...plan.client, aroundCall: undefined };
+    start({ ...plan, client, span: undefined, input: input(), options, pending });
+    return pending;
+  };
 }
 
 /** Joins the streams of several calls. Its header is that of the first, and its trailer that of the last. */

@@ -25,11 +25,35 @@ export function mayRetry(error: MuonError, idempotent: boolean): boolean {
   return error.notProcessed || (error.status === "unavailable" && !error.answered && idempotent);
 }
 
+/** What {@link judgeRetry} needs to know about a call. */
+export interface RetryFacts {
+  /** Whether running the endpoint twice does no harm. */
+  readonly idempotent: boolean;
+  /** Whether the call has an idempotency key, and the endpoint honours that key. */
+  readonly keyed: boolean;
+  /** Whether its address names a single node. */
+  readonly direct: boolean;
+  /** Whether it is retried after the errors that gRPC's clients retry. */
+  readonly likeGrpc: boolean;
+}
+
+/** Returns whether a call may be repeated after an error: at any node, only at a node that honours its key, or never. */
+export function judgeRetry(
+  error: MuonError,
+  { idempotent, keyed, direct, likeGrpc }: RetryFacts,
+): "anywhere" | "with its key" | "never" {
+  if (direct && isMisdirected(error)) return "never";
+  if (mayRetry(error, idempotent) || (idempotent && likeGrpc && isUnavailableInGrpc(error))) {
+    return "anywhere";
+  }
+  return mayRetry(error, keyed) ? "with its key" : "never";
+}
+
 /**
  * Whether the error of a call over gRPC is an UNAVAILABLE that no handler of muon has thrown. Proxies and other libraries'
  * servers report a lost connection or a stop in this way, and gRPC's clients retry it.
  */
-export function isUnavailableInGrpc({ status, id }: MuonError): boolean {
+function isUnavailableInGrpc({ status, id }: MuonError): boolean {
   return status === "unavailable" && id === "muon.grpc";
 }
 

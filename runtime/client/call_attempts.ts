@@ -1,0 +1,335 @@
+/**
+ * The attempts of a call: picks a node for each, and makes further attempts while `retries.ts` allows that.
+ *
+ * @module
+ */
+
+import { applies } from "../model/edition.ts";
+import { isEndOfEndless } from "../model/endless.ts";
+import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
+import { IDEMPOTENCY_KEY } from "../model/idempotency.ts";
+import type { Invocation } from "../model/interceptor.ts";
+import type { Metadata } from "../model/metadata.ts";
+import { backoff } from "../model/policy.ts";
+import { hasDefaultTimeout } from "../model/policy_provider.ts";
+import { isRenewal } from "../model/renewal.ts";
+import { TRACEPARENT } from "../model/trace.ts";
+import type { Pick } from "../selector/selector.ts";
+import { uuid } from "../system/entropy.ts";
+import { untilAborted } from "../util/async.ts";
+import { Attempt, type AttemptedCall } from "./attempt.ts";
+import type { CallLifetime } from "./call_lifetime.ts";
+import type { CallPlan } from "./client_core.ts";
+import type { MadeCall } from "./made_calls.ts";
+import type { PassedInput } from "./passed_input.ts";
+import { canceled } from "./pending_call.ts";
+import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
+import { isReopened, type ReopenedStream } from "./reopened_stream.ts";
+import { FailedAttempts, judgeRetry } from "./retries.ts";
+import { choosesNode, type Route, whereOf } from "./target.ts";
+
+/** The call that {@link CallAttempts} works for. The interceptors of each attempt get it. */
+export interface RetriedCall extends Invocation {
+  /** The number of the current attempt, from 1. */
+  attempt: number;
+  /** The input. */
+  readonly passed: PassedInput;
+  /** The deadline and the signals. */
+  readonly life: CallLifetime;
+  /** Sends the input to the picked node, and returns the response. */
+  send(): Promise<unknown>;
+  /** Calls an endless method again, because a stop has ended its stream before the first item. */
+  reopen(): ReopenedStream;
+  /** Receives the output of the attempt that has succeeded. */
+  resolve(output: unknown): void;
+  /** Receives the error after the last attempt has failed. */
+  reject(error: unknown): void;
+}
+
+/** Makes the attempts of one call. */
+export class CallAttempts implements AttemptedCall {
+  /** The current attempt, once its node is picked. */
+  current: Attempt | undefined = undefined;
+  /** What the record of the last picked node says about the endpoint. */
+  route: Route | undefined = undefined;
+  readonly #plan: CallPlan;
+  readonly #call: RetriedCall;
+  readonly #life: CallLifetime;
+  #failed: FailedAttempts | undefined = undefined;
+  /** Whether the call has the default timeout only because no node has declared the endpoint yet. */
+  #awaitsTimeout = false;
+
+  constructor(plan: CallPlan, call: RetriedCall) {
+    this.#plan = plan;
+    this.#call = call;
+    this.#life = call.life;
+  }
+
+  get passed(): PassedInput {
+    return this.#call.passed;
+  }
+
+  get metadata(): Metadata {
+    return this.#call.metadata;
+  }
+
+  set metadata(metadata: Metadata) {
+    this.#call.metadata = metadata;
+  }
+
+  get signal(): AbortSignal {
+    return this.#life.signal;
+  }
+
+  get deadline(): number | undefined {
+    return this.#life.deadline;
+  }
+
+  get timed(): boolean {
+    return this.#life.watched;
+  }
+
+  get ended(): MuonError | undefined {
+    return this.#life.error;
+  }
+
+  get tried(): readonly string[] | undefined {
+    return this.#failed?.nodes;
+  }
+
+  get mayRunAgain(): boolean {
+    const { client: { policy }, options, target } = this.#plan;
+    const { endpoint, idempotent } = this.route!;
+    if (!idempotent && !this.#isKeyed) return false;
+    return (this.#failed?.retries ?? 0) < (options?.retries ?? policy.call(target.service, endpoint).retries);
+  }
+
+  /** The call, for statistics and logs. */
+  get made(): MadeCall {
+    const { service, attempt, node, metadata, parent } = this.#call;
+    const { endpoint, listed } = this.route ?? { endpoint: this.#call.endpoint, listed: false };
+    const traceparent = metadata.get(TRACEPARENT);
+    return {
+      service,
+      endpoint,
+      from: parent?.service,
+      listed,
+      began: this.#life.began,
+      attempt,
+      node,
+      traceparent,
+    };
+  }
+
+  /** Where the call has gone, for its error. */
+  get where(): Where {
+    const attempts = this.#failed?.attempts ?? [];
+    return {
+      ...whereOf(this.#plan.target, this.current?.node),
+      ...(attempts.length === 0 ? {} : { attempts }),
+    };
+  }
+
+  /**
+   * Makes attempts until one succeeds or no retry is allowed. Most calls take a short path: if the node is known and
+   * connected, the input is sent before this returns, and the attempt calls `succeeded` or `failed` later. That needs no
+   * promise and no timer.
+   *
+   * @param now The time in ms on the steady clock.
+   */
+  start(now: number): void {
+    this.current = this.#failed = undefined;
+    this.#call.attempt = 1;
+    try {
+      const pick = this.#isPlain() ? pickNow(this.#plan, undefined) : undefined;
+      if (pick !== undefined) {
+        const attempt = this.#begin(pick, now);
+        const { connection } = attempt;
+        if (connection !== undefined && attempt.completeRoute(connection) === undefined) {
+          return attempt.send(connection, this.#life.left(now));
+        }
+      }
+    } catch (error) {
+      return this.failed(error);
+    }
+    if (this.current === undefined) this.limit(this.#plan.target.endpoint);
+    this.#life.watch();
+    this.#settle(this.#try().catch((error) => this.#retry(error)));
+    this.passed.keep();
+  }
+
+  /** Whether the call has a single input, and no code of the user picks its nodes or runs around its attempts. */
+  #isPlain(): boolean {
+    const { client: { aroundAttempt, near, choosers }, options } = this.#plan;
+    return aroundAttempt === undefined && near === undefined && !choosers && !this.passed.isStream &&
+      (options === undefined ||
+        (options.address === undefined && options.credentials === undefined && !choosesNode(options)));
+  }
+
+  /** Makes one attempt. */
+  async #try(): Promise<unknown> {
+    const { aroundAttempt } = this.#plan.client;
+    const attempt = this.current ?? this.#begin(
+      pickNow(this.#plan, this.tried) ?? await pickLater(this.#plan, this.tried, this.signal),
+      this.#now(),
+    );
+    const output = await (aroundAttempt === undefined ? this.#call.send() : aroundAttempt(this.#call));
+    attempt.end();
+    return output;
+  }
+
+  #begin(pick: Pick, now: number): Attempt {
+    const attempt = this.current = new Attempt(this.#plan, this, { pick, began: now });
+    const { endpoint, timeout, provisional = false } = this.route = attempt.route;
+    if (this.#call.attempt === 1) {
+      this.limit(endpoint, timeout);
+      this.#awaitsTimeout = provisional;
+    }
+    if (!provisional) this.#provideKey(attempt);
+    return attempt;
+  }
+
+  /** The node of the current attempt has declared the endpoint's options, or does not tell them. */
+  routed(): void {
+    const attempt = this.current!;
+    const { endpoint, timeout } = this.route = attempt.route;
+    if (this.#awaitsTimeout && (timeout !== undefined || endpoint !== this.#plan.target.endpoint)) {
+      this.limit(endpoint, timeout);
+    }
+    if (attempt.route.listed) this.#awaitsTimeout = false;
+    this.#provideKey(attempt);
+  }
+
+  #provideKey(attempt: Attempt): void {
+    if (attempt.route.keyed) {
+      if (!attempt.route.requiresKey && !this.metadata.has(IDEMPOTENCY_KEY)) {
+        this.setKey(uuid(this.#plan.client.system.entropy));
+      }
+    } else if (this.#failed?.doubt !== undefined) {
+      // This version of the service would ignore the key, and run the call a second time.
+      attempt.end(canceled());
+      throw this.#failed.doubt;
+    }
+  }
+
+  /** Sets the idempotency key of all attempts. */
+  setKey(key: string): void {
+    this.metadata = this.metadata.with({ [IDEMPOTENCY_KEY]: key });
+  }
+
+  get #isKeyed(): boolean {
+    return this.route?.keyed === true && this.metadata.has(IDEMPOTENCY_KEY);
+  }
+
+  /** Sets the timeout: that of the call's options, else that of the endpoint's definition, else that of the policy. */
+  limit(endpoint: string, defined?: number): void {
+    const { options } = this.#plan;
+    this.#life.limit(options?.totalTimeout ?? options?.timeout ?? defined ?? this.#policyTimeout(endpoint));
+  }
+
+  /** With the edition, the deadline of the method that makes this call replaces muon's default. */
+  #policyTimeout(endpoint: string): number {
+    const { client: { policy }, parent, target } = this.#plan;
+    const inherits = parent?.deadline !== undefined && parent.invocation?.kind !== "event" &&
+      applies("inheritedDeadline", parent) && hasDefaultTimeout(policy);
+    return inherits ? Infinity : policy.call(target.service, endpoint).timeout;
+  }
+
+  /** The attempt on the short path has succeeded. */
+  succeeded(output: unknown): void {
+    this.current!.end();
+    this.#call.resolve(output);
+  }
+
+  /** The attempt on the short path has failed. */
+  failed(error: unknown): void {
+    if (this.ended === undefined) this.#life.watch();
+    this.#settle(this.#retry(error));
+  }
+
+  /** Repeats a failed attempt while that is allowed and may help. Throws the error of the last attempt. */
+  async #retry(thrown: unknown): Promise<unknown> {
+    for (;;) {
+      if (isEndOfEndless(thrown) && isReopened(this.#plan, this) && this.ended === undefined) {
+        this.current!.end(canceled());
+        return this.#call.reopen();
+      }
+      await this.#beforeRetry(this.ended ?? MuonError.from(thrown, { id: "muon.client" }));
+      this.#call.attempt++;
+      this.current = undefined;
+      try {
+        return await this.#try();
+      } catch (error) {
+        thrown = error;
+      }
+    }
+  }
+
+  /** Waits until the call may be repeated. Throws the call's error if it may not. */
+  async #beforeRetry(error: MuonError): Promise<void> {
+    const { client: { aroundAttempt, calls, policy, system }, options, parent, target } = this.#plan;
+    const attempt = this.current;
+    // An attempt's interceptor may have changed the input for the next attempt.
+    if (aroundAttempt !== undefined) this.passed.takeBack();
+    // The attempt may have failed before it has encoded the input.
+    if (givenReason(error) !== "unencodable") this.passed.keep();
+    const moves = isRenewal(error);
+    // The selector holds nothing against a node whose call was canceled.
+    attempt?.end(moves ? canceled() : error);
+    if (error.status === "unauthenticated") await options?.credentials?.refused?.();
+    const direct = hasOneNode(this.#plan);
+    const verdict = judgeRetry(error, {
+      idempotent: this.route?.idempotent === true,
+      keyed: this.#isKeyed,
+      direct,
+      likeGrpc: attempt?.isGrpc === true && applies("grpcRetries", parent),
+    });
+    if (
+      // Without a node, a retry does not help, unless an earlier attempt had one: its replacement may still register.
+      (attempt === undefined && this.#failed === undefined) ||
+      this.ended !== undefined || attempt?.inputUsed === true || this.#life.left(this.#now()) <= 0 ||
+      verdict === "never"
+    ) throw this.#final(error);
+    // It is no retry: each connection has served other calls, and the deadline ends this one.
+    if (moves) return;
+    const failed = this.#failed ??= new FailedAttempts();
+    if (verdict === "with its key") failed.doubt = error;
+    const { retries, ...pauses } = policy.call(target.service, this.route?.endpoint ?? target.endpoint);
+    const refused = isRefused(error);
+    // Each node may refuse a call once without using up the call's retries.
+    const free = attempt !== undefined && failed.add(attempt.node, error) && refused && !direct &&
+      knowsAnother(this.#plan, failed.nodes);
+    const allowed = free || failed.retries < (options?.retries ?? retries);
+    if (!allowed || !calls.retry(this.made, error, attempt?.isStranded)) {
+      if (attempt !== undefined) failed.attempts.pop();
+      throw this.#final(error);
+    }
+    if (free) return;
+    const pause = Promise.withResolvers<void>();
+    const wait = backoff(pauses, ++failed.retries, system.random.next());
+    // The caller still waits for the response, so the process must not end in the meantime.
+    system.clock.after(wait, pause.resolve, { background: false });
+    await untilAborted(pause.promise, this.signal);
+    const selector = refused ? selectorOf(this.#plan) : undefined;
+    if (selector !== undefined) await untilAborted(selector.refresh(target.service), this.signal);
+  }
+
+  /** Returns the call's error after its last attempt has failed. */
+  #final(error: MuonError): MuonError {
+    // Another program now uses the address of a former node. A caller who used the service's name only needs to know
+    // that the service is unavailable.
+    const failure = this.#plan.options?.address === undefined && isMisdirected(error)
+      ? new MuonError("unavailable", error.detail, { id: error.id, notProcessed: true, cause: error })
+      : error;
+    // The last attempt did not run, but an earlier one may have.
+    return (failure.notProcessed ? this.#failed?.doubt ?? failure : failure).at(this.where);
+  }
+
+  #settle(attempts: Promise<unknown>): void {
+    attempts.then((output) => this.#call.resolve(output), (error) => this.#call.reject(error));
+  }
+
+  #now(): number {
+    return this.#plan.client.system.clock.now();
+  }
+}
