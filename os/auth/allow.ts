@@ -133,8 +133,7 @@ function addRecheck(admitted: Account | undefined, call: Invocation, authorize: 
 function byToken(call: Invocation): Account | Promise<Account> | undefined {
   const carried = call.kind === "event" ? call.values.get(CARRIED) : undefined;
   if (carried !== undefined) return call.use(authenticator).carried(carried.account);
-  // For `cached`, a read of `bare` only passes the token on. The account then stands for it.
-  const authorization = call.metadata.bare.get("authorization");
+  const authorization = call.metadata.get("authorization");
   return hasToken(authorization) ? call.use(authenticator).authenticate(authorization) : undefined;
 }
 

@@ -49,7 +49,7 @@ export interface CacheOptions {
   /**
    * Returns whose call it is. Calls with the same result share responses: `() => "everyone"`.
    *
-   * @default {calls with the same account that agree in all that the guards and the handler read, also if it returns `undefined`}
+   * @default {calls with the same account and token that agree in all that the guards and the handler read, also if it returns `undefined`}
    */
   readonly by?: By;
 }

@@ -13,7 +13,6 @@ import { tokenIn, tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
 import { fromBase64Url, text } from "../../runtime/util/bytes.ts";
-import { isPlainObject } from "../freeze.ts";
 import {
   ATTEMPT_METADATA,
   baggageWithoutTrace,
@@ -35,8 +34,8 @@ export interface Varies {
   readonly allMetadata: boolean;
 }
 
-/** Which read makes a field count: any, also one that passes it on; one by name; only that of the handler; or none. */
-type CountedRead = "any" | "named" | "handler" | "none";
+/** Which read makes a field count: any, also one that passes it on; only that of the handler; or none. */
+type CountedRead = "any" | "handler" | "none";
 
 /** How closely callers are compared. */
 export interface Comparison {
@@ -57,7 +56,7 @@ export interface Comparison {
 /** For `cached`, where a needless difference costs only a miss. */
 export const FOR_CACHE: Comparison = {
   attempt: "handler",
-  token: "named",
+  token: "any",
   client: "any",
   exact: true,
   isIdentityInKey: true,
@@ -114,14 +113,16 @@ export class CallerFields {
    * what that reads, so the host, the certificate and unread metadata count.
    */
   identity({ mounted }: { readonly mounted: boolean } = { mounted: true }): ReadonlyMap<Field, unknown> {
-    const { sent, peer, extracted } = this.#reads;
+    const { account, sent, peer, extracted } = this.#reads;
     const fields = [...this.#identifying, ...mounted ? ["certificate" as const] : []].sort();
     const identity = new Map(fields.map((field) => [field, this.#valueOf(field)]));
     for (
       const key of Object.keys({ ...unlistedMetadata(sent), ...unlistedMetadata(this.#metadata) }).sort()
     ) {
       const field: Field = `metadata ${key}`;
-      if (mounted) identity.set(field, [sent.get(key), this.#metadata.get(key)]);
+      // Each token of an account may have its own rights, and the stored fields of an earlier release may lack the token.
+      const isToken = key === "authorization" && account !== undefined;
+      if (mounted || isToken) identity.set(field, [sent.get(key), this.#metadata.get(key)]);
       else if (extracted.includes(key)) identity.set(field, this.#valueOf(field));
     }
     const destination = DESTINATIONS.get(peer);
@@ -178,7 +179,6 @@ export class CallerFields {
 
   #counts(field: Field, byHandler: boolean): boolean {
     const counted = this.#countedRead(field);
-    if (counted === "named") return this.#reads.named.has(field) || !this.#showsRenewals;
     return counted === "any" || (counted === "handler" && byHandler);
   }
 
@@ -202,14 +202,6 @@ export class CallerFields {
       default:
         return "any";
     }
-  }
-
-  /** Whether the account has the times or the id of its token. If not, another token may be another key, and no renewal. */
-  get #showsRenewals(): boolean {
-    const { account } = this.#reads;
-    // The reads of an instance are not watched.
-    return isPlainObject(account) &&
-      Object.keys(account.claims ?? {}).some((name) => TOKEN_CLAIMS.test(name));
   }
 
   /** Whether the account stands for the `authorization` that was sent. */

@@ -67,13 +67,14 @@ const CHANGES = {
 };
 
 /** Returns the call again, with the changes that an interceptor must ignore. */
-function retryOf(call, readers) {
+function retryOf(call, readers, interceptor) {
   const readsAll = readers.includes("all") || readers.includes("passedOn");
+  const renewed = interceptor === "cached" ? call : withClaims({ iat: 2, exp: 2, jti: "2" })(call);
   return withHeaders({
     "request-id": "2",
     baggage: `sentry-trace_id=2,${call.headers.baggage}`,
     ...!readsAll && { "postman-token": "2" },
-  })(withClaims({ iat: 2, exp: 2, jti: "2" })(call));
+  })(renewed);
 }
 
 for (const [name, create] of Object.entries({ once, cached })) {
@@ -141,8 +142,10 @@ for (const [name, create] of Object.entries({ once, cached })) {
       } else assert.equal(got, right, where);
 
       const runs = w.runs.length;
-      assert.equal(await send("Shop.Run", retryOf(first, readers)), stored, where);
-      if (name === "cached") assert.equal(await send("Shop.Run", retryOf(second, readers)), right, where);
+      assert.equal(await send("Shop.Run", retryOf(first, readers, name)), stored, where);
+      if (name === "cached") {
+        assert.equal(await send("Shop.Run", retryOf(second, readers, name)), right, where);
+      }
       assert.equal(w.runs.length, runs, where);
     }
     assert.deepEqual(changes.filter((change) => !mattered.has(change)), name === "once" ? ["order"] : []);

@@ -7,9 +7,9 @@ import { ACCOUNT } from "../../runtime/events/event_credentials.ts";
 import { Values } from "../../runtime/model/context.ts";
 import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import { bearer } from "../../tests/support/worlds/auth_world.ts";
-import { guardReading, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
+import { guardReading, shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
 import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
-import { accountOf, allow, allowAnyone, auth, cached, once } from "../mod.ts";
+import { accountOf, allow, auth, cached, once } from "../mod.ts";
 import { CallerFields, FOR_CACHE } from "./caller.ts";
 import { Reads, recordReads } from "./reads.ts";
 
@@ -124,7 +124,7 @@ const PAIRS = {
     field: "metadata authorization",
   },
   "a claim that nobody reads": { accounts: [{}, { claims: { tenant: "b" } }], field: "claim tenant" },
-  "a new login": { accounts: SESSIONS, read: (ctx) => accountOf(ctx).id },
+  "a new login": { accounts: SESSIONS, read: (ctx) => accountOf(ctx).id, misses: true },
   "a login that the output contains": { accounts: SESSIONS, read: accountOf, field: "claim sid" },
   "a token's id that the handler reads": {
     accounts: [{}, {}],
@@ -141,7 +141,11 @@ const PAIRS = {
     guards: [(next) => (call) => (call.metadata.toJSON(), next(call))],
     misses: true,
   },
-  "a verified token that the handler only lists": { accounts: [{}, {}], read: (ctx) => ctx.metadata.size },
+  "a verified token that the handler only lists": {
+    accounts: [{}, {}],
+    read: (ctx) => ctx.metadata.size,
+    misses: true,
+  },
   "a token's id that a guard reads": {
     accounts: [{}, {}],
     guards: [guardSetting((call) => void accountOf(call).claims.jti)],
@@ -208,7 +212,11 @@ const PAIRS = {
     guards: [guardSetting((call) => void accountOf(call).claims.sid)],
     field: "claim sid",
   },
-  "a new login of an account that is a value": { accounts: SESSIONS, guards: [guardSetting(accountOf)] },
+  "a new login of an account that is a value": {
+    accounts: SESSIONS,
+    guards: [guardSetting(accountOf)],
+    misses: true,
+  },
   "a login that is read through a value": {
     accounts: SESSIONS,
     guards: [guardSetting(accountOf)],
@@ -280,29 +288,40 @@ test("cached lets no call wait for a handler that has already read another tenan
   assert.equal(await slow, "slow");
 });
 
-test("cached takes another token of an account for a renewal only if muon sees its claims", async () => {
-  class Account {
-    id = "7";
-    scopes = [];
-    claims = { exp: 1 };
+test("cached gives no token the response to another token of its account", async () => {
+  const account = { id: "7", scopes: [], claims: { exp: 1 } };
+  const create = () => ({ verify: () => Promise.resolve({ account, expires: Infinity }) });
+  const process = {
+    plugins: [definePlugin({ kind: "auth", name: "keys", create })],
+    settings: { auth: "keys" },
+  };
+  const endpoints = [
+    ...shopWith({ interceptors: [allow("*"), cached({ ttl: 60_000, in: "store" })] }).endpoints,
+    ...shopWith({}, { members: ["other"] }).endpoints,
+  ];
+  const handler = (_, ctx) =>
+    ctx.endpoint === "Shop.Run" ? ctx.call("shop", "Shop.Other") : ctx.metadata.get("authorization");
+  await using w = await twoNodes({}, handler, { process, endpoints, forward: ["authorization"] });
+  for (const token of ["a", "b", "b", "a"]) {
+    assert.equal(await w.shop.run(1, bearer(token)), `Bearer ${token}`);
   }
-  const plain = (claims) => ({ id: "7", scopes: [], claims });
-  for (
-    const [account, runs] of [[plain({ exp: 1, a: 1 }), 1], [plain({ a: 1 }), 2], [plain(), 2], [
-      new Account(),
-      2,
-    ]]
-  ) {
-    const create = () => ({ verify: () => Promise.resolve({ account, expires: Infinity }) });
-    const process = {
-      plugins: [definePlugin({ kind: "auth", name: "keys", create })],
-      settings: { auth: "keys" },
+  assert.equal(w.runs.filter((input) => input === 1).length, 2);
+});
+
+test("for cached, a verified token is in the key, whatever a stored response says that it depends on", () => {
+  const identityWith = (token) => {
+    const call = {
+      metadata: Metadata.from(bearer(token).metadata),
+      values: new Values(),
+      use: () => (value) => value,
     };
-    const interceptors = [allowAnyone, cached({ ttl: 60_000 })];
-    await using w = await twoNodes({ interceptors }, () => 1, { nodes: 1, process });
-    for (const token of ["a", "b", "a"]) await w.shop.run(1, bearer(token));
-    assert.equal(w.runs.length, runs, JSON.stringify(account));
-  }
+    return recordReads(({ context }) => {
+      context.values.set(ACCOUNT, { id: "7", claims: { exp: 1 } });
+      return new CallerFields(context, FOR_CACHE).identity({ mounted: false });
+    })(Object.assign(call, { context: call }));
+  };
+  assert.deepEqual(identityWith("a"), identityWith("a"));
+  assert.notDeepEqual(identityWith("a"), identityWith("b"));
 });
 
 test("cached keeps visitors apart by an unread cookie only where a middleware may have read it", async () => {

@@ -26,8 +26,6 @@ export type Field =
 export class Reads {
   /** The fields that were read, each with whether the handler itself has asked for it by name. */
   readonly fields: Map<Field, boolean> = new Map();
-  /** The fields that an interceptor or the handler has asked for by name. It may have handed them on in any way. */
-  readonly named: Set<Field> = new Set();
   /** The keys of the metadata that OpenTelemetry's propagator has read, and may give to the handler through its own API. */
   readonly extracted: readonly string[];
   /** The metadata before any interceptor could replace it. */
@@ -75,7 +73,6 @@ export class Reads {
   add(field: Field, byName = true): void {
     if (this.#isPaused) return;
     if (this.fields.get(field) !== true) this.fields.set(field, byName && this.#inHandler);
-    if (byName) this.named.add(field);
     if (field === "metadata authorization" && this.#inHandler) this.addAccount();
   }
 
@@ -89,7 +86,7 @@ export class Reads {
   addAllMetadata(): void {
     if (this.#isPaused) return;
     this.allMetadata = true;
-    this.add("metadata authorization", !this.#inHandler);
+    this.add("metadata authorization", false);
   }
 }
 
