@@ -107,8 +107,8 @@ function deployments() {
     },
     stored: () => lastRun(async (all) => (await all.get("shop/report"))!.value),
     /** Stores a run as preview 5 does. */
-    storeOldRun: (hour: number) =>
-      lastRun((all) => all.write("shop/report", { began: START + hour * HOUR, node: "old", status: "ok" })),
+    storeOldRun: (hour: number, status = "ok") =>
+      lastRun((all) => all.write("shop/report", { began: START + hour * HOUR, node: "old", status })),
   };
 }
 
@@ -164,21 +164,36 @@ describe("a changed schedule", () => {
     assert.deepEqual([status, next], ["ok", START + 4 * HOUR]);
   });
 
-  test("is told from an outage by the time of a run that preview 5 has stored", async () => {
-    const cases = [
-      { when: "0 4 * * *", start: 12, expected: [] },
-      { when: "0 3 * * *", start: 36, expected: [[36, 27]] },
-      { when: "0 2 * * *", start: 26.01, expected: [[26.01, 26]] },
-      { when: "0 2 * * *", start: 60, expected: [[60, 50]] },
-    ];
-    for (const { when, start, expected } of cases) {
-      const { node, until, runs, storeOldRun } = deployments();
-      await storeOldRun(3.001);
-      await until(start);
-      await using _ = await node(when);
-      await until(start + 1);
-      assert.deepEqual(runs, expected);
+  test("is not presumed after a run that preview 5 has stored, however late that run began", async () => {
+    for (const began of [3.001, 3.1, 20]) {
+      for (const [start, expected] of [[26, []], [36, [[36, 27]]], [60, [[60, 27]]]]) {
+        const { node, until, runs, storeOldRun } = deployments();
+        await storeOldRun(began);
+        await until(start);
+        await using _ = await node("0 3 * * *");
+        await until(start + 0.5);
+        assert.deepEqual(runs, expected);
+      }
     }
+  });
+
+  test("is known after a run of preview 5, once a node has started with the schedule before it", async () => {
+    const { node, until, runs, storeOldRun } = deployments();
+    await storeOldRun(3);
+    await until(3.5);
+    await (await node("0 3 * * *")).stop();
+    await until(12);
+    await using _ = await node("0 4 * * *");
+    await until(29);
+    assert.deepEqual(runs, [[28, 28]]);
+  });
+
+  test("is not noted while preview 5 has yet to store the status of its run", async () => {
+    const { wake, until, stored, storeOldRun } = deployments();
+    await until(3);
+    await storeOldRun(3, "started");
+    assert.equal(await wake("0 3 * * *"), 27);
+    assert.equal((await stored()).next, undefined);
   });
 
   test("is noted once, and never over a run that another node has just recorded", async () => {

@@ -22,8 +22,6 @@ import type { Lease, Lock } from "./sync.ts";
 const RETRY = 1_000;
 /** Longest sleep before the wall clock is read again, in ms. It may have been set, or the machine suspended. */
 const RECHECK = 30_000;
-/** A run that begins within this many ms after its time is on time. */
-const ON_TIME = 60_000;
 const running = lock("muon.jobs");
 
 /** Options of `@Every`. */
@@ -178,12 +176,14 @@ export class Schedule implements Scheduler {
   async #dueAfter(name: string, { value: last, revision }: StoredRun, deployed: number): Promise<number> {
     const now = this.#context.system.clock.wall();
     const next = await this.#parse();
-    const noted = last.next === undefined ? presumedNext(last, next, now) : last.next ?? Infinity;
+    const noted = last.next === null ? Infinity : last.next;
     // A time is missed only if both the noted schedule and the present one have had a time since the last run.
-    const missed = Math.max(noted, next(last.began));
+    const missed = Math.max(noted ?? -Infinity, next(last.began));
     if (missed <= now) return missed;
     const due = next(Math.max(last.began, deployed));
-    if (due !== noted) await this.#runs.write(name, { ...last, next: due }, { revision });
+    // Preview 5 loses the status of its run if the record changes meanwhile.
+    const isOldRunOpen = noted === undefined && last.status === "started";
+    if (due !== noted && !isOldRunOpen) await this.#runs.write(name, { ...last, next: due }, { revision });
     return due;
   }
 
@@ -241,16 +241,6 @@ export class Schedule implements Scheduler {
     clock.track?.(status);
     return await status.finally(() => timer?.cancel());
   }
-}
-
-/**
- * Returns the time after a run of a release that has not noted it. If that run began at none of the present times, the schedule
- * has probably changed. Then the first of these times is not caught up on, because the run may have stood for it.
- */
-function presumedNext({ began }: Run, next: Next, now: number): number {
-  const first = next(began);
-  const hasSameTimes = next(began - ON_TIME) <= began;
-  return hasSameTimes || first > now - ON_TIME ? first : next(first);
 }
 
 async function parse({ when, timezone = "UTC" }: ScheduleOptions, clock: Clock): Promise<Next> {
