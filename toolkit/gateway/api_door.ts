@@ -38,6 +38,7 @@ import { withDefaults } from "./default_headers.ts";
 import { type GatewayHandler, pathsOfHandler, type Unrouted } from "./handler.ts";
 import { browserCalls, methodsWithoutRoutes } from "./handlers/exposed_methods.ts";
 import { typedCalls } from "./handlers/typed_calls.ts";
+import { collectingLastResorts, type LastResort, lastResortFor } from "./last_resort.ts";
 import {
   MethodCalls,
   type MethodCallsOptions,
@@ -110,15 +111,8 @@ export class ApiDoor {
         call: (visit, match) => this.#call(visit, match),
       },
       // A typed call that has missed its method must not reach a handler that serves any path.
-      otherwise: async (visit) =>
-        this.isAstray(visit.request)
-          ? refuseAstray(visit, options.backend)
-          : await this.#askHandlers(visit).catch((error) => {
-            if (!(error instanceof MuonError)) {
-              options.log?.error("a handler failed", { path: visit.path, error });
-            }
-            throw error;
-          }) ?? this.#unserved(visit),
+      otherwise: (visit) =>
+        this.isAstray(visit.request) ? refuseAstray(visit, options.backend) : this.#withoutRoute(visit),
     }, { ...options, id: ID });
   }
 
@@ -236,11 +230,29 @@ export class ApiDoor {
     };
   }
 
-  async #askHandlers(visit: Visit<ApiArrival>): Promise<ProxyAnswer | undefined> {
+  async #withoutRoute(visit: Visit<ApiArrival>): Promise<ProxyAnswer> {
+    const logged = (error: unknown): never => {
+      if (!(error instanceof MuonError)) {
+        this.#options.log?.error("a handler failed", { path: visit.path, error });
+      }
+      throw error;
+    };
+    const offered: LastResort[] = [];
+    let answer: ProxyAnswer;
+    try {
+      answer = await this.#askHandlers(visit, offered).catch(logged) ?? this.#unserved(visit);
+    } catch (error) {
+      answer = refuse(visit.request, error, visit);
+    }
+    const found = await lastResortFor(answer, offered).catch(logged);
+    return found === undefined ? answer : { ...found, headers: { ...visit.headers, ...found.headers } };
+  }
+
+  async #askHandlers(visit: Visit<ApiArrival>, offered: LastResort[]): Promise<ProxyAnswer | undefined> {
     const { request, path, headers, arrival } = visit;
     // Files and proxies ignore an empty part of a path, but `//admin/a` has not passed a middleware for `/admin/*`.
     if (arrival.hasPassed !== undefined && path.includes("//")) return undefined;
-    const unrouted = this.#unrouted(visit);
+    const unrouted = collectingLastResorts(this.#unrouted(visit), offered);
     // The path of a page may look like the name of a method, and a reload must still show the page.
     const wantsPage = request.method === "GET" &&
       request.headers.get("accept")?.includes("text/html") === true;

@@ -6,9 +6,10 @@
 
 import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
-import { type BareAnswer, type BareRequest, pathOf, pathOfUrl } from "../../serving/rest.ts";
+import { type BareAnswer, pathOf, pathOfUrl } from "../../serving/rest.ts";
 import { withDefaults } from "../default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
+import { offerLastResort } from "../last_resort.ts";
 import { assetsFolder } from "../static/assets_folder.ts";
 import { checkFolder, diskFolder, mayComeLater, statsOf } from "../static/disk_folder.ts";
 import { type Folder, FORBIDDEN_NAME } from "../static/folder.ts";
@@ -92,20 +93,28 @@ async function fileAtOneSpelling(files: Folder, asked: Unrouted): Promise<BareAn
   return redirectTo(spelled, { request: asked.request, path });
 }
 
-/** For `/about`, tries `about` and `about/index.html`, and with `web` also `about.html`. */
+/** For `/about`, tries `about`, `about/index.html` and `about.html`. */
 async function fileAt(files: Folder, asked: Unrouted): Promise<BareAnswer | undefined> {
-  const { request, path } = asked;
+  const { path } = asked;
   const names = namesIn(path);
   if (names === undefined) return undefined;
   if (path.endsWith("/")) return await files([...names, INDEX], asked);
   const file = await files(names, asked);
   if (file !== undefined) return file;
   const index = await files([...names, INDEX], asked);
+  // The links of an index page need the final slash.
   if (index !== undefined) {
-    return { ...emptyAnswer(index, 302), headers: { location: withSlash(request, path) } };
+    return { ...emptyAnswer(index, 302), headers: { location: withEnding("/", asked) } };
   }
-  // Without `web`, a handler or a proxy may guard the page by its one path.
-  return asked.isWeb ? await files(names.with(-1, `${names.at(-1)}.html`), asked) : undefined;
+  const pageNames = names.with(-1, `${names.at(-1)}.html`);
+  if (asked.isWeb) return await files(pageNames, asked);
+  // Without `web`, a handler or a proxy may guard the page by its one path, and a later handler may serve this path.
+  offerLastResort(asked, async () => {
+    const page = await files(pageNames, asked);
+    return page &&
+      { ...emptyAnswer(page, 302), headers: { ...HEADERS, location: withEnding(".html", asked) } };
+  });
+  return undefined;
 }
 
 /** Returns the decoded names in the path of a URL; `undefined` if one of them is malformed or is not served. */
@@ -118,8 +127,8 @@ function namesIn(path: string): readonly string[] | undefined {
   }
 }
 
-/** The links of an index page need the final slash. A relative location also works behind a proxy with a prefix. */
-function withSlash(request: BareRequest, path: string): string {
-  const query = (request.path ?? pathOfUrl(request.url)).slice(path.length);
-  return `./${path.split("/").at(-1)}/${query}`;
+/** Returns the location of a path with an ending. A relative location also works behind a proxy with a prefix. */
+function withEnding(ending: string, { request, path }: Unrouted): string {
+  const query = (request.path ?? pathOfUrl(request.url)).slice(pathOf(request).length);
+  return `./${path.split("/").at(-1)}${ending}${query}`;
 }

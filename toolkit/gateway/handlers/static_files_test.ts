@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { seeded } from "../../../runtime/system/random.ts";
-import { connect, SILENT } from "../../../mod.ts";
+import { connect, createService, Method, MuonError, Service, SILENT } from "../../../mod.ts";
 import { inMemory } from "../../../testing.ts";
 import { runMuon, startMuon } from "../../../tests/support/command.ts";
 import { createGateway } from "../gateway.ts";
@@ -31,7 +31,9 @@ const FILES = {
   "large": LARGE,
   ".well-known/a.txt": "known",
   ".env": "secret",
+  ".hidden.html": "secret",
   "../public2/key": "secret",
+  "../public2/page.html": "secret",
 };
 for (const [name, text] of Object.entries(FILES)) {
   mkdirSync(dirname(join(folder, name)), { recursive: true });
@@ -54,6 +56,68 @@ test("only web serves a page without its extension, so that other doors pass no 
     const request = new Request("http://localhost/about", { headers: { accept: "text/html" } });
     assert.equal(await (await gateway.fetch(request)).text(), expected);
   }
+});
+
+test("without web, a page's path without .html leads to the one path that its guard knows", async () => {
+  await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
+  const files = staticFiles(folder);
+  const guard = ({ path }) => path === "/about.html" ? { status: 403, headers: {}, body: null } : undefined;
+  const below = (asked) => files({ ...asked, path: asked.path.replace(/^\/site\//, "/") });
+  await using gateway = await createGateway({ mesh, handlers: [guard, below] });
+  const get = (path, init) => gateway.fetch(new Request(`http://localhost${path}`, init));
+  const targets = {
+    "/about": "/about.html",
+    "/about?a=1&to=//other.test/": "/about.html?a=1&to=//other.test/",
+    "/site/about?a=1": "/site/about.html?a=1",
+    "/site/help?a=1": "/site/help/?a=1",
+    "/help/index": "/help/index.html",
+    "//about": "//about.html",
+  };
+  for (const [path, target] of Object.entries(targets)) {
+    for (const init of [{}, { method: "HEAD" }, { headers: { "if-none-match": "*", range: "bytes=9-" } }]) {
+      const response = await get(path, init);
+      assert.deepEqual([response.status, await response.text()], [302, ""], path);
+      // A proxy in front has added a prefix.
+      const { href } = new URL(response.headers.get("location"), `http://localhost/shop${path}`);
+      assert.equal(href, `http://localhost/shop${target}`);
+    }
+  }
+  assert.equal((await get("/about")).headers.get("etag"), null);
+  assert.equal((await get("/about.html")).status, 403);
+  for (const path of ["/missing", "/about/", "/about%2F", "/.hidden", "/link/page"]) {
+    assert.equal((await get(path)).status, 404, path);
+  }
+  assert.equal((await get("/about", { method: "POST" })).status, 404);
+});
+
+test("the redirect to a page replaces only a response that says that nothing is there", async () => {
+  const code = { ...inMemory({ isolated: true }), log: SILENT };
+  await using mesh = await connect(code);
+  const statusWith = async (later, options) => {
+    await using gateway = await createGateway({
+      mesh,
+      handlers: [staticFiles(folder), ...later],
+      ...options,
+    });
+    return (await gateway.fetch(new Request("http://localhost/about"))).status;
+  };
+  const responds = (status) => () => ({ status, headers: {}, body: "later" });
+  const fails = (status) => () => Promise.reject(new MuonError(status, "later"));
+  for (const status of [200, 401, 500]) assert.equal(await statusWith([responds(status)]), status);
+  assert.equal(await statusWith([fails("permission_denied")]), 403);
+  assert.equal(await statusWith([responds(404)]), 302);
+  assert.equal(await statusWith([fails("not_found")]), 302);
+  // The path may be a route of the service that is still missing.
+  assert.equal(await statusWith([], { expect: ["forms"] }), 503);
+
+  @Service("forms")
+  class Forms {
+    @Method({ http: "POST /about" })
+    send() {}
+  }
+  await using service = createService(code).handle(Forms);
+  await service.start();
+  assert.equal(await statusWith([]), 302);
 });
 
 test("muon api serves a folder, with 304, ranges and a fallback for pages", async () => {
@@ -89,6 +153,7 @@ test("muon api serves a folder, with 304, ranges and a fallback for pages", asyn
   assert.equal((await get("/grüß e.js", known)).text, "new script");
   assert.equal((await get("/large", { headers: { range: "bytes=300001-300003" } })).text, "123");
   assert.equal((await get("/large", { method: "HEAD" })).headers["content-length"], "600000");
+  assert.equal((await get("/about?a=1")).headers.location, "./about.html?a=1");
   assert.equal((await get("/help?a=1")).headers.location, "./help/?a=1");
   assert.equal((await get("/")).headers["content-security-policy"], "frame-ancestors 'self'");
   assert.equal((await get("/", { method: "POST" })).status, 404);
