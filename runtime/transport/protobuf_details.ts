@@ -36,6 +36,27 @@ export function asMessage(detail: ErrorDetail): ErrorDetail {
   }
 }
 
+/**
+ * Returns a detail that does not fit its message as that message, with only the fields that fit. If none is known to fit, the
+ * detail stays as it is: an empty message would pass its default values off as data.
+ */
+export function asPartialMessage(detail: ErrorDetail): ErrorDetail {
+  const { type, value } = detail;
+  const encode = detailType(detail) ?? standardType(type);
+  if (encode === undefined || !hasFields(value)) return detail;
+  // Messages that follow each other are read as one.
+  const fitting = concat(
+    Object.entries(value).flatMap(([name, inner]) => {
+      try {
+        return [encode({ [name]: inner })];
+      } catch {
+        return [];
+      }
+    }),
+  );
+  return fitting.length === 0 ? detail : { type, value: fitting };
+}
+
 /** Returns an error whose details are converted by {@link asMessage}. */
 export function withProtobufDetails(error: MuonError): MuonError {
   const { status, detail, id, code, notProcessed } = error;
@@ -114,10 +135,12 @@ function writeMessage(fields: Fields, value: unknown): Uint8Array {
 }
 
 function entriesOf(value: unknown): [string, unknown][] {
-  if (typeof value !== "object" || value === null || Symbol.iterator in value) {
-    throw new TypeError("The value must be an object");
-  }
+  if (!hasFields(value)) throw new TypeError("The value must be an object");
   return Object.entries(value);
+}
+
+function hasFields(value: unknown): value is object {
+  return typeof value === "object" && value !== null && !(Symbol.iterator in value);
 }
 
 function standardType(type: string): ((value: unknown) => Uint8Array) | undefined {

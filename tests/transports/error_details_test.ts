@@ -100,7 +100,10 @@ for (const [protocol, transport] of Object.entries(TRANSPORTS)) {
       { type: "google.type.Money", value: { units: 1 } },
       { type: "other.Thing", value: { $typeName: "other.Thing", size: 1 } },
     ];
-    assert.deepEqual((await errorWith(...misfits)).details.map(structOf), misfits.map(inStruct));
+    const { details } = await errorWith(...misfits);
+    assert.deepEqual(details.splice(0, misfits.length).map(structOf), misfits.map(inStruct));
+    const byType = details.map(({ type, debug }) => ({ type, value: debug }));
+    assert.deepEqual(byType, protocol === "Connect" ? misfits : []);
   });
 
   test(`${protocol}: a name that is no protobuf type keeps its JSON`, async () => {
@@ -111,6 +114,52 @@ for (const [protocol, transport] of Object.entries(TRANSPORTS)) {
     ]]);
   });
 }
+
+const connectErrorWith = (...details) => {
+  thrown = details;
+  const shop = createClient(Shop, TRANSPORTS.Connect(`http://${service.address}`));
+  return Promise.all(
+    [shop.getItem({}), Array.fromAsync(shop.watch({}))].map((call) => call.catch((error) => error)),
+  );
+};
+
+test("Connect: under its own type, a misfit has the fields that fit, and is no message if none does", async () => {
+  const errors = await connectErrorWith(
+    { type: OFFER, value: { cents: 5, euros: 2 } },
+    { type: OFFER, value: { euros: "two" } },
+    { type: OFFER, value: { euros: 3 } },
+    { type: "google.rpc.ErrorInfo", value: { reason: "a", metadata: { left: 2 }, domain: "b" } },
+  );
+  for (const error of errors) {
+    assert.deepEqual(error.findDetails(OfferSchema).map(({ euros }) => euros), [3, 2]);
+    // The fields 1 and 2 have the texts.
+    assert.equal(toHex(error.details.at(-1).value), "0a0161120162");
+  }
+});
+
+test("Connect: a misfit that is too large to be sent twice still arrives in a Struct", async () => {
+  const misfit = { type: "google.rpc.ErrorInfo", value: { reason: "a".repeat(80_000), cause: 1 } };
+  for (const { details, rawMessage } of await connectErrorWith(misfit)) {
+    assert.deepEqual([details.map(structOf), rawMessage], [[inStruct(misfit)], "no such item"]);
+  }
+  misfit.value = { cause: "a".repeat(150_000), reason: "a" };
+  for (const { details, rawMessage } of await connectErrorWith(misfit)) {
+    assert.deepEqual([details, /left out/.test(rawMessage)], [[], true]);
+  }
+});
+
+test("muon's clients get each misfit once, as it was thrown", async () => {
+  thrown = [{ type: OFFER, value: { euros: 2, cents: 5 } }, {
+    type: "google.type.Money",
+    value: { units: 1 },
+  }];
+  for (const scheme of ["ws", "http", "grpc", "grpc-web"]) {
+    const shop = service.client(ShopService, { address: `${scheme}://${service.address}` });
+    await assert.rejects(async () => await shop.getItem({}), { details: thrown });
+    await assert.rejects(async () => await shop.getItem({}, { httpGet: true }), { details: thrown });
+    await assert.rejects(Array.fromAsync(shop.watch({})), { details: thrown });
+  }
+});
 
 test("muon's clients get the values over each protocol, and so does a plain POST", async () => {
   thrown = [

@@ -31,7 +31,7 @@ import {
 } from "../../model/errors.ts";
 import { readJson, readRawJson } from "../../util/json.ts";
 import { detailJson, MAX_ID, MUON_ERROR, readErrorFields, statusOfHttp } from "../error_fields.ts";
-import { asMessage } from "../protobuf_details.ts";
+import { asMessage, asPartialMessage } from "../protobuf_details.ts";
 
 /** Limits for reading the body of an error. */
 export const ERROR_BODY: Reading = { limit: 1_048_576, what: "output", id: "muon.http" };
@@ -127,7 +127,7 @@ export function errorBody(error: MuonError, writeDetail: typeof detailBody = det
   const { status, detail } = error;
   let message = detail.length > MAX_TEXT ? `${detail.slice(0, MAX_TEXT)}…` : detail;
   let details = error.details?.map(writeDetail);
-  const size = details === undefined ? 0 : utf8(JSON.stringify(details)).length;
+  const size = details === undefined ? 0 : sizeOf(details);
   if (size > MAX_DETAILS) {
     details = shortDetails(error)?.map(detailBody);
     message += ` (its details were left out: written they have ${size} bytes, more than ${MAX_DETAILS})`;
@@ -140,9 +140,26 @@ export function errorJson(error: MuonError): string {
   return JSON.stringify(errorBody(error));
 }
 
-/** As {@link errorJson}, for Connect's libraries: a detail that names a protobuf type has that message as its `value`. */
+/**
+ * As {@link errorJson}, for Connect's libraries: a detail that names a protobuf type has that message as its `value`. If it has
+ * become a `Struct`, it is repeated after all details under its own type, by which clients look for its `debug`.
+ */
 export function errorJsonForConnect(error: MuonError): string {
-  return JSON.stringify(errorBody(error, messageBody));
+  const repeats: DetailBody[] = [];
+  const body = errorBody(error, (detail) => {
+    const written = detailBody(detail);
+    const message = asMessage(detail);
+    if (message === detail) return written;
+    const { type, debug } = written;
+    if (message.type === type) return { ...detailBody(message), debug };
+    const partial = asPartialMessage(detail);
+    repeats.push(partial === detail ? written : { ...detailBody(partial), debug });
+    return { ...detailBody(message), debug: { type, value: debug } };
+  });
+  const areDetailsLeftOut = body.details?.length !== error.details?.length;
+  if (repeats.length === 0 || areDetailsLeftOut) return JSON.stringify(body);
+  const details = [...body.details!, ...repeats];
+  return JSON.stringify(sizeOf(details) > MAX_DETAILS ? body : { ...body, details });
 }
 
 /** As {@link errorJsonWithFields}, with the reason of the error. */
@@ -176,12 +193,8 @@ function detailBody({ type, value }: ErrorDetail): DetailBody {
   return { type, value: toUnpaddedBase64(utf8(json)), debug: readRawJson(json) };
 }
 
-function messageBody(detail: ErrorDetail): DetailBody {
-  const written = detailBody(detail);
-  const message = asMessage(detail);
-  if (message === detail) return written;
-  const { type, debug } = written;
-  return { ...detailBody(message), debug: message.type === type ? debug : { type, value: debug } };
+function sizeOf(details: readonly DetailBody[]): number {
+  return utf8(JSON.stringify(details)).length;
 }
 
 /**
