@@ -8,8 +8,59 @@
 import type { AcceptedLine } from "./golden.ts";
 import type { AcceptedFailure } from "./verdict.ts";
 
+const SHARED_BY_TOKENS =
+  "The test expects that two tokens of one account share a cached response. That let a " +
+  "token get what the next service refuses it.";
+
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
-export const ACCEPTED: readonly AcceptedFailure[] = [];
+export const ACCEPTED: readonly AcceptedFailure[] = [
+  {
+    file: "os/responses/caller_property_test.ts",
+    test: "cached gives each call its own response, and an honest retry the stored one",
+    kind: "corrected wrong result",
+    reason: SHARED_BY_TOKENS,
+  },
+  {
+    file: "os/responses/caller_test.ts",
+    test: "cached ignores a new login",
+    kind: "corrected wrong result",
+    reason: SHARED_BY_TOKENS,
+  },
+  {
+    file: "os/responses/caller_test.ts",
+    test: "cached ignores a new login of an account that is a value",
+    kind: "corrected wrong result",
+    reason: SHARED_BY_TOKENS,
+  },
+  {
+    file: "os/responses/caller_test.ts",
+    test: "cached ignores a verified token that the handler only lists",
+    kind: "corrected wrong result",
+    reason: SHARED_BY_TOKENS,
+  },
+  {
+    file: "os/responses/caller_test.ts",
+    test: "cached takes another token of an account for a renewal only if muon sees its claims",
+    kind: "corrected wrong result",
+    reason: SHARED_BY_TOKENS,
+  },
+  {
+    file: "os/sync/every_test.ts",
+    test: "is told from an outage by the time of a run that preview 5 has stored",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects the guess that a late run of 793fbd99 means a changed schedule. That guess skipped a " +
+      "time that an unchanged schedule had missed.",
+  },
+  {
+    file: "tests/transports/error_details_test.ts",
+    test: "Connect: what does not fit the protobuf type that it names arrives whole in a Struct",
+    kind: "corrected wrong result",
+    reason:
+      "The test reads each detail as a Struct. The Structs are unchanged, but the details now follow under their " +
+      "own types, by which clients of 793fbd99 look for them.",
+  },
+];
 
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
