@@ -2,8 +2,8 @@
  * Editions, and the table of all that they change. A better default that would break a correct program is a row of this table.
  * Other code asks {@link applies}, and never compares years.
  *
- * An edition is frozen once it is released. No row may move stored data, and an option that a program has written wins over a
- * row.
+ * An edition is frozen once it is released, as 2027 is: a new row needs a new edition. No row may move stored data, and an
+ * option that a program has written wins over a row.
  *
  * @module
  */

@@ -14,11 +14,11 @@ import postgres from "postgres";
 import { connect, type Mesh, SILENT } from "../../mod.ts";
 import { workflows } from "../../os/mod.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
-import { LAST_RELEASE } from "../../tools/releases.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import type { Shop } from "../fixtures/edition/shop.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
+import { releasesSince } from "../stored/fixture.ts";
 import { release } from "../support/releases.ts";
 import { directory } from "../support/sqlite_brokers.ts";
 
@@ -82,8 +82,11 @@ function steadyLoad(mesh: Mesh) {
   };
 }
 
-/** @param earlier The source of the nodes without the edition. */
-async function rollOutAndBack(engine: Engine, earlier: string): Promise<void> {
+/**
+ * @param earlier The source of the nodes without the edition.
+ * @param options `knowsEdition`: whether that source can go on with runs that have begun with the edition.
+ */
+async function rollOutAndBack(engine: Engine, earlier: string, { knowsEdition = true } = {}): Promise<void> {
   await using stack = new AsyncDisposableStack();
   const { path } = stack.use(directory());
   const { query, variables } = await databaseOf(engine, path, stack);
@@ -150,8 +153,8 @@ async function rollOutAndBack(engine: Engine, earlier: string): Promise<void> {
     assert.notEqual(await stateOf(workflow, blocked), "failed");
   }));
   await replaceAll("after", false);
-  if (earlier !== ROOT) {
-    // The nodes of a release leave the runs of the edition alone.
+  if (!knowsEdition) {
+    // These nodes leave the runs of the edition alone.
     for (const { workflow, blocked } of FAULTY) assert.equal(await stateOf(workflow, blocked), "blocked");
     nodes.push(await start("after-3", false, ROOT));
   }
@@ -195,14 +198,15 @@ async function rollOutAndBack(engine: Engine, earlier: string): Promise<void> {
   await until(async () => await count("muon_outbox WHERE topic = 'placed'") === 0, { state });
 }
 
-/** Tests the way to the edition and back, from the current source and from the last release. */
+/** Tests the way to the edition and back, from the current source and from each release since 793fbd99. */
 export function testRollout(engine: Engine, skip: string | false = false): void {
-  const old = release(LAST_RELEASE);
   const name = `on ${engine}, three nodes move to the edition and back, and lose no event and no run`;
   const timeout = realLimit(600_000);
   test(name, { skip, timeout }, () => rollOutAndBack(engine, ROOT));
-  test(`${name}, if the nodes without it run ${old.commit}`, { skip: skip || old.skip, timeout }, () => {
-    cpSync(join(ROOT, SHOP), join(old.folder, SHOP));
-    return rollOutAndBack(engine, old.folder);
-  });
+  for (const old of releasesSince("793fbd99").map(release)) {
+    test(`${name}, if the nodes without it run ${old.commit}`, { skip: skip || old.skip, timeout }, () => {
+      cpSync(join(ROOT, SHOP), join(old.folder, SHOP));
+      return rollOutAndBack(engine, old.folder, { knowsEdition: old.commit !== "793fbd99" });
+    });
+  }
 }

@@ -1,4 +1,4 @@
-/** The details of errors between the current code and the last release, in both directions and over each protocol. */
+/** The details of errors between the current code and each release since 793fbd99, in both directions and over each protocol. */
 // test: once
 import assert from "node:assert/strict";
 import { join } from "node:path";

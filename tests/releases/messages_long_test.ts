@@ -1,4 +1,4 @@
-/** Protobuf messages in a bucket that the current code shares with the last release. */
+/** Protobuf messages in a bucket that the current code shares with 793fbd99, the last release that could not store all their values. */
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** A real broker restarts and gets another host name, while its outbox has timers of the last release and of this one. */
+/** A real broker restarts and gets another host name, while its outbox has timers of earlier releases and of this one. */
 // test: once
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
@@ -16,10 +16,12 @@ import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
+import { releasesSince } from "../stored/fixture.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
 import { release } from "../support/releases.ts";
 
-const old = release("793fbd99");
+const releases = releasesSince("793fbd99").map(release);
+const [old] = releases;
 const folder = await mkdtemp(join(tmpdir(), "muon-moves-"));
 after(() => rm(folder, { recursive: true, force: true }));
 
@@ -47,16 +49,20 @@ async function storedIdAt(broker, brokerAddress, options = {}) {
 
 /** @param move Moves the broker, and returns its new address. */
 async function followsTheBroker({ broker, address, move, database = inSqlite() }) {
+  const roots = [...releases.map(({ folder }) => folder), ROOT];
   const heard = [];
   const id = await (async () => {
-    await using earlier = await nodeOf(old.folder, { database, heard, broker, brokerAddress: address });
-    await using current = await nodeOf(ROOT, { database, heard, broker, brokerAddress: address });
-    for (const [word, node] of Object.entries({ earlier, current })) {
-      await node.write(word, { delay: 3_600_000 });
+    await using stack = new AsyncDisposableStack();
+    const nodes = await Array.fromAsync(
+      roots,
+      async (root) => stack.use(await nodeOf(root, { database, heard, broker, brokerAddress: address })),
+    );
+    for (const [at, node] of nodes.entries()) {
+      await node.write(roots[at], { delay: 3_600_000 });
       await node.write("now");
     }
-    await until(() => heard.length === 2);
-    assert.deepEqual([...earlier.problems, ...current.problems], []);
+    await until(() => heard.length === nodes.length);
+    assert.deepEqual(nodes.flatMap(({ problems }) => problems), []);
     return await storedIdAt(broker, address);
   })();
   const brokerAddress = await move();
@@ -65,7 +71,7 @@ async function followsTheBroker({ broker, address, move, database = inSqlite() }
   await database.query(`UPDATE muon_outbox SET refused = substr(refused, 1, length(refused) - 24) ||
     '2020-01-01T00:00:00.000Z' WHERE refused LIKE 'waits for % until %'`);
   await using _moved = await nodeOf(ROOT, { database, heard, broker, brokerAddress });
-  await until(() => heard.includes("earlier") && heard.includes("current"));
+  await until(() => roots.every((root) => heard.includes(root)));
 }
 
 const SLOW = { timeout: realLimit(300_000) };

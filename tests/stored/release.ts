@@ -11,7 +11,7 @@ import { pathToFileURL } from "node:url";
 import type { MeshOptions } from "../../mod.ts";
 
 /** The releases whose data must open, oldest first. Each has a folder of fixtures. */
-export const RELEASES = ["d510b07", "7c65f33", "eefecb9", "793fbd99"] as const;
+export const RELEASES = ["d510b07", "7c65f33", "eefecb9", "793fbd99", "00c1d0e5"] as const;
 
 /** The commit of a release. */
 export type ReleaseName = typeof RELEASES[number];
@@ -27,6 +27,7 @@ export type Release =
   & typeof import("../../os/kv/stores.ts")
   & typeof import("../../os/sync/lock_store.ts")
   & Pick<typeof import("../../os/db/databases.ts"), "databases">
+  & Pick<typeof import("../../protobuf/mod.ts"), "message">
   & Pick<typeof import("../../runtime/broker/broker.ts"), "RefusedMessage">
   & Pick<typeof import("../../runtime/broker/memory.ts"), "createMemoryBroker">
   & Pick<typeof import("../../testing/replay.ts"), "replay">
@@ -34,6 +35,7 @@ export type Release =
   & typeof import("../../runtime/events/outboxes.ts");
 
 const MODULES = [
+  "protobuf/mod.ts",
   "testing/replay.ts",
   "toolkit/cli/main.ts",
   "runtime/broker/broker.ts",

@@ -8,6 +8,7 @@ import type { MeshOptions } from "../../mod.ts";
 import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./broker_parts.ts";
 import type { ENGINES } from "./engines.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
+import { MESSAGES } from "./message_parts.ts";
 import {
   FOR_ONE_BROKER,
   HANDLED,
@@ -20,8 +21,9 @@ import {
 import { LONG, type Part } from "./part.ts";
 import type { ReleaseName } from "./release.ts";
 import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED, SESSIONS } from "./store_parts.ts";
-import { CURSOR, indexedRows, UNIQUE_FIELD } from "./table_parts.ts";
+import { CURSOR, indexedRows, PARSED_UNIQUE_FIELDS, UNIQUE_FIELD } from "./table_parts.ts";
 import { CHILDREN, RESTARTED, RUNS_OF_ACCOUNTS } from "./workflow_format_2_parts.ts";
+import { RUNS_OF_THE_EDITION } from "./workflow_format_3_parts.ts";
 import { RUNS } from "./workflow_parts.ts";
 
 /** The data of one store, broker or outbox. */
@@ -68,10 +70,11 @@ export const STORE: Sample = store([
   CALLER_OF_KEY,
   SHARED_RATES,
   SESSIONS,
+  MESSAGES,
 ]);
 
 /** The parts that are in the bucket `muon.flow`. */
-export const ALL_RUNS: readonly Part[] = [RUNS, RESTARTED, CHILDREN, RUNS_OF_ACCOUNTS];
+export const ALL_RUNS: readonly Part[] = [RUNS, RESTARTED, CHILDREN, RUNS_OF_ACCOUNTS, RUNS_OF_THE_EDITION];
 
 /** The sample of a store that can run workflows. */
 export const STORE_WITH_RUNS: Sample = store([...STORE.parts, ...ALL_RUNS]);
@@ -82,6 +85,7 @@ export const STORE_WITH_TABLES: Sample = store([
   CURSOR,
   indexedRows("citySales", LONG),
   UNIQUE_FIELD,
+  PARSED_UNIQUE_FIELDS,
 ]);
 
 /** The sample of a backup, which leaves out locks. */

@@ -147,3 +147,36 @@ export const UNIQUE_FIELD: Part = {
     assert.equal(await undeclared.count({ where: { email: duplicate.email } }), 2);
   },
 };
+
+/** The transform of `roles` makes a table store its input. The output of `badge` is no input, so it gets a digest. */
+const Employee = z.object({
+  email: z.string().toLowerCase(),
+  badge: z.string().transform((digits) => Number(digits)),
+  roles: z.string().transform((text) => text.split(",")),
+});
+
+/** Unique fields that the schema changes: one is stored as it is parsed, and one has a digest beside it. */
+export const PARSED_UNIQUE_FIELDS: Part = {
+  since: "00c1d0e5",
+  async write(muon, options) {
+    await using mesh = await connectAsTool(muon, options);
+    const staff = mesh.use(muon.table("staff", Employee, { unique: ["email", "badge"] }));
+    await staff.set("ada", { email: "Ada@Shop.example", badge: "007", roles: "sales,admin" });
+    return {};
+  },
+  async check(muon, options) {
+    await using mesh = await muon.connect(options);
+    const staff = mesh.use(muon.table("staff", Employee, { unique: ["email", "badge"] }));
+    const ada = { email: "ada@shop.example", badge: 7, roles: ["sales", "admin"] };
+    assert.deepEqual(await staff.get("ada"), ada);
+    for (const email of ["Ada@Shop.example", "ada@shop.example"]) {
+      assert.deepEqual(await Array.fromAsync(staff.find({ where: { email } }), ({ key }) => key), ["ada"]);
+    }
+    const bob = { email: "bob@shop.example", badge: "8", roles: "sales" };
+    for (const [field, value] of Object.entries({ email: "ADA@shop.example", badge: "7" })) {
+      const isDuplicate = (error: unknown): boolean => muon.duplicateField(error) === field;
+      await assert.rejects(staff.set("bob", { ...bob, [field]: value }), isDuplicate);
+    }
+    await staff.set("bob", bob);
+  },
+};
