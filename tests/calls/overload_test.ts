@@ -118,6 +118,18 @@ for (const transport of ["ws", "grpc"]) {
   });
 }
 
+for (const transport of ["ws", "grpc"]) {
+  test(`${transport}: canceled calls run before a later call of their method on their connection`, async () => {
+    await using node = await start({ transport });
+    const calls = ids(30).map((id) => node.busy.work({ id, holds: 20 }));
+    const ended = Promise.allSettled(calls);
+    await until(() => node.started.length > 1);
+    for (const call of calls) call.cancel();
+    await Promise.all([node.busy.work({ id: 30, holds: 0 }), ended]);
+    assert.deepEqual(node.started, ids(31));
+  });
+}
+
 test("canceled calls that wait give up their places on a connection that is full", async () => {
   await using node = await start({ limits: { maxStreams: 60 } });
   const calls = ids(60).map((id) => node.busy.work({ id, holds: 30 }));

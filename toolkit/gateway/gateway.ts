@@ -157,9 +157,6 @@ export interface CommandRules {
   readonly auth?: string | undefined;
 }
 
-/** The peer of a request that comes without one. */
-const UNKNOWN: Peer = { address: "" };
-
 /** As {@link createGateway}, for a command. */
 export async function openGateway(
   options: GatewayOptions,
@@ -244,7 +241,7 @@ export async function openGateway(
     get paths(): readonly string[] {
       return (site ?? door).paths;
     },
-    fetch: async (request, { peer = UNKNOWN } = {}) =>
+    fetch: async (request, { peer = { address: "" } } = {}) =>
       site === undefined
         ? responseOf(await front.answer(request, { peer }))
         : (await site.respond(request, { peer })).response,

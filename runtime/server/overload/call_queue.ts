@@ -5,8 +5,8 @@
  * they wait there, and ends up working only for callers that have left. So when the event loop is late, the node goes on
  * reading, and the calls wait here, where their deadlines and cancellations are known.
  *
- * A call whose caller has left is an orphan. It runs only when no other call waits, so a burst loses no call, and a lasting
- * overload spends no time on orphans.
+ * A call whose caller has left is an orphan. It runs when no other call waits, or before a later call of its method on its
+ * connection (`call_order.ts`). So a burst loses no call, and a lasting overload spends no time on orphans.
  *
  * `slices.ts` decides when handlers have the thread, `waiting_calls.ts` which calls are refused, and `pacer.ts` how fast
  * calls start whose work comes after I/O. `tuning.ts` has their numbers.
@@ -18,7 +18,8 @@ import { MuonError } from "../../model/errors.ts";
 import { captureContext, clockInContext } from "../../system/async_context.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { Platform } from "../../system/platform.ts";
-import { type Link, LinkedList } from "../../util/linked_list.ts";
+import { LinkedList } from "../../util/linked_list.ts";
+import { CallOrder } from "./call_order.ts";
 import { type LoopSample, LoopWatch } from "./loop_watch.ts";
 import { Pacer, type QueuedMethod } from "./pacer.ts";
 import { type SlicedWork, Slices } from "./slices.ts";
@@ -37,6 +38,7 @@ export interface CallQueueOptions {
 interface Lane {
   readonly waiting: WaitingCalls;
   readonly orphans: LinkedList<WaitingCall>;
+  readonly order: CallOrder;
   readonly pacer: Pacer;
   /** How long its calls have had the thread, in ms. Only the differences between methods matter. */
   served: number;
@@ -105,6 +107,10 @@ export class CallQueue implements SlicedWork {
       number: ++this.added,
       bytes: BYTES_OF_CALL + (call.body?.length ?? 0),
       proceed: (refusal) => inContext(proceed, refusal),
+      place: undefined,
+      isOrphan: false,
+      turn: undefined,
+      isOvertaken: false,
     });
   }
 
@@ -162,7 +168,17 @@ export class CallQueue implements SlicedWork {
     if (lane === undefined || !lane.pacer.admits(now)) return false;
     this.#last = lane;
     this.#isStarting = true;
-    lane.waiting.releaseNext(now);
+    const { waiting, orphans, order } = lane;
+    const due = waiting.nextTurn();
+    const taker = order.takerOf(due, { orphans, isOverloaded: waiting.isOverloaded });
+    if (taker.isOrphan) {
+      // The call behind the orphans keeps its place, and must not hold up other connections and methods.
+      if (due === waiting.oldest) waiting.overtake();
+      this.#isSharing = true;
+      this.#releaseOrphan(lane, taker, this.#keeps(taker, now));
+    } else {
+      waiting.release(taker, now);
+    }
     return true;
   }
 
@@ -177,6 +193,7 @@ export class CallQueue implements SlicedWork {
     const lane: Lane = {
       waiting: new WaitingCalls((waiting, refusal) => this.#release(lane, waiting, refusal)),
       orphans: new LinkedList(),
+      order: new CallOrder(),
       pacer: new Pacer(method),
       served: 0,
     };
@@ -188,14 +205,16 @@ export class CallQueue implements SlicedWork {
     // A method saves up no time while it has no calls.
     if (!this.#busy.has(lane)) lane.served = Math.max(lane.served, this.#last?.served ?? 0);
     this.#busy.add(lane);
-    lane.waiting.add(waiting, this.#clock.now());
+    const arrival = this.#clock.now();
+    lane.waiting.add(waiting, arrival);
+    lane.order.add(waiting, arrival);
     this.size++;
     this.#bytes += waiting.bytes;
     // Running handlers here keeps the node from reading, so the transport's flow control slows the callers down.
     while (this.#bytes > MAX_WAITING_BYTES) {
       const now = this.#clock.now();
       const orphaned = this.#firstOrphaned();
-      if (orphaned !== undefined) this.#releaseOrphan(orphaned, orphaned.orphans.first!, false);
+      if (orphaned !== undefined) this.#releaseOrphan(orphaned, orphaned.orphans.first!.value, false);
       else this.#atOnce(now, () => this.#first()!.waiting.releaseOldest(now));
     }
     this.#slices.wake();
@@ -208,13 +227,15 @@ export class CallQueue implements SlicedWork {
     // The overload goes on during a stop, so the orphans would not get their turn.
     if (waiting.number > (this.#marks[0]?.number ?? Infinity)) this.#orphansEnd = -Infinity;
     if (!this.#keeps(waiting, this.#clock.now())) return this.#proceed(lane, waiting, refusal);
-    lane.orphans.add(waiting);
+    waiting.place = lane.orphans.add(waiting);
+    waiting.isOrphan = true;
     this.#orphaned.add(lane);
   }
 
   #proceed(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
     this.#bytes -= waiting.bytes;
     this.size--;
+    lane.order.delete(waiting, refusal === undefined);
     waiting.proceed(refusal);
     if (refusal === undefined) lane.pacer.started(this.#clock.now());
     this.#passMarks();
@@ -233,8 +254,8 @@ export class CallQueue implements SlicedWork {
   }
 
   /** Whether a call that has lost its place may wait as an orphan. */
-  #keeps({ call }: WaitingCall, now: number): boolean {
-    return now < this.#orphansEnd && mayRunLast(call, now);
+  #keeps({ call, isOvertaken }: WaitingCall, now: number): boolean {
+    return !isOvertaken && now < this.#orphansEnd && mayRunLast(call, now);
   }
 
   #nextOrphan(now: number): boolean {
@@ -245,7 +266,9 @@ export class CallQueue implements SlicedWork {
     if (!lane.pacer.admits(now) || !lane.pacer.isWithinBatch) return false;
     this.#last = lane;
     this.#isStarting = true;
-    this.#releaseOrphan(lane, lane.orphans.first!, this.#keeps(lane.orphans.first!.value, now));
+    // Callers need not leave in the order of their calls.
+    const orphan = lane.order.firstBefore(lane.orphans.first!.value);
+    this.#releaseOrphan(lane, orphan, this.#keeps(orphan, now));
     return true;
   }
 
@@ -254,7 +277,7 @@ export class CallQueue implements SlicedWork {
     for (const lane of this.#orphaned) {
       for (let link = lane.orphans.first; link !== undefined;) {
         const { next } = link;
-        if (!this.#keeps(link.value, now)) this.#releaseOrphan(lane, link, false);
+        if (!this.#keeps(link.value, now)) this.#releaseOrphan(lane, link.value, false);
         else if (which === "oldest") break;
         // Its connection may have passed on a call that has pushed the next orphans out, from the oldest on.
         link = next === undefined || next.previous !== undefined ? next : lane.orphans.first;
@@ -262,10 +285,10 @@ export class CallQueue implements SlicedWork {
     }
   }
 
-  #releaseOrphan(lane: Lane, link: Link<WaitingCall>, runs: boolean): void {
-    lane.orphans.delete(link);
+  #releaseOrphan(lane: Lane, orphan: WaitingCall, runs: boolean): void {
+    lane.orphans.delete(orphan.place!);
     if (lane.orphans.size === 0) this.#orphaned.delete(lane);
-    this.#proceed(lane, link.value, runs ? undefined : endingOf(link.value.call));
+    this.#proceed(lane, orphan, runs ? undefined : endingOf(orphan.call));
   }
 
   /** Returns the lane of the orphan that has waited longest. */

@@ -59,6 +59,13 @@ export const URGENT = 0.5;
 export const OVERTAKERS = 8;
 /** Most calls that start before the oldest call does, so that no call waits for ever. */
 export const MOST_OVERTAKERS = 128;
+/**
+ * An overload lasts if the backlog has grown again after each of so many `steps` of at least `step` ms. A burst, or a few
+ * of them, must not count, because their orphans can all run (`call_order.ts`).
+ */
+export const LASTING = { step: 500, steps: 4 };
+/** In a lasting overload, calls overtake the orphans of their connection once a method has so many. Fewer cost little. */
+export const MANY_ORPHANS = 8;
 
 // Work after I/O (`pacer.ts`, `thread_cost.ts`).
 

@@ -20,7 +20,7 @@ import { HEAD_START, MOST_OVERTAKERS, OVERTAKERS, RESERVE, URGENT, WATCHED_AFTER
 export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over" | "signal"> {
   /** Has its timeout. */
   readonly head: Pick<IncomingCall["head"], "timeout">;
-  /** Who calls, if that is known. */
+  /** Who calls, if that is known. The calls of one connection have the same object. */
   readonly peer?: PipeliningPeer;
   /** Whether further calls of its connection wait until this call, which is over, has been settled. @default {false} */
   readonly isInTheWay?: boolean;
@@ -38,6 +38,14 @@ export interface WaitingCall {
   readonly bytes: number;
   /** Starts its handler, or ends the call with an error. */
   readonly proceed: (refusal?: MuonError) => void;
+  /** Its place among the waiting calls or the orphans of its method. */
+  place: Link<WaitingCall> | undefined;
+  /** Whether it is among the orphans. */
+  isOrphan: boolean;
+  /** Its place among the calls of its method on its connection, until it is overtaken. */
+  turn: Link<WaitingCall> | undefined;
+  /** Whether a later call of its method on its connection has started. */
+  isOvertaken: boolean;
 }
 
 /** Receives a call that waits no longer, with an error if its handler must not run. */
@@ -91,14 +99,24 @@ export class WaitingCalls {
       const isFresh = now - waiting.arrived <= this.#missedTimeout * RESERVE;
       if (isFresh || now - this.#lastReturned > this.#missedTimeout) this.#missedTimeout = 0;
     }
-    this.#calls.add(waiting);
+    waiting.place = this.#calls.add(waiting);
   }
 
-  /** Releases the call whose turn it is. There must be a call. */
-  releaseNext(now: number): void {
-    const isOvertaken = this.#overtakers > 0;
-    if (isOvertaken) this.#overtakers--;
-    const link = isOvertaken ? this.#calls.last! : this.#calls.first!;
+  /** Returns the call whose turn it is. There must be a call. */
+  nextTurn(): WaitingCall {
+    if (this.#overtakers === 0) return this.#calls.first!.value;
+    this.#overtakers--;
+    return this.#calls.last!.value;
+  }
+
+  /** Gives the next turn to the newest call. */
+  overtake(): void {
+    this.#overtakers ||= 1;
+  }
+
+  /** Releases a call whose turn has come. */
+  release(waiting: WaitingCall, now: number): void {
+    const link = waiting.place!;
     const refusal = this.#judge(link, now);
     this.#lastReleased = refusal === undefined ? link.value : undefined;
     this.#remove(link, refusal);
@@ -142,7 +160,7 @@ export class WaitingCalls {
   /** Returns why a call must not start, if so. */
   #judge(link: Link<WaitingCall>, now: number): MuonError | undefined {
     const { call, arrived } = link.value;
-    const isWatched = now - arrived > WATCHED_AFTER;
+    const isWatched = now - arrived > WATCHED_AFTER || (link.value.isOvertaken && isCanceled(call));
     if (!isWatched && !this.isOverloaded) return undefined;
     const { deadline = Infinity } = call;
     const timeout = deadline - arrived;
@@ -174,12 +192,16 @@ export function endingOf(call: QueuedCall): MuonError | undefined {
 }
 
 /**
- * Whether a call that has lost its place should still run when no other call waits. Its caller has left, but may count on
+ * Whether a call that has lost its place should still run, as an orphan. Its caller has left, but may count on
  * its effect, as the sender of a webhook does. A call that has missed its deadline, or lacks its input, never runs.
  */
 export function mayRunLast(call: QueuedCall, now: number): boolean {
   const { body, deadline = Infinity, isInTheWay } = call;
   if (body === undefined || now >= deadline || isInTheWay) return false;
+  return isCanceled(call);
+}
+
+function isCanceled(call: QueuedCall): boolean {
   const ending = endingOf(call);
   return ending !== undefined && ending.status !== "deadline_exceeded";
 }

@@ -6,7 +6,7 @@
 
 import type { Clock, Timer } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
-import type { MessageSocket, Peer } from "../../system/host.ts";
+import type { MessageSocket } from "../../system/host.ts";
 import { warnOfNames } from "../../util/unknown_options.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import type { Listener, Transport } from "../transport.ts";
@@ -15,7 +15,6 @@ import { definePlugin } from "../../plugin/plugin.ts";
 import { sharedBy } from "../../util/shared.ts";
 
 const SCHEME = "memory://";
-const PEER: Peer = { address: "memory" };
 /** A time between PINGs that no test reaches, in ms. */
 const NEVER = 2 ** 42;
 
@@ -128,7 +127,10 @@ export function createMemoryTransport(options: MemoryOptions): Transport {
         accept,
         onConnection: options.onConnection ?? options.onLink,
       });
-      return listener(connections, network.listen(address, (socket) => connections.add(socket, PEER)));
+      return listener(
+        connections,
+        network.listen(address, (socket) => connections.add(socket, { address: "memory" })),
+      );
     },
   };
 }

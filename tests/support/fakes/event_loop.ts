@@ -17,6 +17,8 @@ export interface Plan {
   /** When it is sent. */
   readonly at: number;
   readonly method?: string;
+  /** The name of its connection. @default {one of its own} */
+  readonly connection?: string;
   /** The timeout that the node learns. */
   readonly timeout?: number;
   /** When the caller leaves, from `at`. @default {timeout} */
@@ -56,6 +58,7 @@ export class ModelNode {
   mostWaiting = 0;
   timersSet = 0;
   readonly #methods = new Map<string, { inflight: number }>();
+  readonly #peers = new Map<string, object>();
   #timers: { at: number; run: () => void }[] = [];
   #socket: { at: number; run: () => void }[] = [];
   #immediates: (() => void)[] = [];
@@ -120,6 +123,10 @@ export class ModelNode {
     const signal = { aborted: false, reason: undefined as MuonError | undefined };
     const body = plan.streams ? undefined : { length: bytes };
     const call = { head: { endpoint, timeout: timeout ?? 0 }, body, over: false, isInTheWay: false, signal };
+    if (plan.connection !== undefined) {
+      if (!this.#peers.has(plan.connection)) this.#peers.set(plan.connection, {});
+      Object.assign(call, { peer: this.#peers.get(plan.connection) });
+    }
     if (plan.inTheWayAfter !== undefined) this.at(at + plan.inTheWayAfter, () => call.isInTheWay = true);
     this.#socket.push({
       at: at + upload,
