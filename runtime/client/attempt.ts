@@ -51,6 +51,10 @@ export interface AttemptedCall {
   readonly ended: MuonError | undefined;
   /** Whether the call would be retried if its connection broke now. */
   readonly mayRunAgain: boolean;
+  /** The attempt that the call has left at a busy node, if any. */
+  readonly movedFrom: Attempt | undefined;
+  /** Called when the current attempt is about to fail, but stays open at its node. `response` is its late response. */
+  keepOpen(response: Promise<unknown>): void;
   /** Called when a provisional route has been replaced. Throws if the call must not be sent to this node. */
   routed(): void;
   /** Receives the output after {@link Attempt.send}. */
@@ -143,24 +147,36 @@ export class Attempt implements ReplySink, CalledMethod {
     return this.#plan.client.connections.open(this.#peer, this.#transport, this);
   }
 
-  /** Replaces a provisional route by what the node declares. If it returns a promise, call it again after that. */
-  completeRoute(connection: Connection): Promise<void> | undefined {
-    if (this.route.provisional !== true) return undefined;
+  /** Whether the call may be sent now: neither this call nor an earlier one waits for the options of a method. */
+  isReady(connection: Connection): boolean {
+    return this.#completeRoute(connection) && !this.#plan.client.methods.lineAt(connection)?.calls;
+  }
+
+  /** Replaces a provisional route by what the node declares. Returns `false` while that response is due. */
+  #completeRoute(connection: Connection): boolean {
+    if (this.route.provisional !== true) return true;
     const { client, target } = this.#plan;
     const declared = client.methods.of(connection, this.node, target.service);
-    if (isPromise(declared)) return declared;
+    if (isPromise(declared)) return false;
     this.route = target.route(declared);
     this.#call.routed();
-    return undefined;
+    return true;
   }
 
   /** Sends the input and returns the response. Connects to the node first, if necessary. */
   async run(): Promise<unknown> {
     const call = this.#call;
     let connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
-    for (let asking = this.completeRoute(connection); asking; asking = this.completeRoute(connection)) {
+    for (let isReady = this.isReady(connection); !isReady; isReady = this.#completeRoute(connection)) {
       this.#leaveIfSilent(connection);
-      await untilAborted(asking, call.signal);
+      const line = this.#plan.client.methods.lineAt(connection)!;
+      line.calls++;
+      try {
+        await untilAborted(line.answered, call.signal);
+      } finally {
+        // No `await` may come between this and the sending, or a new call could pass.
+        line.calls--;
+      }
     }
     const { options, target: { service } } = this.#plan;
     if (options?.credentials !== undefined) {
@@ -229,16 +245,27 @@ export class Attempt implements ReplySink, CalledMethod {
     this.#failed(error);
   }
 
-  /** Gives the attempt up if the next one would do better. Otherwise the call waits, because a cut may heal. */
+  /**
+   * Fails the attempt if the next one would do better. Otherwise the call waits, because a cut may heal.
+   *
+   * A registry also drops a node that is only busy, perhaps with this very call. So an attempt at a live host stays open,
+   * and the call blocks at most one further node.
+   */
   stranded(finding: Finding, mayHaveRun: boolean): void {
     const isLost = finding === "gone" || (this.#pick?.isRemoved === true && !this.#nodeStops);
     if (finding !== "cut_off" && !(isLost && this.#mayLeave())) return;
-    if (mayHaveRun && !this.#plan.client.endsWhenGone && !this.#call.mayRunAgain) return;
+    const mayAnswer = mayHaveRun && !this.#plan.client.endsWhenGone;
+    const staysOpen = mayAnswer && finding === "unknown";
+    if (mayAnswer && !this.#call.mayRunAgain) return;
+    if (staysOpen && (this.#call.movedFrom ?? this) !== this) return;
     this.isStranded = true;
     const detail = `the connection to ${this.#peer.address} is silent, and ${WHY_STRANDED[finding]}`;
-    this.#handle?.cancel(
-      new MuonError("unavailable", detail, { id: "muon.client", notProcessed: !mayHaveRun }),
-    );
+    const error = new MuonError("unavailable", detail, { id: "muon.client", notProcessed: !mayHaveRun });
+    if (!staysOpen) return this.#handle?.cancel(error);
+    const late = Promise.withResolvers<unknown>();
+    this.#call.keepOpen(late.promise);
+    this.#failed(error);
+    this.#response = late;
   }
 
   /** Ends the attempt on both sides. */

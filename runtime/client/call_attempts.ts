@@ -25,7 +25,7 @@ import type { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
 import { hasOneNode, knowsAnother, pickLater, pickNow, selectorOf } from "./pick_node.ts";
 import { isReopened, type ReopenedStream } from "./reopened_stream.ts";
-import { FailedAttempts, judgeRetry } from "./retries.ts";
+import { FailedAttempts, judgeRetry, mayRetry } from "./retries.ts";
 import { choosesNode, type Route, whereOf } from "./target.ts";
 
 /** The call that {@link CallAttempts} works for. The interceptors of each attempt get it. */
@@ -46,16 +46,28 @@ export interface RetriedCall extends Invocation {
   reject(error: unknown): void;
 }
 
-/** Makes the attempts of one call. */
+/** An attempt that waits at a busy node, while the call goes on at other nodes. */
+interface OpenAttempt {
+  readonly attempt: Attempt;
+  readonly response: Promise<unknown>;
+  /** Aborted when its handler has answered, or the call has ended. */
+  readonly signal: AbortSignal;
+  /** Whether the call has come back to it. */
+  isResumed: boolean;
+}
+
+/** Makes the attempts of one call. Its interceptors see one attempt at a time. */
 export class CallAttempts implements AttemptedCall {
   /** The current attempt, once its node is picked. */
   current: Attempt | undefined = undefined;
   /** What the record of the last picked node says about the endpoint. */
   route: Route | undefined = undefined;
+  movedFrom: Attempt | undefined = undefined;
   readonly #plan: CallPlan;
   readonly #call: RetriedCall;
   readonly #life: CallLifetime;
   #failed: FailedAttempts | undefined = undefined;
+  #open: OpenAttempt | undefined = undefined;
   /** Whether the call has the default timeout only because no node has declared the endpoint yet. */
   #awaitsTimeout = false;
 
@@ -78,7 +90,7 @@ export class CallAttempts implements AttemptedCall {
   }
 
   get signal(): AbortSignal {
-    return this.#life.signal;
+    return this.#open?.signal ?? this.#life.signal;
   }
 
   get deadline(): number | undefined {
@@ -138,14 +150,14 @@ export class CallAttempts implements AttemptedCall {
    * @param now The time in ms on the steady clock.
    */
   start(now: number): void {
-    this.current = this.#failed = undefined;
+    this.current = this.movedFrom = this.#failed = undefined;
     this.#call.attempt = 1;
     try {
       const pick = this.#isPlain() ? pickNow(this.#plan, undefined) : undefined;
       if (pick !== undefined) {
         const attempt = this.#begin(pick, now);
         const { connection } = attempt;
-        if (connection !== undefined && attempt.completeRoute(connection) === undefined) {
+        if (connection !== undefined && attempt.isReady(connection)) {
           return attempt.send(connection, this.#life.left(now));
         }
       }
@@ -176,6 +188,50 @@ export class CallAttempts implements AttemptedCall {
     const output = await (aroundAttempt === undefined ? this.#call.send() : aroundAttempt(this.#call));
     attempt.end();
     return output;
+  }
+
+  /** Sends the input of the current attempt, and returns the first answer that the call gets. */
+  send(): Promise<unknown> {
+    return this.#open === undefined ? this.current!.run() : this.#sendBeside(this.#open);
+  }
+
+  async #sendBeside(open: OpenAttempt): Promise<unknown> {
+    const attempt = this.current!;
+    if (attempt !== open.attempt) {
+      try {
+        open.signal.throwIfAborted();
+        return await untilAborted(attempt.run(), open.signal);
+      } catch (error) {
+        if (!open.signal.aborted) throw error;
+        attempt.cancel(canceled());
+      }
+    }
+    this.#resume(open);
+    this.#open = undefined;
+    return await open.response;
+  }
+
+  keepOpen(response: Promise<unknown>): void {
+    const answered = new AbortController();
+    const signal = AbortSignal.any([this.#life.signal, answered.signal]);
+    const attempt = this.movedFrom = this.current!;
+    const open = this.#open = { attempt, response, signal, isResumed: false };
+    response.then(() => answered.abort(canceled()), (error: MuonError) => {
+      if (error.answered && !error.notProcessed) answered.abort(canceled());
+      else if (this.#open === open) this.#open = undefined;
+    });
+  }
+
+  #resume(open: OpenAttempt): void {
+    open.isResumed = true;
+    this.current = open.attempt;
+    this.route = open.attempt.route;
+  }
+
+  /** Ends the attempts that have not ended, on both sides. */
+  cancel(error: MuonError): void {
+    this.current?.cancel(error);
+    this.#open?.attempt.cancel(error);
   }
 
   #begin(pick: Pick, now: number): Attempt {
@@ -254,9 +310,18 @@ export class CallAttempts implements AttemptedCall {
         this.current!.end(canceled());
         return this.#call.reopen();
       }
-      await this.#beforeRetry(this.ended ?? MuonError.from(thrown, { id: "muon.client" }));
+      const error = this.ended ?? MuonError.from(thrown, { id: "muon.client" });
+      try {
+        await this.#beforeRetry(error);
+        this.current = undefined;
+      } catch (last) {
+        // The open attempt has answered meanwhile, or is all that is left.
+        const open = this.#open;
+        const mayResume = open?.isResumed === false && (open.signal.aborted || mayRetry(error, true));
+        if (!mayResume || this.ended !== undefined) throw last;
+        this.#resume(open);
+      }
       this.#call.attempt++;
-      this.current = undefined;
       try {
         return await this.#try();
       } catch (error) {
@@ -326,7 +391,18 @@ export class CallAttempts implements AttemptedCall {
   }
 
   #settle(attempts: Promise<unknown>): void {
-    attempts.then((output) => this.#call.resolve(output), (error) => this.#call.reject(error));
+    attempts.then((output) => {
+      this.#closeOpenAttempt();
+      this.#call.resolve(output);
+    }, (error) => {
+      this.#closeOpenAttempt();
+      this.#call.reject(error);
+    });
+  }
+
+  #closeOpenAttempt(): void {
+    this.#open?.attempt.cancel(canceled());
+    this.#open = undefined;
   }
 
   #now(): number {

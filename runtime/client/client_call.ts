@@ -162,7 +162,7 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
     this.#check("An attempt's interceptor", this.#sending);
     this.#sending = true;
     try {
-      return await this.#attempts.current!.run();
+      return await this.#attempts.send();
     } finally {
       this.#sending = false;
     }
@@ -251,7 +251,7 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
   /** Ends the call on both sides. The caller gets the error at once. */
   cancel(error: MuonError): void {
     if (!this.#life.abort(error)) return;
-    this.#attempts.current?.cancel(error);
+    this.#attempts.cancel(error);
     this.#reopened?.cancel(error);
     this.#lose(error);
   }

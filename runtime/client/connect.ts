@@ -28,6 +28,8 @@ export interface ConnectOptions {
   readonly lingers: boolean;
   /** Whether a further attempt may begin now. */
   readonly repeats: () => boolean;
+  /** Opens a bare TCP connection to the address, and closes it. @default {that is not possible} */
+  readonly knock?: ((signal: AbortSignal) => Promise<void>) | undefined;
 }
 
 /**
@@ -38,6 +40,8 @@ export interface ConnectOptions {
 export class Connect {
   /** The connection of the attempt that succeeds first. */
   readonly connection: Promise<Connection>;
+  /** Whether the host accepts connections, so that a connect that takes long waits only for a busy node. */
+  isHostAlive = false;
   readonly #dial: (signal: AbortSignal) => Promise<Connection>;
   readonly #options: ConnectOptions;
   readonly #result = Promise.withResolvers<Connection>();
@@ -95,10 +99,17 @@ export class Connect {
       return this.abort(noConnectionWithin(elapsed));
     }
     this.#timer = clock.after(CONNECT_TICK, () => this.#tick());
+    if (this.#ticks === 1) this.#knock();
     if (elapsed % CONNECT_AGAIN !== 0 || !repeats()) return;
     if (this.#latest !== undefined) this.#attempts.delete(this.#latest);
     this.#latest?.abort();
     this.#latest = this.#attempt(() => {});
+  }
+
+  #knock(): void {
+    const controller = new AbortController();
+    this.#attempts.add(controller);
+    this.#options.knock?.(controller.signal).then(() => this.isHostAlive = true, () => {});
   }
 
   #end(): void {

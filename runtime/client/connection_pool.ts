@@ -12,6 +12,7 @@ import { UNKNOWN_PROTOCOL } from "../model/record/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
 import type { RunInContext } from "../system/platform.ts";
 import type { Node } from "../model/record/record.ts";
+import type { SilenceCheck } from "../selector/node_state.ts";
 import type { CallHandler, Connection, DialOptions, Silence, Transport } from "../transport/transport.ts";
 import { Connect, CONNECT_TICK, type ConnectOptions, noConnectionWithin } from "./connect.ts";
 import { explainDialError } from "./dial_errors.ts";
@@ -193,11 +194,14 @@ export class ConnectionPool implements AsyncDisposable {
    * is called from time to time, the pool tries to connect, so that no call has to probe the node. Returns `undefined`
    * if the transport does not allow that.
    */
-  silenceOf(node: Node, name: string | undefined): (() => boolean) | undefined {
+  silenceOf(node: Node, name: string | undefined): SilenceCheck | undefined {
     const way = { node, transport: this.transport(node, name) };
     if (!way.transport.dialsFreely) return undefined;
     let isOver = false;
-    return () => {
+    const isBusy = (): boolean =>
+      this.#first(node, name)?.examination?.isBusy ??
+        this.#connects.get(keyOf(node, way.transport))?.connect.isHostAlive === true;
+    const isSilent = (): boolean => {
       if (isOver || this.#closed) return false;
       const first = this.#first(node, name);
       if (first !== undefined) {
@@ -210,6 +214,7 @@ export class ConnectionPool implements AsyncDisposable {
       done.then(() => isOver = true, () => {});
       return true;
     };
+    return Object.assign(isSilent, { isBusy });
   }
 
   async #waitFor(
@@ -292,9 +297,15 @@ export class ConnectionPool implements AsyncDisposable {
   }
 
   /** A process that accepts calls stays alive anyway. But an attempt that is never repeated must not block the next. */
-  #connectOptions({ transport: { dialsFreely = false } }: Way): ConnectOptions {
+  #connectOptions({ node, transport }: Way): ConnectOptions {
     const { clock, accept } = this.#options;
-    return { clock, lingers: dialsFreely && accept !== undefined, repeats: () => dialsFreely };
+    const { dialsFreely = false } = transport;
+    return {
+      clock,
+      lingers: dialsFreely && accept !== undefined,
+      repeats: () => dialsFreely,
+      knock: transport.knock && ((signal) => transport.knock!(node, signal)),
+    };
   }
 
   #dial({ node, transport }: Way, options: DialOptions): Promise<Connection> {
@@ -330,12 +341,10 @@ export class ConnectionPool implements AsyncDisposable {
 
   #examine(pooled: Pooled, silence: Silence): void {
     const { key, way, connection } = pooled;
-    const { node, transport } = way;
     pooled.examination = new Examination(silence, {
       ...this.#connectOptions(way),
       connection,
       dial: (signal) => this.#dial(way, { signal }),
-      knock: transport.knock && ((signal) => transport.knock!(node, signal)),
       replace: (second) => {
         const isFirst = this.#open.get(key) === pooled && !this.#closed;
         if (!pooled.closing) void this.#close(pooled);

@@ -50,6 +50,14 @@ interface Known {
   awaited: Promise<void> | undefined;
 }
 
+/** The first questions of a connection, and the calls that wait for their responses. */
+export interface WaitingLine {
+  /** Resolves when all questions so far have their responses. */
+  answered: Promise<unknown>;
+  /** Number of calls that wait. While it is above 0, each further call waits, too, so that calls keep their order. */
+  calls: number;
+}
+
 /**
  * Asks once on each connection, because a new release may run at the same address. The question goes straight to the
  * connection, so interceptors, credentials, metrics and logs do not see it.
@@ -60,6 +68,7 @@ export class DeclaredMethods {
   readonly #results: DeclaredResults;
   readonly #outlivesConnections: boolean;
   readonly #known = new WeakMap<Connection, Map<string, Known>>();
+  readonly #lines = new WeakMap<Connection, WaitingLine>();
 
   constructor(clock: Clock, { shared, namespacesFor }: DeclaredMethodsOptions = {}) {
     this.#namespacesFor = namespacesFor;
@@ -87,6 +96,11 @@ export class DeclaredMethods {
     return record;
   }
 
+  /** Returns the line of a connection on which a call has had to wait. */
+  lineAt(connection: Connection): WaitingLine | undefined {
+    return this.#lines.get(connection);
+  }
+
   #begin(connection: Connection, node: Node, service: string): Known {
     const known: Known = { declared: { record: undefined, next: -Infinity }, awaited: undefined };
     const last = this.#results.get(keyOf(node, service));
@@ -97,6 +111,9 @@ export class DeclaredMethods {
       known.awaited = this.#ask(known, { connection, node, service }).then(() => {
         known.awaited = undefined;
       });
+      const line = this.#lines.get(connection) ?? { answered: known.awaited, calls: 0 };
+      line.answered = Promise.all([line.answered, known.awaited]).then(() => {});
+      this.#lines.set(connection, line);
     }
     return known;
   }

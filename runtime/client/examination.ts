@@ -32,8 +32,6 @@ export interface ExaminationOptions extends Omit<ConnectOptions, "repeats"> {
   readonly connection: Connection;
   /** Opens another connection to the same address. */
   readonly dial: (signal: AbortSignal) => Promise<Connection>;
-  /** Opens a bare TCP connection to that address, and closes it. `undefined` if that is not possible. */
-  readonly knock: ((signal: AbortSignal) => Promise<void>) | undefined;
   /** Retires the silent connection, and takes the second one over. */
   readonly replace: (second: Connection) => void;
 }
@@ -53,6 +51,11 @@ export class Examination {
     // Each of these rejects only because the silence has ended.
     for (const work of [this.#report(), this.#examine()]) work.catch(() => {});
     silence.ended.addEventListener("abort", () => this.#connect?.abort(silence.ended.reason));
+  }
+
+  /** Whether the node may only be busy: its host can be checked, and is not found to be gone. */
+  get isBusy(): boolean {
+    return this.#options.knock !== undefined && this.#finding !== "gone";
   }
 
   /** Says that calls would use a connection to the node, although none waits at the silent one. */

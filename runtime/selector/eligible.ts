@@ -59,13 +59,14 @@ const COMPATIBLE = 1;
  * A node must pass all filters. Of these, nodes are preferred that have the endpoint, then those that do not break
  * the caller, then those that are neither ejected nor silent, then those that are ready, then those that this call has not tried. A
  * preference that would leave no node is dropped. A ready node that was only slow still comes before a node that is not
- * ready, or a few timeouts would send all calls to a bad deploy.
+ * ready, or a few timeouts would send all calls to a bad deploy. A node that is only busy also comes before a node of weight 0.
  */
 export function findEligible(call: PickContext, options: EligibleOptions): Eligible {
   const { nodes, limit, filters, weights, now } = options;
   const { tried, ejection } = call;
   const most = scoreVersions(call, options.versions) | REACHABLE_AND_READY | NOT_EJECTED | READY | NOT_TRIED;
   const classes = new Map<number, WeightClass>();
+  const busy: { readonly node: NodeState; readonly score: number }[] = [];
   let best = -1;
   let time: number | undefined;
   let until = Infinity;
@@ -84,12 +85,13 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
       if (isUnreachable) score &= ~REACHABLE_AND_READY;
       until = Math.min(until, isUnreachable ? node.unreachableUntil : ejectedUntil);
     }
+    if (node.unready !== undefined) score &= ~(READY | REACHABLE_AND_READY);
     if (node.silence !== undefined && ejection !== false && node.isSilent()) {
+      if (node.silence.isBusy?.()) busy.push({ node, score });
       // It may only be busy, so it still comes before a node that is unreachable or not ready.
       score &= ~NOT_EJECTED;
       until = Math.min(until, (time ??= now()) + SILENCE_CHECK);
     }
-    if (node.unready !== undefined) score &= ~(READY | REACHABLE_AND_READY);
     if (tried.length > 0 && tried.includes(node.node.id)) score &= ~NOT_TRIED;
     if (score < best) continue;
     if (score > best) {
@@ -103,6 +105,10 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
     if (group.nodes.length < limit) group.nodes.push(node);
     // With weights all nodes count, as each class gets its share by how many it has.
     else if (score === most && weights.length === 0) break;
+  }
+  if (classes.size === 1 && classes.has(0)) {
+    const better = busy.filter(({ node, score }) => score >= best && weightOf(weights, node, call) > 0);
+    if (better.length > 0) return findEligible(call, { ...options, nodes: better.map(({ node }) => node) });
   }
   return { classes: [...classes.values()], until };
 }

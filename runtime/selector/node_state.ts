@@ -23,6 +23,13 @@ export const MAX_SLOW = 64;
 /** Time after which a silent node is checked again, in ms. */
 export const SILENCE_CHECK = 500;
 
+/** Checks whether a node is still silent. */
+export interface SilenceCheck {
+  (): boolean;
+  /** Whether the node may only be busy, because its host is not found to be gone. @default {its host counts as gone} */
+  readonly isBusy?: () => boolean;
+}
+
 /** One version of a service. */
 export interface Version {
   /** Its latest record. */
@@ -104,7 +111,7 @@ export class NodeState implements Candidate {
   /** Why the node is not ready, if it was asked because its record cannot say so. */
   probedUnready: string | undefined = undefined;
   /** Checks whether the node is still silent; `undefined` if it is not. */
-  silence: (() => boolean) | undefined = undefined;
+  silence: SilenceCheck | undefined = undefined;
   readonly #group: NodeGroup;
   #failures: Failures | undefined = undefined;
   /** The timeouts by endpoint. A healthy node has no map, so its calls need no look-up. */
@@ -169,7 +176,7 @@ export class NodeState implements Candidate {
   }
 
   /** Marks the node as {@link Pick.avoid} says, and returns whether it is avoided. Without ejection, or without another node, none is avoided. */
-  avoid(isSilent: () => boolean): boolean {
+  avoid(isSilent: SilenceCheck): boolean {
     const { ejection, all } = this.#group;
     if (ejection.consecutiveFailures === Infinity || all.length < 2) return false;
     if (this.silence !== undefined) return true;

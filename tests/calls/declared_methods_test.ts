@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { edge } from "../../edge.ts";
-import { type Context, type MeshOptions, Method, Service, SILENT } from "../../mod.ts";
+import { type Context, definitionOf, type MeshOptions, Method, Service, SILENT } from "../../mod.ts";
 import { once } from "../../os/mod.ts";
 import { DeclaredMethods } from "../../runtime/client/declared_methods.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -10,6 +10,7 @@ import { Metadata } from "../../runtime/model/metadata.ts";
 import { AUTHORITY } from "../../runtime/model/record/foreign_nodes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
+import { below, seeded } from "../../runtime/system/random.ts";
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { createWsTransport } from "../../runtime/transport/ws/ws.ts";
 import { VirtualClock } from "../../testing.ts";
@@ -127,6 +128,62 @@ for (const [way, optionsOf] of Object.entries(WAYS)) {
     assert.doesNotMatch(lines.join() + await server.metrics(), /Describe/);
   });
 }
+
+test("no call overtakes a call that waits for the options, whichever service of the node it calls", async () => {
+  const ran = [];
+  const [Till, Stock] = ["till", "stock"].map((name) => {
+    @Service(name)
+    class Noting {
+      @Method()
+      note(number: number) {
+        ran.push(number);
+      }
+    }
+    return Noting;
+  });
+  const targets = ["till", "stock", definitionOf(Till), definitionOf(Stock)];
+  await using cluster = new VirtualCluster();
+  await cluster.start((service) => service.handle(Till).handle(Stock), { address: ADDRESS, log: SILENT });
+  for (let seed = 1; seed <= 30; seed++) {
+    const random = seeded(seed);
+    await using mesh = await cluster.connect();
+    const clients = targets.map((target) => mesh.client(target, { address: ADDRESS }));
+    await clients[2].note(-1);
+    ran.length = 0;
+    const calls = [];
+    // The later calls are made while the response arrives, and while the waiting calls go on.
+    for (let number = 0; number < 40; number++) {
+      calls.push(clients[below(random, clients.length)].note(number));
+      if (below(random, 8) === 0) await cluster.advance(0);
+      for (let wait = below(random, 3); wait > 0; wait--) await undefined;
+    }
+    await Promise.all(calls);
+    assert.deepEqual(ran, calls.map((_, number) => number), `seed ${seed}`);
+  }
+});
+
+test("a call that is made as the options arrive comes after the calls that have waited for them", async () => {
+  await using cluster = new VirtualCluster();
+  const received = [];
+  await using _ = await serveRaw(cluster, "127.0.0.1", (call) => {
+    if (received.push(call) < 2) return;
+    // The responses to the first call and to the question leave in one message.
+    for (const open of received) if (!open.over) open.reply(new TextEncoder().encode("{}"));
+  });
+  const mesh = await cluster.connect();
+  const options = { address: ADDRESS, contentType: "application/json" };
+  const defined = mesh.client(definitionOf(reports(cluster.clock)), options);
+  await Promise.all([
+    defined.build().then(() => defined.own()),
+    mesh.call("reports", "Reports.Waits", {}, options),
+  ]);
+  assert.deepEqual(received.map(({ head }) => head.endpoint), [
+    "Reports.Build",
+    "Debug.Describe",
+    "Reports.Waits",
+    "Reports.Renamed",
+  ]);
+});
 
 test("a call to a service that the node lacks is counted once", async () => {
   await using cluster = new VirtualCluster();

@@ -1,6 +1,8 @@
 /** What a caller does when a node sends nothing: its host is gone, its connection is dead, or it is only busy. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { MuonError } from "../../mod.ts";
+import { byLabelWeight } from "../../runtime/selector/weights.ts";
 import { backAfter, failuresOf, once, shop } from "../support/worlds/shop.ts";
 
 const THREE = ["a", "b", "c"];
@@ -227,6 +229,230 @@ describe("a node that is only busy", () => {
       assert.deepEqual([(await reads).map(({ by }) => by).sort(), ranTwice()], [["a", "b"], []]);
     }));
 });
+
+describe("a busy node that the registry drops", () => {
+  const LONG = { timeout: 25_000 };
+
+  /** Each node that runs a call after the first ones is blocked for its time, and leaves the registry after 4 s. */
+  async function reports(sim, times, options = {}) {
+    const world = await shop(sim, THREE, options);
+    await world.load(600);
+    const blocked = [];
+    world.onRun = (host) => {
+      const time = times[blocked.push(host) - 1];
+      if (time instanceof MuonError) throw time;
+      if (time === undefined) return;
+      world.nodes[host].block(time);
+      void sim.sleep(4_000).then(() => world.remove(host));
+    };
+    return { ...world, blocked };
+  }
+
+  for (const [first, second, winner, took] of [[15_000, 15_000, 0, 15], [60_000, 8_000, 1, 12]]) {
+    test(`loses a read to only one other node, and the answer after ${took} s wins`, () =>
+      once(async (sim) => {
+        const { call, blocked } = await reports(sim, [first, second]);
+        const made = await call("read", LONG);
+        assert.deepEqual([made.by, Math.floor(made.took / 1_000), blocked.length], [
+          blocked[winner],
+          took,
+          2,
+        ]);
+      }));
+  }
+
+  test("keeps a write", () =>
+    once(async (sim) => {
+      const { call, blocked } = await reports(sim, [15_000]);
+      assert.deepEqual([(await call("write", LONG)).by], blocked);
+    }));
+
+  test("fails a read at once if the other node's handler fails", () =>
+    once(async (sim) => {
+      const { call } = await reports(sim, [15_000, new MuonError("not_found", "no report")]);
+      const { error, took } = await call("read", LONG);
+      assert.deepEqual([error.detail, Math.floor(took / 1_000)], ["no report", 4]);
+    }));
+
+  test("fails a read with the error of its own handler, if that comes first", () =>
+    once(async (sim) => {
+      const world = await shop(sim, ["a", "b"]);
+      await world.load(400);
+      world.onRun = (host) => {
+        if (host === "a") throw new MuonError("not_found", "no report");
+      };
+      world.nodes.a.block(8_000);
+      void sim.sleep(4_000).then(() => world.remove("a"));
+      const { error, took } = await world.call("read", { ...LONG, wait: 20_000 });
+      assert.deepEqual([error.detail, Math.floor(took / 1_000), error.where.address], [
+        "no report",
+        8,
+        `${sim.addressOf("a")}:8080`,
+      ]);
+    }));
+
+  const REFUSAL = new MuonError("resource_exhausted", "full", { notProcessed: true });
+
+  test("still answers a read that the other nodes have refused", () =>
+    once(async (sim) => {
+      const { call, blocked } = await reports(sim, [15_000], { service: { maxConcurrentCalls: 1 } });
+      const read = call("read", LONG);
+      for (let n = 0; n < 2; n++) void call("write", { ...LONG, wait: 20_000 });
+      assert.equal((await read).by, blocked[0]);
+    }));
+
+  test("answers a read during the pause before its retry", () =>
+    once(async (sim) => {
+      const policy = { backoff: 60_000, maxBackoff: 60_000 };
+      const { call, blocked } = await reports(sim, [4_500], { client: { policy } });
+      const { by, took } = await call("read", LONG);
+      assert.deepEqual([[by], Math.floor(took / 500)], [blocked, 9]);
+    }));
+
+  test("answers a read that waits for its connection to the other node, which then gets no call", () =>
+    once(async (sim) => {
+      const { call, nodes, remove, ranTwice } = await shop(sim, ["a", "b"]);
+      await call("read");
+      nodes.b.block(12_000);
+      nodes.a.block(8_000);
+      void sim.sleep(4_000).then(() => remove("a"));
+      const filters = [{
+        name: "a first",
+        keep: ({ node }, { tried }) => tried.length > 0 || isAt(sim, "a", node),
+      }];
+      const { by, took } = await call("read", { ...LONG, filters });
+      await sim.sleep(6_000);
+      assert.deepEqual([by, Math.floor(took / 1_000), ranTwice()], ["a", 8, []]);
+    }));
+
+  test("leaves a read to the other node when it crashes", () =>
+    once(async (sim) => {
+      const { call, blocked, nodes } = await reports(sim, [60_000, 8_000]);
+      void sim.sleep(6_000).then(() => nodes[blocked[0]].crash());
+      assert.equal((await call("read", LONG)).by, blocked[1]);
+    }));
+
+  for (
+    const [end, endsAt, result] of [["its first answer", 20_000, "a"], ["its cancellation", 6_000, undefined]]
+  ) {
+    test(`has no attempt of a read left after ${end}`, () =>
+      once(async (sim) => {
+        const { call, ranTwice, nodes, remove, running } = await shop(sim, ["a", "b"]);
+        await Promise.all([call("read"), call("read")]);
+        const stop = new AbortController();
+        const read = call("read", { ...LONG, wait: 10_000, signal: stop.signal });
+        void sim.sleep(endsAt).then(() => stop.abort());
+        await sim.sleep(100);
+        nodes.a.block(7_000);
+        await sim.sleep(4_000);
+        await remove("a");
+        await sim.sleep(1_000);
+        assert.deepEqual([ranTwice().length, running()], [1, 2]);
+        assert.equal((await read).by, result);
+        await sim.sleep(2_000);
+        assert.equal(running(), 0);
+      }));
+  }
+
+  test("has no attempt of a read left after the other node's answer", () =>
+    once(async (sim) => {
+      const { call, ranTwice, nodes, remove, running } = await shop(sim, ["a", "b"]);
+      await Promise.all([call("read"), call("read")]);
+      nodes.a.block(10_000);
+      void sim.sleep(4_000).then(() => remove("a"));
+      assert.equal((await call("read", { ...LONG, wait: 5_000 })).by, "b");
+      await sim.sleep(2_000);
+      assert.deepEqual([ranTwice().length, running()], [1, 0]);
+    }));
+
+  test("loses a read whose interceptor has first tried it again", () =>
+    once(async (sim) => {
+      const twice = (next) => (invocation) => next(invocation).catch(() => next(invocation));
+      const { call, blocked } = await reports(sim, [60_000], { client: { attemptInterceptors: [twice] } });
+      assert.deepEqual([(await call("read", LONG)).by], blocked.slice(1));
+    }));
+
+  test("passes its answer through the interceptors of attempts, which run one at a time", () =>
+    once(async (sim) => {
+      const seen = [];
+      const note = (next) => async (invocation) => {
+        seen.push("begin");
+        const output = await next(invocation).catch((
+          error,
+        ) => (seen.push(error.status), Promise.reject(error)));
+        seen.push("answer");
+        return `${output} at ${invocation.node.address}`;
+      };
+      const { call, blocked } = await reports(sim, [15_000, 15_000], {
+        client: { attemptInterceptors: [note] },
+      });
+      seen.length = 0;
+      assert.equal((await call("read", LONG)).by, `${blocked[0]} at ${sim.addressOf(blocked[0])}:8080`);
+      assert.deepEqual(seen, ["begin", "unavailable", "begin", "answer"]);
+    }));
+
+  test("fails a read whose interceptor refuses every further attempt", () =>
+    once(async (sim) => {
+      const refuse = (next) => (invocation) =>
+        invocation.attempt > 1 ? Promise.reject(REFUSAL) : next(invocation);
+      const { call } = await reports(sim, [15_000], { client: { attemptInterceptors: [refuse] } });
+      assert.equal((await call("read", LONG)).error.detail, "full");
+    }));
+});
+
+describe("a node of weight 0", () => {
+  async function withDarkNode(sim) {
+    const world = await shop(sim, ["a"], { client: { weights: [byLabelWeight("track", { dark: 0 })] } });
+    await world.start("dark", "dark", { metadata: { track: "dark" } }).result;
+    return world;
+  }
+  const servedBy = (calls) => [...new Set(calls.map(({ by, error }) => by ?? error.status))];
+
+  for (const [caller, warmUp] of [["a connected caller", 500], ["a new caller", 0]]) {
+    test(`gets no calls of ${caller} while the other node is busy`, () =>
+      once(async (sim) => {
+        const { load, nodes } = await withDarkNode(sim);
+        await load(warmUp);
+        nodes.a.block(8_000);
+        assert.deepEqual(servedBy(await load(10_000, { timeout: 20_000 })), ["a"]);
+      }));
+
+    test(`gets the calls of ${caller} when the other node's host is gone`, () =>
+      once(async (sim) => {
+        const { load } = await withDarkNode(sim);
+        await load(warmUp);
+        sim.partition("a");
+        const calls = await load(6_000);
+        assert.deepEqual(servedBy(calls.filter(({ method }) => method === "read")), ["dark"]);
+        assert.deepEqual(servedBy(calls.slice(warmUp > 0 ? 28 : 0)), ["dark"]);
+      }));
+  }
+
+  test("gets no calls that have left one busy node for another", () =>
+    once(async (sim) => {
+      const { load, nodes, start } = await withDarkNode(sim);
+      const b = start("b");
+      await b.result;
+      await load(500);
+      nodes.a.block(8_000);
+      assert.deepEqual(servedBy((await load(3_000, { timeout: 20_000 })).slice(15)), ["b"]);
+      nodes.a.block(8_000);
+      b.block(8_000);
+      assert.deepEqual(servedBy(await load(6_000, { timeout: 20_000 })).sort(), ["a", "b"]);
+    }));
+
+  test("gets calls once timeouts have ejected the busy node", () =>
+    once(async (sim) => {
+      const { load, nodes } = await withDarkNode(sim);
+      await load(500);
+      nodes.a.block(60_000);
+      assert.deepEqual(servedBy((await load(6_000, { timeout: 2_000 })).slice(30)), ["dark"]);
+    }));
+});
+
+function isAt(sim, host, { address }) {
+  return address.startsWith(`${sim.addressOf(host)}:`);
+}
 
 test("the timeout of a call says if its input was still being sent", () =>
   once(async (sim) => {

@@ -18,16 +18,26 @@ type Work = z.infer<typeof Work>;
 export class Shop {
   readonly #system: System;
   readonly #ran: number[];
+  readonly #onRun: (host: string) => void;
+  /** Number of its reads and writes that wait. */
+  running = 0;
 
-  constructor(system: System, ran: number[]) {
+  constructor(system: System, ran: number[], onRun: (host: string) => void = () => {}) {
     this.#system = system;
     this.#ran = ran;
+    this.#onRun = onRun;
   }
 
   @Method({ input: Work, output: z.string() })
   async write({ id, wait }: Work, { signal }: Context) {
     this.#ran.push(id);
-    if (wait > 0) await sleep(this.#system.clock, wait, { signal });
+    this.#onRun(this.#system.platform.hostname);
+    this.running++;
+    try {
+      if (wait > 0) await sleep(this.#system.clock, wait, { signal });
+    } finally {
+      this.running--;
+    }
     return this.#system.platform.hostname;
   }
 
@@ -65,7 +75,8 @@ export async function once(world: (sim: Simulation) => Promise<void>): Promise<v
 
 /**
  * Starts a node on each host, and a caller. Their registry is in no process, so partitions do not reach it. Put a host
- * into `registryFaults`, and its requests to the registry fail with that status.
+ * into `registryFaults`, and its requests to the registry fail with that status. Set `onRun`, and each read and write
+ * calls it first.
  */
 export async function shop(
   sim: Simulation,
@@ -75,6 +86,7 @@ export async function shop(
   const registry = createMemoryRegistry({ system: { clock: sim.clock } });
   const registryFaults = new Map<string, MuonError["status"]>();
   const ran: number[] = [];
+  const shops: Shop[] = [];
   const registryOf = (host: string) =>
     new Proxy(registry, {
       get(target, name) {
@@ -98,7 +110,8 @@ export async function shop(
         ...service,
         ...options,
       });
-      await node.handle(new Shop(system, ran)).start();
+      shops.push(new Shop(system, ran, (name) => world.onRun(name)));
+      await node.handle(shops.at(-1)!).start();
       return node;
     }, { machine: host, env });
   const nodes = Object.fromEntries(hosts.map((host) => [host, start(host)]));
@@ -132,7 +145,24 @@ export async function shop(
     await sim.sleep(0);
   };
   const ranTwice = () => ran.filter((id, at) => ran.indexOf(id) !== at);
-  return { nodes, caller, mesh, methods, registry, registryFaults, ran, ranTwice, start, call, load, remove };
+  const running = () => shops.reduce((sum, one) => sum + one.running, 0);
+  const world = {
+    nodes,
+    caller,
+    mesh,
+    methods,
+    registry,
+    registryFaults,
+    ran,
+    ranTwice,
+    running,
+    start,
+    call,
+    load,
+    remove,
+    onRun: (_host: string): void => {},
+  };
+  return world;
 }
 
 /** The calls that have failed, as `write deadline_exceeded`. */
