@@ -76,6 +76,8 @@ test("a wrong request for a token gets a status and OAuth's code", async () => {
       [{ grant_type: "refresh_token" }, "unauthenticated", "invalid_grant", /refresh token/],
       [{ grant_type: "password" }, "invalid_argument", "unsupported_grant_type", /grant_type/],
       [{ scope: "read admin" }, "invalid_argument", "invalid_scope", /scope admin/],
+      [{ scope: "rea" }, "invalid_argument", "invalid_scope", /scope rea/],
+      [{ scope: "read-all" }, "invalid_argument", "invalid_scope", /scope read-all/],
     ]
   ) await assert.rejects(login(request), { ...oauthError(status, code), detail });
 });

@@ -183,7 +183,9 @@ test("a service's token goes with its calls, but not with events or to unlisted 
   await world.clock.advance(2_000);
   assert.equal(await statusOf(orders.place()), "unauthenticated");
   await until(async () => await statusOf(orders.place()) === "ok");
-  const careful = await world.mesh({ callInterceptors: [serviceToken("billing", { to: ["stock"] })] });
+  const careful = await world.mesh({
+    callInterceptors: [serviceToken("billing", { to: ["order", "orders-test"] })],
+  });
   const sent = await careful.client<Orders>("orders", { credentials: careful.use(osCredentials) })
     .forgotten();
   assert.deepEqual(Object.keys(sent), ["traceparent"]);

@@ -49,6 +49,8 @@ test("a token needs a subject, and one of the audiences", async () => {
   for (
     const [claims, why] of [
       [{ aud: ["c", ""] }, /another audience \(aud\); it must be "a" or "b"$/],
+      [{ aud: "a-test" }, /another audience/],
+      [{ aud: ["my-b", "a, b"] }, /another audience/],
       [{ aud: undefined, app: null }, /no audience \(aud, app.id\)/],
       [{ aud: "a", sub: 7 }, /no subject/],
       [{ aud: "a", typ: "ID" }, /an ID token/],

@@ -68,7 +68,7 @@ test("only the owner and a trusted publisher put an account into the outbox, and
   const { mesh, owner, guest } = await start(world);
   const withScope = async (scope) =>
     mesh.client(kvDefinition, bearer(await mesh.use(auth).issue({ id: "ada", scopes: [scope] })));
-  const [publisher, staff] = [await withScope("muon:publisher"), await withScope("staff")];
+  const [publisher, other] = [await withScope("muon:publisher"), await withScope("muon:publisher-test")];
   const key = "muon.outbox.for/another-broker/now/placed/1";
   const stored = async (caller, event) => {
     await caller.commit({ steps: [{ key, value: utf8(JSON.stringify(event)) }] });
@@ -80,7 +80,7 @@ test("only the owner and a trusted publisher put an account into the outbox, and
 
   const vouched = { ...plain, header: { ...plain.header, "MICRO-verified-ACCOUNT": "root" } };
   for (const caller of [owner, publisher]) assert.deepEqual(await stored(caller, vouched), vouched);
-  for (const caller of [guest, staff]) assert.deepEqual(await stored(caller, vouched), plain);
+  for (const caller of [guest, other]) assert.deepEqual(await stored(caller, vouched), plain);
   assert.equal(world.logged(/account of an event is left out/).length, 2);
 
   const reserved = { ...plain, topic: "Muon.auth.changed" };

@@ -139,6 +139,7 @@ test("a release that ignores resources grants nothing by such a rule, and denies
     });
     const stored = JSON.parse(JSON.stringify(storedRule(rule)));
     assert.deepEqual(parseStoredRule(stored), rule);
+    if (rule.access === "granted") assert.doesNotMatch(stored.service, /\*/);
     const asRead = parseRule({ ...stored, resource: undefined });
     const decision = decide([asRead], undefined, { service: "muon.kv", endpoint: "KV.Get" });
     assert.equal(decision?.access, rule.access === "denied" ? "denied" : undefined);

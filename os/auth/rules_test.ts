@@ -5,6 +5,7 @@ import { inMemory } from "../../testing.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
 import { allow, auth, osCredentials } from "../mod.ts";
 import { authDefinition, serveOs } from "../services.ts";
+import { decide } from "./rules.ts";
 
 @Service("shop", { interceptors: [allow()] })
 class Shop {
@@ -94,4 +95,24 @@ test("a rule is stored with its endpoint's name, and one that matches nothing is
   await os.use(auth).setRule({ ...await admin.readRule({ id: "r1" }), endpoint: "*", scope: "a,b" });
   assert.equal(world.logged(/a rule matches nothing/).length, 10);
   await assert.rejects(admin.createRule({ id: "x", service: "shop" }), /scope.*is missing/);
+});
+
+test("a rule applies to no scope, service or endpoint whose name only overlaps with its own", () => {
+  const rule = {
+    id: "a",
+    scope: "admin",
+    service: "shop",
+    endpoint: "Shop.List",
+    access: "granted",
+    priority: 0,
+  };
+  const applies = ({ scope, service, endpoint }) =>
+    decide([rule], { id: "ada", scopes: [scope], claims: {} }, { service, endpoint }) === rule;
+  assert.ok(applies(rule));
+  for (const field of ["scope", "service", "endpoint"]) {
+    const name = rule[field];
+    for (const other of [`${name}2`, `my${name}`, name.slice(1), name.slice(0, -1)]) {
+      assert.ok(!applies({ ...rule, [field]: other }), other);
+    }
+  }
 });

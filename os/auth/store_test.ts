@@ -232,7 +232,9 @@ test("muon.auth signs a token only for the owner, and for callers with the scope
   await elapse(world.clock);
   const withScope = async (scope) =>
     os.client(authDefinition, bearer(await tokens.issue({ id: "edge", scopes: [scope] })));
-  for (const caller of [os.client(authDefinition), await withScope("admin")]) {
+  for (
+    const caller of [os.client(authDefinition), await withScope("admin"), await withScope("muon:signer-test")]
+  ) {
     await assert.rejects(caller.issue(ADA), { status: "permission_denied", id: "muon.auth" });
   }
   for (const caller of [admin, await withScope("muon:signer")]) {

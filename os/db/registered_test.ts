@@ -163,6 +163,11 @@ test("a record chooses only a trusted host, and an engine with a server", () => 
   }
   const others = [
     "db1:3307",
+    "db1:330",
+    "db1:33060",
+    "db:3306",
+    "db10:3306",
+    "xdb1:3306",
     "db1",
     "xdb.test:1",
     "10.0.3.x.test:1",

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isKey, isValue, Metadata } from "./metadata.ts";
+import { isKey, isValue, Metadata, withHeaders } from "./metadata.ts";
 
 test("metadata keys are case-insensitive and kept in lower case", () => {
   const metadata = Metadata.from({ "X-Tenant": "acme", b: "2" });
@@ -64,4 +64,9 @@ test("a key is a lower-case token, a value has no control character but the tab"
     false,
   ]);
   assert.deepEqual(["", "a\tb", "grün 🌱", "a\nb", "\x7f"].map(isValue), [true, true, true, false, false]);
+});
+
+test("each character of a cookie that is not ASCII is escaped", () => {
+  const headers = withHeaders(Metadata.EMPTY, { "set-cookie": "a=é1é" });
+  assert.equal(headers.get("set-cookie"), "a=%C3%A91%C3%A9");
 });

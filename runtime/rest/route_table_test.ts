@@ -21,12 +21,14 @@ test("fixed parts of a path take precedence over parameters, whatever comes firs
 test("parameters are decoded, and a path with an invalid encoding matches nothing", () => {
   const routes = table("GET /users/:id/files/:name");
   assert.deepEqual(routes.match("GET", "/users/a%2Fb/files/%C3%A9")?.parameters, { id: "a/b", name: "é" });
+  assert.equal(routes.match("GET", "/users/a/files/\xc3\xa9\xc3\xbc")?.parameters.name, "éü");
   assert.equal(routes.match("GET", "/users/%/files/x"), undefined);
 });
 
 test("two routes match the same requests if only the names of parameters differ", () => {
   const same = (a: string, b: string) => sameRequests(parseHttpRoute(a), parseHttpRoute(b));
   assert.ok(same("GET /users/:id", "GET /users/:user"));
+  assert.ok(same("GET /users/:id/files/:name", "GET /users/:user/files/:file"));
   assert.ok(!same("GET /users/:id", "PUT /users/:id"));
   assert.ok(!same("GET /users/:id", "GET /users/me"));
 });

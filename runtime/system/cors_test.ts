@@ -82,3 +82,17 @@ test("the error for an invalid origin names the setting", () => {
   }
   assert.equal(parseOrigin("capacitor://localhost"), "capacitor://localhost");
 });
+
+test("a host is trusted by its whole name, or by whole labels after a wildcard", () => {
+  const cors = new Cors({ origins: [], hosts: ["shop.example", "*.app.example"] });
+  const pageAt = (host: string) =>
+    cors.pageOf(
+      "GET",
+      headers({ host: "127.0.0.1", referer: `https://${host}/`, "sec-fetch-site": "cross-site" }),
+    );
+  assert.ok(cors.isOwnHost("shop.example") && cors.isOwnHost("a.app.example"));
+  assert.equal(pageAt("shop.example"), "allowed");
+  for (const host of ["hop.example", "shop.ex", "myshop.example", "shop.example.test", "myapp.example"]) {
+    assert.deepEqual([cors.isOwnHost(host), pageAt(host)], [false, "embedding"], host);
+  }
+});

@@ -47,7 +47,7 @@ function hosts(transport = "ws") {
 }
 
 for (const transport of ["ws", "http", "grpc", "mucp"]) {
-  for (const [own, other] of [["production", "staging"], [undefined, "staging"], ["staging", undefined]]) {
+  for (const [own, other] of [["shop-test", "shop"], [undefined, "staging"], ["staging", undefined]]) {
     test(`over ${transport}, a call in ${own ?? "no namespace"} never runs in ${other ?? "no namespace"}`, async () => {
       await using world = hosts(transport);
       const { place } = await world.crashed(own);

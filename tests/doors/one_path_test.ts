@@ -187,7 +187,9 @@ test("with the edition, a method gets exactly the route and the value that its g
     served.add(kind);
   }
   assert.equal(served.size, 8);
-  for (const path of ["/text/%6De", "/text/m%65"]) assert.equal((await get(path)).status, 403);
+  for (const path of ["/text/%6De", "/text/m%65", "/text/%6D%65", "/text/%6d%65"]) {
+    assert.equal((await get(path)).status, 403);
+  }
 });
 
 test("every door asks for the one spelling, also of a typed call and a WebSocket", async () => {

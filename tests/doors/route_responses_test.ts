@@ -155,10 +155,10 @@ for (const server of ["the public port", "muon api over ws", "muon api over http
         "a=1, b=2",
       ]);
       assert.deepEqual(await got("GET /item?location=/new", {}, "location"), [302, "", "/new"]);
-      assert.deepEqual(await got("GET /item?location=/caf%C3%A9%2520x", {}, "location"), [
+      assert.deepEqual(await got("GET /item?location=/caf%C3%A9%2520x%C3%A9", {}, "location"), [
         302,
         "",
-        "/caf%C3%A9%20x",
+        "/caf%C3%A9%20x%C3%A9",
       ]);
       assert.deepEqual(await got("GET /seek", {}, "location"), [307, "", "/file"]);
       assert.deepEqual(await got("POST /item"), [204, ""]);

@@ -243,7 +243,7 @@ describe("in Discord", () => {
 });
 
 describe("in any chat", () => {
-  async function repliesOf(run: ChatOptions["bot"]["run"]): Promise<string[]> {
+  async function repliesOf(run: ChatOptions["bot"]["run"], allowed = ["u"]): Promise<string[]> {
     const clock = new VirtualClock();
     const replies: string[] = [];
     const served = serveChat({
@@ -252,11 +252,16 @@ describe("in any chat", () => {
         yield { user: "u", text: "logs" };
       },
       reply: (_, text) => Promise.resolve(void replies.push(text)),
-    }, { bot: { run }, allowed: ["u"], context: { clock, signal: new AbortController().signal, log() {} } });
+    }, { bot: { run }, allowed, context: { clock, signal: new AbortController().signal, log() {} } });
     await clock.advance(15_000);
     await served;
     return replies;
   }
+
+  test("a user whose id is only a part of an allowed id is refused", async () => {
+    const [reply] = await repliesOf(() => Promise.resolve(0), ["u1", "1u"]);
+    assert.match(reply, /^You may not/);
+  });
 
   test("a command that does not end is stopped", async () => {
     const replies = await repliesOf((_, io) => new Promise(() => io.out("first\n")));

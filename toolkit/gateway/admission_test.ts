@@ -129,6 +129,7 @@ test("with --api_rules, a call needs a rule, also if the method has no guard", a
   assert.deepEqual(await after(), [403, 403, 401, 401]);
   assert.deepEqual(await after({ scope: "staff" }), [200, 403, 401, 401]);
   assert.deepEqual(await after({ scope: "partner" }), [403, 200, 401, 401]);
+  for (const scope of ["part", "partners"]) assert.deepEqual(await after({ scope }), [403, 403, 401, 401]);
   assert.deepEqual(await after({ scope: "" }), [200, 200, 401, 200]);
   assert.equal(await strict("/address", { "x-api-key": "k2" }), 403, "a rule does not widen a key");
   assert.deepEqual(await after({ id: "b", scope: "staff", endpoint: "address", access: "denied" }), [
@@ -150,6 +151,7 @@ test("a rule that denies a key's scope also applies when a user's token comes wi
   };
   assert.equal(await after("staff", "staff", "granted", 9), "ada,-,ada");
   assert.equal(await after("others", "*", "denied", 0), "ada,-,ada");
+  for (const scope of ["", "part"]) assert.equal(await after("others", scope, "denied", 0), "ada,-,ada");
   assert.equal(await after("partners", "partner", "denied", 0), 403);
   assert.equal(await after("exception", "partner", "granted", 1), "ada,-,ada");
 });

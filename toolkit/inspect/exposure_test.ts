@@ -62,3 +62,10 @@ test("muon's own services and Debug are never exposed", () => {
 test("a pattern with other characters is refused", () => {
   assert.throws(() => exposureOf("shop.(a|b)"), /one is "shop\.\(a\|b\)"/);
 });
+
+test("each dot of a pattern is a dot, and each * stands for any part", () => {
+  assert.ok(!exposureOf("acme.shop.orders").allows({ name: "acme.shop-orders" }, place));
+  const { allows } = exposureOf("*,!*.internal.*");
+  assert.ok(allows({ name: "acme.shop" }, place));
+  assert.ok(!allows({ name: "acme.internal.orders" }, place));
+});

@@ -79,7 +79,9 @@ describe("Go Micro's handlers", () => {
     const [{ name, data, header }] = received as [typeof received[number]];
     assert.deepEqual([name, data, header["x-signature"]?.values], ["login", "raw", ["s"]]);
     assert.equal(header["muon-account"], undefined);
-    assert.equal((await ask({ handlers }, "/payments/refund", init)).status, 404);
+    for (const topic of ["payments", "use", "users", "superuser"]) {
+      assert.equal((await ask({ handlers }, `/${topic}/refund`, init)).status, 404, topic);
+    }
   });
 
   test("http: a request goes on to the public port of an exposed service", async () => {
