@@ -70,7 +70,7 @@ describe("a Worker on workerd", () => {
   test("writes a row with an event, which each subscription of each Worker gets", async () => {
     await call("Place", { id: "first" });
     await handled("first");
-    assert.equal(await call("Count", Array.from({ length: 90 }, (_, n) => n)), 1);
+    assert.equal(await call("Count", Array.from({ length: 1_000 }, (_, n) => n)), 1);
   });
 
   test("publishes without traffic what is for later, and what a request has left", async () => {
@@ -113,8 +113,6 @@ describe("a Worker on workerd", () => {
   test("refuses what is beyond Cloudflare's limits", async () => {
     await call("Publish", { id: "x".repeat(127_000) });
     await workers.printed(/Cloudflare Queues take at most 126000/);
-    await call("Count", Array.from({ length: 91 }, (_, n) => n));
-    await workers.printed(/at most 90 values, and this has 91/);
   });
 
   test("runs a job once for each time, beside one that is slow", async () => {

@@ -18,8 +18,6 @@ import { type Link, linkTo } from "./link.ts";
 
 /** Most bytes of a key. With its value, it must fit in a row of 2 MB. */
 const MAX_KEY = 8_000;
-/** Most values in the conditions of a query. A statement has 100 parameters, and a search needs some for itself. */
-const MAX_VALUES = 90;
 /** The longest pause before a failed watch starts again, in ms. */
 const WATCH_PAUSE = 30_000;
 
@@ -91,11 +89,11 @@ export class ObjectStore implements Db {
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
-    return await this.#link("find", checked(query), options?.signal);
+    return await this.#link("find", query, options?.signal);
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
-    return await this.#link("count", checked(filter), options?.signal);
+    return await this.#link("count", filter, options?.signal);
   }
 
   async index(table: string, field: string): Promise<void> {
@@ -115,14 +113,6 @@ export class ObjectStore implements Db {
       yield* changes ?? [{ type: "sync", entries: await Array.fromAsync(this.list(prefix, { signal })) }];
     }
   }
-}
-
-function checked<T extends DbFilter>(filter: T): T {
-  const values = filter.where.reduce((sum, one) => sum + ("in" in one ? one.in.length : 2), 0);
-  if (values <= MAX_VALUES) return filter;
-  throw beyond(
-    `A query in a Durable Object may compare with at most ${MAX_VALUES} values, and this has ${values}`,
-  );
 }
 
 function beyond(limit: string): MuonError {

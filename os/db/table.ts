@@ -27,6 +27,7 @@ import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { longTextsField, MAX_INDEXED } from "../store/long_texts.ts";
 import { checkName, isField, listOf } from "../store/names.ts";
 import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
+import { isList } from "../store/sql_search.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
 import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
@@ -381,7 +382,7 @@ export class TableCore extends BucketCore {
         const began = now();
         const found = await db.find(db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES }, options);
         // The service muon.db takes no larger pages.
-        if (db.name !== "muon" && isWorthGrowing(found, now() - began)) size = 2 * found.length;
+        if (db.name !== "muon") size = Math.max(size, grownSize(found, { took: now() - began, where }));
         return found;
       });
       for (const entry of entries) {
@@ -438,7 +439,14 @@ export class TableCore extends BucketCore {
   }
 }
 
-function isWorthGrowing(page: readonly KvEntry[], took: number): boolean {
-  return took >= GROWTH.slow && took <= GROWTH.limit && page.length < GROWTH.rows &&
-    bytesIn(page) < GROWTH.bytes;
+/** Returns the number of rows to read after a page that took some ms, or 0 if it is not worth growing. */
+function grownSize(
+  page: readonly KvEntry[],
+  { took, where }: Pick<DbFilter, "where"> & { readonly took: number },
+): number {
+  const room = Math.min(GROWTH.limit / took, GROWTH.rows / page.length, GROWTH.bytes / bytesIn(page));
+  if (page.length === 0 || room <= 1) return 0;
+  // Each page of a list reads all rows of its values, so the second page takes as many as it may.
+  if (where.some(isList)) return Math.min(GROWTH.rows, Math.floor(Math.max(2, room) * page.length));
+  return took >= GROWTH.slow ? 2 * page.length : 0;
 }

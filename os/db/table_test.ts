@@ -203,6 +203,26 @@ test("pages grow while they are slow", async () => {
   assert.deepEqual(limits, [256, 512, 1_024, 1_024]);
 });
 
+test("the second page of a list is as large as the size of its rows allows", async () => {
+  const limits: number[] = [];
+  class Watched extends MemoryKv {
+    override find(query: Parameters<MemoryKv["find"]>[0]) {
+      if (query.limit > 1) limits.push(query.limit);
+      return super.find(query);
+    }
+  }
+  const create = ({ system }: PluginContext) => new Watched(system, new KvMemory(system));
+  await using mesh = await connect({
+    ...withStore({ db: "watched:" }, createVirtualSystem({ clock: new VirtualClock() })),
+    plugins: [definePlugin({ kind: "db", name: "watched", create })],
+  });
+  for (const tag of ["small", "x".repeat(4_000)]) {
+    for (let key = 0; key < 300; key++) await mesh.use(orders).set(`${key}`, { ...ann, tags: [tag] });
+    await Array.fromAsync(mesh.use(orders).find({ where: { customer: { in: ["ann", "bob"] } } }));
+  }
+  assert.deepEqual(limits, [256, 8_192, 256, 1_038]);
+});
+
 test("readiness checks look at the indexes once a minute", async () => {
   const clock = new VirtualClock();
   let looks = 0;

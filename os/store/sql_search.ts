@@ -6,10 +6,13 @@
  */
 
 import { isField, isName } from "./names.ts";
-import type { DbFilter, DbItem, DbQuery, DbValue } from "./db.ts";
+import type { DbCondition, DbFilter, DbItem, DbQuery, DbValue } from "./db.ts";
 
 /** Two numbers, or a text and perhaps another. */
 type Range = { readonly from: number | string; readonly to?: number | string | undefined };
+
+/** How many rows a search reads for each value of a list before it tries the index of its order. */
+const ROWS_PER_VALUE = 8;
 
 /** What differs between databases. */
 export interface Dialect {
@@ -23,6 +26,8 @@ export interface Dialect {
   placeholder(position: number, value: string | number): string;
   /** Returns the condition for a range whose ends have one type. @default {a comparison with each end} */
   range?(columns: readonly string[], range: Range, bind: (parameter: string | number) => string): string;
+  /** Returns the condition for a list of several values. @default {`IN`, with the parameters of each value} */
+  among?(columns: readonly string[], values: readonly DbValue[], bind: (parameter: string) => string): string;
   /** The column of the keys. @default {"key"} */
   readonly key?: string;
   /** Whether an index serves a comparison of rows, as `(a, b) > (1, 2)`. If not, a field is one expression. @default {true} */
@@ -33,6 +38,19 @@ export interface Dialect {
 export function inTable(table: string, key = "key"): string {
   if (!isName(table)) throw new TypeError(`Invalid name of a table: ${JSON.stringify(table)}`);
   return `${key} >= '${table}/' AND ${key} < '${table}0'`;
+}
+
+/** Whether a condition lists several values. */
+export function isList(condition: DbCondition): condition is Extract<DbCondition, { in: unknown }> {
+  return "in" in condition && condition.in.length > 1;
+}
+
+/**
+ * Returns how many rows a search reads along the index of its only indexed condition before it tries the index of its order.
+ * Most lists name a few rows with each value, and the index of the order would read many others between those.
+ */
+export function headStartOf(condition: DbCondition, { offset = 0, limit = 0 }: Partial<DbQuery>): number {
+  return isList(condition) ? ROWS_PER_VALUE * condition.in.length + offset + limit : 0;
 }
 
 /** Returns the expressions of a field. */
@@ -71,6 +89,10 @@ export function searchSql(
   }
   for (const condition of where) {
     const field = `(${columnsOf(dialect, condition.field).join()})`;
+    if (dialect.among !== undefined && isList(condition)) {
+      conditions.push(dialect.among(dialect.field(condition.field), condition.in, (list) => row([list])));
+      continue;
+    }
     if ("in" in condition) {
       conditions.push(condition.in.length === 0 ? "1 = 0" : `${field} IN (${condition.in.map(bind).join()})`);
       continue;

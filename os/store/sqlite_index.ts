@@ -33,7 +33,16 @@ export const DIALECT: Dialect = {
   has: ({ field, item }, bind) =>
     `EXISTS (SELECT 1 FROM ${itemsIn("kv", field)} AND ${ITEM} = ${bind(item)})`,
   placeholder: () => "?",
+  among: ([field], values, bind) => amongSql(field!, bind(JSON.stringify(values))),
 };
+
+/**
+ * Returns the condition that a field has one of the values of a list. The list is one parameter with its JSON, because a
+ * statement in a Durable Object may have only 100 parameters.
+ */
+export function amongSql(field: string, placeholder: string): string {
+  return `${field} IN (SELECT coalesce(${ITEM}, -9e999) FROM json_each(${placeholder}) AS item)`;
+}
 
 /** Returns the expression of a field in a row that has a name, as in a trigger. */
 export function fieldIn(row: string, field: string): string {

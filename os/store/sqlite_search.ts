@@ -12,11 +12,11 @@ import type { SqlRunner, SqlStatement, SqlValue } from "../../runtime/system/dat
 import { readPage, type SelectPage } from "./drivers/sqlite/pages.ts";
 import { ALIVE } from "./drivers/sqlite/table.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
-import type { DbCondition, DbFilter, DbItem, DbQuery } from "./db.ts";
+import type { DbCondition, DbFilter, DbItem, DbQuery, DbValue } from "./db.ts";
 import { compare } from "./memory_search.ts";
 import { bytesIn } from "./ranges.ts";
-import { columnsOf, inTable, searchSql } from "./sql_search.ts";
-import { DIALECT, findIndex, type Index } from "./sqlite_index.ts";
+import { columnsOf, headStartOf, inTable, isList, searchSql } from "./sql_search.ts";
+import { amongSql, DIALECT, findIndex, type Index } from "./sqlite_index.ts";
 
 /** Number of rows in a slice: at least, and at most. It doubles with each slice of a path. */
 const SLICE = { least: 32, most: 2_048 } as const;
@@ -38,6 +38,8 @@ type Row = KvEntry & { readonly sorted: Value };
 type Range =
   /** Those with one value, after a key. Without a value: those of the table. */
   | { readonly is: Value | undefined; readonly after?: string | undefined }
+  /** Those with one of several values, each after a key. */
+  | { readonly among: readonly DbValue[]; readonly after?: string | undefined }
   /** Those between two values, in the direction of reading. */
   | { readonly first: Value | undefined; readonly last: Value | undefined; readonly withoutFirst?: boolean };
 
@@ -145,10 +147,14 @@ class Search {
       const index = findIndex(this.#database, table, "item" in meets ? `${meets.field}[]` : meets.field);
       if (index === undefined) continue;
       const ranges = rangesOf(meets, false).map((range) =>
-        "is" in range && byKey ? { ...range, after: after?.key } : range
+        byKey && !("first" in range) ? { ...range, after: after?.key } : range
       );
       const ordered = byKey && ranges.length === 1 && "is" in ranges[0]!;
       paths.push(path({ index, meets, ordered, ranges }));
+    }
+    const [only, other] = paths.filter(({ meets }) => meets !== undefined);
+    if (only?.meets !== undefined && other === undefined && "in" in only.meets && isList(only.meets)) {
+      only.cost = -headStartOf(only.meets, this.#query);
     }
     if (paths.length === 0 || byKey && !paths.some(({ ordered }) => ordered)) {
       const ranges = [{ is: undefined, after: byKey ? after?.key : undefined }];
@@ -228,8 +234,8 @@ class Search {
 function rangesOf(condition: DbCondition | DbItem | undefined, descending: boolean): Range[] {
   if (condition !== undefined && "item" in condition) return [{ is: condition.item }];
   if (condition !== undefined && "in" in condition) {
-    const values = [...new Set(condition.in)].sort(compare).map((value) => ({ is: value ?? -Infinity }));
-    return descending ? values.reverse() : values;
+    const values = [...new Set(condition.in)];
+    return values.length > 1 ? [{ among: values }] : values.map((value) => ({ is: value ?? -Infinity }));
   }
   const { from, to } = condition ?? {};
   return [descending ? { first: to, last: from } : { first: from, last: to }];
@@ -242,11 +248,15 @@ function rest(
   descending: boolean,
 ): Range[] {
   /** Above 0 if the position is beyond `other`. */
-  const beyond = (other: Value) => (descending ? -1 : 1) * compare(value, other);
+  const beyond = (other: DbValue) => (descending ? -1 : 1) * compare(value, other ?? -Infinity);
+  const same = { is: value, after: key };
+  if ("among" in range) {
+    const later = { ...range, among: range.among.filter((other) => beyond(other) < 0) };
+    return range.among.some((other) => beyond(other) === 0) ? [same, later] : [later];
+  }
   const [first, last] = "is" in range ? [range.is, range.is] : [range.first, range.last];
   if (first !== undefined && beyond(first) < 0) return [range];
   if (last !== undefined && beyond(last) > 0) return [];
-  const same = { is: value, after: key };
   return "is" in range ? [same] : [same, { first: value, last, withoutFirst: true }];
 }
 
@@ -263,6 +273,8 @@ function rangeSql(
   const field = index?.field;
   const terms: [string, Value | undefined][] = "is" in range
     ? [[`${field} = ?`, range.is], [`key ${after} ?`, range.after]]
+    : "among" in range
+    ? [[amongSql(field!, "?"), JSON.stringify(range.among)], [`key ${after} ?`, range.after]]
     : [[`${field} ${after}${range.withoutFirst ? "" : "="} ?`, range.first], [
       `${field} ${before}= ?`,
       range.last,

@@ -8,6 +8,8 @@ import { openSqlite } from "../../adapters/node/sqlite.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { manualWall } from "../../tests/support/stores.ts";
+import { checkListReads } from "../../tests/support/suites/list_reads.ts";
+import type { Db } from "./db.ts";
 import { SqliteKv } from "./drivers/sqlite/sqlite.ts";
 import { search } from "./memory_search.ts";
 import { compile, positionOf } from "./query.ts";
@@ -85,6 +87,36 @@ test("a query reads few slices if any index suits it, and a scan lets timers run
   assert.deepEqual(queries.map(pauses), queries.map(() => 0));
   assert.ok(pauses({ where: { note: "none" } }) > 5);
   database.close();
+});
+
+test("a query with a list reads about as many rows as it returns", async () => {
+  const path = join(folder, "lists.db");
+  const database = openSqlite(path);
+  let read = 0;
+  // Each slice begins with a count of its rows. That is all that it reads only if SQLite seeks each value of a list.
+  const prepare = (sql: string) => ({
+    all(...values: never[]) {
+      const rows = database.prepare(sql).all(...values);
+      if (!sql.startsWith("SELECT count(*) AS n FROM (SELECT 1 ")) return rows;
+      read += Number(rows[0]!.n);
+      const plan = JSON.stringify(database.prepare(`EXPLAIN QUERY PLAN ${sql}`).all(...values));
+      if (sql.includes(" IN (")) assert.match(plan, /SEARCH .*\(field=\?/);
+      assert.doesNotMatch(plan, /TEMP B-TREE/);
+      return rows;
+    },
+    get: (...values: never[]) => database.prepare(sql).get(...values),
+  });
+  function resultOf<T>(steps: Generator<void, T>): Promise<T> {
+    for (let step = steps.next();; step = steps.next()) if (step.done) return Promise.resolve(step.value);
+  }
+  function meter(db: Db) {
+    const metered = new SqliteSearch({ prepare } as never);
+    db.find = (query) => resultOf(metered.find(query, 0));
+    db.count = (filter) => resultOf(metered.count(filter, 0));
+    database.exec("ANALYZE");
+    return Promise.resolve(() => Promise.resolve(read));
+  }
+  await checkListReads(`sqlite:${path}`, { rows: 10_000, meter }).finally(() => database.close());
 });
 
 test("other writes go on while the index of a large table is built", async () => {

@@ -87,6 +87,9 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
             [{ note: null }, "abc"],
             [{ note: { to: "z" } }, "de"],
             [{ note: { in: [null, "gift"] } }, "abcd"],
+            [{ note: { in: ["", 0, 'a"\\,{b}'] } }, "e"],
+            [{ cents: { in: [30.5, "1000", -5, -5, null] } }, "ce"],
+            [{ customer: { in: ["bob", ORDERS.d.customer] }, cents: { in: [250, 30.5] } }, "d"],
           ];
           for (const [where, expected] of cases) {
             if (refuses({ where })) {

@@ -12,8 +12,8 @@ import { codeOf } from "../../../runtime/engine/mysql_errors.ts";
 import { literal } from "../../../runtime/engine/mysql_literal.ts";
 import { failureOf } from "../../../runtime/engine/errors.ts";
 import { looseText, toHex, utf8 } from "../../../runtime/util/bytes.ts";
-import type { DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
-import { type Dialect, inTable, searchSql } from "../../../os/store/sql_search.ts";
+import type { DbCondition, DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
+import { type Dialect, headStartOf, inTable, isList, searchSql } from "../../../os/store/sql_search.ts";
 import type { KvOptions } from "../../../os/store/kv.ts";
 import { tracesOf } from "../../../os/store/list_scan.ts";
 import { isField } from "../../../os/store/names.ts";
@@ -34,6 +34,12 @@ function sortable(value: DbValue): string {
   bits.setFloat64(0, value < 0 ? value : Math.abs(value));
   const bytes = new Uint8Array(bits.buffer);
   return `n${toHex(bytes.map((byte, at) => value < 0 ? ~byte : at === 0 ? byte | 0x80 : byte))}`;
+}
+
+/** Whether an index has enough of each text to decide a condition. */
+function fitsIndex(condition: DbCondition): boolean {
+  const values = "in" in condition ? condition.in : [condition.from, condition.to ?? null];
+  return values.every((value) => utf8(sortable(value)).length < PREFIX);
 }
 
 /** Returns the column `fields` of a value; `null` if it is no JSON object. */
@@ -92,6 +98,8 @@ export class MysqlSearch {
         options,
       );
     const run = async () => {
+      const index = await this.#indexOfRareList(search, options);
+      if (index !== undefined) return await from(`${this.#table} FORCE INDEX (${index})`);
       const next = this.#nextInOrder(search);
       const page = next === undefined ? undefined : await from(next);
       return page !== undefined && page.length === search.limit ? page : await from(this.#from(search));
@@ -134,6 +142,24 @@ export class MysqlSearch {
   }
 
   /**
+   * For a page of a list, the server may read along the index of the order, as it expects to meet enough matches early. If they
+   * are the newest rows, it reads the whole table. So this returns the index of the list, if that has few entries for its values.
+   */
+  async #indexOfRareList(search: Search, options?: KvOptions): Promise<string | undefined> {
+    const { table, where, order, limit } = search;
+    if (limit === undefined || order !== undefined && !this.#columns.has(`${table}/${order.field}`)) {
+      return undefined;
+    }
+    const [only, other] = where.filter(({ field }) => this.#columns.has(`${table}/${field}`));
+    if (only === undefined || other !== undefined || !isList(only) || !fitsIndex(only)) return undefined;
+    const [index, most] = [this.#columns.get(`${table}/${only.field}`), headStartOf(only, search)];
+    const entries = `SELECT 1 FROM ${this.#table} FORCE INDEX (${index})
+      WHERE ${this.#where({ table, where: [only], state: "TRUE" })} LIMIT 1 OFFSET ${most}`;
+    const beyond = await this.#reader.run((query) => query<unknown[]>(entries), options);
+    return beyond.length === 0 ? index : undefined;
+  }
+
+  /**
    * For a far page, MariaDB would sort all rows that meet a condition, even if nearly all do. So this returns the next rows in
    * the order of the query: enough to fill the page if half of them match.
    */
@@ -169,10 +195,10 @@ export class MysqlSearch {
       comparesRows: false,
     });
     const filters = where.map((condition) => {
-      const values = "in" in condition ? condition.in : [condition.from, condition.to ?? null];
-      const fits = values.every((value) => utf8(sortable(value)).length < PREFIX);
-      const field = (name: string) => fits && column(name) || expressionOf(name);
-      return searchSql(dialect(field), { table, where: [condition] }).sql;
+      const field = (name: string) => fitsIndex(condition) && column(name) || expressionOf(name);
+      const { sql } = searchSql(dialect(field), { table, where: [condition] });
+      // Outside of `OR`, MariaDB turns a list of 1,000 values into a join, for which it may read the whole table.
+      return isList(condition) ? `(${sql} OR FALSE)` : sql;
     });
     // The column is NULL in the rows of other tables, so this skips their part of the index.
     if (order !== undefined && column(order.field)) filters.push(`${column(order.field)} >= X''`);

@@ -31,6 +31,7 @@ import { SERVERS } from "../../../tools/servers/servers.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { spawnProgram } from "../../../tests/support/processes.ts";
 import { mirror, openStore } from "../../../tests/support/engines.ts";
+import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import { testFaults } from "../../../tests/support/suites/store_faults.ts";
 import { sharedServers, testStore, withStore } from "../../../tests/support/stores.ts";
 
@@ -124,6 +125,19 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
         const read = await readSoFar() - before;
         assert.ok(read < 1_500, `the page at ${offset} has read ${read} rows`);
       }
+    });
+
+    quick("a query with a list reads about as many rows as it returns", async () => {
+      await using database = await newDatabase();
+      const counter = engine === "mysql" ? "Innodb_rows_read" : "Rows_read";
+      const status = `${engine === "mysql" ? "performance_schema" : "information_schema"}.global_status`;
+      async function meter() {
+        await database.sql("ANALYZE TABLE muon_kv");
+        const select = `SELECT variable_value FROM ${status} WHERE variable_name = '${counter}'`;
+        return async () => Number(await database.sql(select));
+      }
+      // The server also counts each entry of an index, the entry after those of each value, and each row again after a sort.
+      await checkListReads(database.url, { rows: 30_000, meter, factor: 5 });
     });
 
     quick("commits that share keys in opposite orders succeed, and no revision comes twice", async () => {

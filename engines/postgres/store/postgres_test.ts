@@ -21,7 +21,7 @@ import { startServer } from "../../../tools/servers/server.ts";
 import { search } from "../../../os/store/memory_search.ts";
 import { compile, positionOf } from "../../../os/store/query.ts";
 import { table } from "../../../os/mod.ts";
-import { checkRowsRead } from "../test_support/rows_read.ts";
+import { checkRowsOfLists, checkRowsRead } from "../test_support/rows_read.ts";
 import { findRows } from "./search.ts";
 import { storeSql } from "./sql.ts";
 
@@ -304,6 +304,10 @@ describe("the store postgres", { skip }, () => {
 
   test("a last page, a far page and a count read about as many rows as their best index has", async () => {
     await checkRowsRead(newDatabase().url, 10_000);
+  });
+
+  test("a query with a list reads about as many rows as it returns", async () => {
+    await checkRowsOfLists(newDatabase().url, 10_000);
   });
 
   test("a key that is too long for the server is invalid, and a list can begin after any text", async () => {

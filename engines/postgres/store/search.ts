@@ -9,7 +9,7 @@
  */
 
 import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { type Dialect, searchSql } from "../../../os/store/sql_search.ts";
+import { type Dialect, headStartOf, isList, searchSql } from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { ALIVE, DIALECT, NARROW_RANGES, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
@@ -83,16 +83,26 @@ async function firstComplete<Result>(session: Session, tries: readonly Try[]): P
   }
 }
 
-/** Returns a try for each condition with an index. One on the field of the order belongs to {@link inOrder}. */
+/** Whether the index of the order has the rows that meet a condition side by side. Those of a list may be far apart. */
+function narrowsOrder(condition: DbCondition, order: Search["order"]): boolean {
+  return condition.field === order?.field && !isList(condition);
+}
+
+/** Returns a try for each condition with an index, except for those that belong to {@link inOrder}. */
 function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Try[] {
   const { table, where, has = [], order } = search;
-  const ofFields = where.filter(({ field }) => hasIndex(field) && field !== order?.field).map((condition) => {
+  const conditions = where.filter((condition) =>
+    hasIndex(condition.field) && !narrowsOrder(condition, order)
+  );
+  const items = has.filter(({ field }) => hasIndex(`${field}[]`));
+  const ofFields = conditions.map((condition) => {
     const rest = { ...search, where: where.filter((other) => other !== condition) };
     const attempt = amongFew({ table, where: [condition] }, rest, columns);
-    return (most: number) => attempt(UNPARSED * most);
+    const headStart = conditions.length + items.length === 1 ? headStartOf(condition, search) : 0;
+    return (most: number) => attempt(UNPARSED * most + headStart);
   });
   // The server parses each row that the index of a list returns.
-  const ofItems = has.filter(({ field }) => hasIndex(`${field}[]`)).map((item) => {
+  const ofItems = items.map((item) => {
     const rest = { ...search, has: has.filter((other) => other !== item) };
     return amongFew({ table, where: [], has: [item] }, rest, columns);
   });
@@ -113,7 +123,7 @@ function amongFew(first: DbFilter, rest: Search, columns: string): Try {
 
 /** Reads the next rows in the order of the query. It is complete if they fill the page, or are the last. */
 function inOrder({ table, where, has, order, after, offset = 0, limit, bytes }: DbQuery): Try {
-  const own = ({ field }: DbCondition) => field === order?.field;
+  const own = (condition: DbCondition) => narrowsOrder(condition, order);
   const { inner, outer, parameters } = nested(
     DIALECT,
     { table, order, after, where: where.filter(own), limit },

@@ -10,9 +10,14 @@ import type { Db } from "../../../os/store/db.ts";
 import { search } from "../../../os/store/memory_search.ts";
 import { compile } from "../../../os/store/query.ts";
 import { openStore } from "../../../tests/support/engines.ts";
+import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { countRows, findRows } from "../store/search.ts";
+import { entryOf } from "../store/watch.ts";
+
+/** The server counts the rows that one process reads in its transaction. */
+const BEGIN = "BEGIN; SET max_parallel_workers_per_gather = 0";
 
 /** Returns queries of orders that are numbered by `created`, each with the number of rows that its best index has for it. */
 export function orderQueries(rows: number) {
@@ -57,19 +62,10 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
     return { best, query, compiled, keys: search(all, compiled).map(({ key }) => key) };
   });
   const hasIndex = (field: string) => indexed.includes(field);
-  const sql = postgres(url, { max: 1 });
-  const session: Pick<PostgresSession, "query"> = {
-    query: async <Row>(text: string, parameters: readonly unknown[] = []) =>
-      await sql.unsafe(text, parameters as never[]) as unknown as Row[],
-  };
-  const readSoFar = async (): Promise<number> => {
-    const [row] = await sql`SELECT seq_tup_read + idx_tup_fetch AS n
-      FROM pg_stat_xact_user_tables WHERE relname = 'muon_kv'`;
-    return Number(row!.n);
-  };
+  const { sql, session, readSoFar } = meteredSession(url);
   const measured: number[][] = [];
   try {
-    for (const prepare of ["BEGIN; SET max_parallel_workers_per_gather = 0", "ANALYZE muon_kv"]) {
+    for (const prepare of [BEGIN, "ANALYZE muon_kv"]) {
       await sql.unsafe(prepare);
       measured.push([]);
       for (const { best, query, compiled, keys } of cases) {
@@ -90,4 +86,31 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
     await sql.end();
   }
   return measured;
+}
+
+/** Runs {@link checkListReads} in an empty database. */
+export async function checkRowsOfLists(url: string, rows: number): Promise<Record<string, number>> {
+  const { sql, session, readSoFar } = meteredSession(url);
+  const hasIndex = (field: string) => field !== "note";
+  async function meter(db: Db) {
+    db.find = async (query) => (await findRows(session, query, hasIndex)).map(entryOf);
+    db.count = (filter) => countRows(session, filter, hasIndex);
+    await sql.unsafe(`${BEGIN}; ANALYZE muon_kv`);
+    return readSoFar;
+  }
+  return await checkListReads(url, { rows, meter }).finally(() => sql.end());
+}
+
+function meteredSession(url: string) {
+  const sql = postgres(url, { max: 1 });
+  const session: Pick<PostgresSession, "query"> = {
+    query: async <Row>(text: string, parameters: readonly unknown[] = []) =>
+      await sql.unsafe(text, parameters as never[]) as unknown as Row[],
+  };
+  const readSoFar = async (): Promise<number> => {
+    const [row] = await sql`SELECT seq_tup_read + idx_tup_fetch AS n
+      FROM pg_stat_xact_user_tables WHERE relname = 'muon_kv'`;
+    return Number(row!.n);
+  };
+  return { sql, session, readSoFar };
 }
