@@ -5,15 +5,18 @@
  * @module
  */
 
-import { isSchema, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
 import { isMessage } from "../kv/message_values.ts";
 import { fold, isContainer, type StoredValue } from "../kv/stored_value.ts";
 import type { DbCondition, DbValue } from "../store/db.ts";
+import type { KvEntry } from "../store/kv.ts";
 import { MAX_INDEXED } from "../store/long_texts.ts";
+import { fieldOf, rowOf } from "../store/memory_search.ts";
 import { isField } from "../store/names.ts";
-import { isSearchable, MAX } from "../store/query.ts";
+import { isSearchable } from "../store/query.ts";
+import { type FieldParsers, ownParserOf, parsersOf, WHOLE_ROW } from "./field_parsers.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
 
@@ -77,21 +80,90 @@ export async function comparableRow(
   return best;
 }
 
-/** Adds to the values in conditions what the schema of their field makes of them. */
+/** Returns the stored rows that have one of some values in a unique field. */
+type RowsWith = (field: string, values: readonly DbValue[]) => Promise<readonly Pick<KvEntry, "value">[]>;
+
+/**
+ * Adds to the values in conditions what a write would store for them. The given values stay, because rows may have been written
+ * by an earlier release or with another schema. So a list may become longer than a program may make it.
+ */
 export async function withParsedValues(
   { schema, unique = [] }: Shape,
   where: readonly DbCondition[],
+  rowsWith: RowsWith,
 ): Promise<readonly DbCondition[]> {
-  // Standard Schema does not describe fields. These are the public members of zod's and valibot's objects.
-  const fields: Fields = Object(Object(schema).shape ?? Object(schema).entries);
   return await Promise.all(where.map(async (condition) => {
-    const ofField = fields[condition.field];
-    if (!("in" in condition) || !isSchema(ofField)) return condition;
-    const formOf = unique.includes(condition.field) ? storedForm : foldedForm;
-    const values = await Promise.all(condition.in.map((given) => formOf(ofField, given)));
-    // Rows that were written with another schema may have the given value.
-    return { ...condition, in: [...new Set([...values, ...condition.in])].slice(0, MAX.values) };
+    if (!("in" in condition)) return condition;
+    const { field, in: values } = condition;
+    const forms = unique.includes(field)
+      ? await uniqueForms(schema, condition, rowsWith)
+      : await foldedForms(parsersOf(schema, field), values);
+    return { field, in: [...new Set([...forms, ...values])] };
   }));
+}
+
+/** Returns the forms on which all options of a union agree. Any other would also find the rows of another option. */
+async function foldedForms(ways: readonly FieldParsers[], values: readonly DbValue[]): Promise<DbValue[]> {
+  const forms = await Promise.all(values.map((given) => formsOf(given, ways, foldedForm)));
+  return forms.filter((ofValue) => ofValue.length === 1).flat();
+}
+
+/**
+ * A write parses the whole row to decide what a unique field stores, but a query has only a value. So the parsers of the field
+ * propose forms, and the schema of the row decides: a form counts if the row that has it would read the same with the value.
+ */
+async function uniqueForms(
+  schema: StandardSchemaV1,
+  { field, in: values }: { readonly field: string; readonly in: readonly DbValue[] },
+  rowsWith: RowsWith,
+): Promise<DbValue[]> {
+  const [own, ways] = [ownParserOf(schema, field), parsersOf(schema, field)];
+  const forms = own === undefined ? [] : await Promise.all(values.map((given) => storedForm(own, given)));
+  const parsers = ways.flat();
+  if (parsers.every((parser) => parser === own)) return forms;
+  const known = new Set([...values, ...forms]);
+  const proposedFor = new Map<DbValue, DbValue[]>();
+  for (const given of values) {
+    const parsedForms = await formsOf(given, ways, storedForm);
+    for (
+      const form of new Set(parsers.includes(WHOLE_ROW) ? parsedForms.flatMap(spellingsOf) : parsedForms)
+    ) {
+      if (!known.has(form)) proposedFor.set(form, [...proposedFor.get(form) ?? [], given]);
+    }
+  }
+  for (const entry of await rowsWith(field, [...proposedFor.keys()])) {
+    const form = fieldOf(entry, field);
+    const [read, ...others] = await Promise.all(
+      [form, ...proposedFor.get(form) ?? []].map(async (value) =>
+        Object(await parsed(schema, { ...rowOf(entry.value), [field]: value }))[field]
+      ),
+    );
+    if (read !== undefined && others.map(viewOf).includes(viewOf(read))) forms.push(form);
+  }
+  return forms;
+}
+
+/** Returns what the ways through a schema make of a value, each form once. */
+async function formsOf(
+  given: DbValue,
+  ways: readonly FieldParsers[],
+  formOf: (parser: StandardSchemaV1, given: DbValue) => Promise<DbValue>,
+): Promise<DbValue[]> {
+  const forms = new Set<DbValue>();
+  for (const parsers of ways) {
+    let form = given;
+    for (const parser of parsers) if (parser !== WHOLE_ROW) form = await formOf(parser, form);
+    forms.add(form);
+  }
+  return [...forms];
+}
+
+/** Returns a text in lower and upper case, with and without its surrounding space. */
+function spellingsOf(value: DbValue): DbValue[] {
+  if (typeof value !== "string") return [value];
+  return [value, value.trim()].flatMap((text) => [text, text.toLowerCase(), text.toUpperCase()]).filter(
+    fitsIndex,
+  );
 }
 
 /** Returns what a unique field would store for a value, so that a query finds the row with which a write would collide. */

@@ -3,6 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
+import * as mini from "zod/mini";
+import { z as z3 } from "zod/v3";
 import { connect, type Context, createService, Method, Service } from "../../mod.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { VirtualClock } from "../../testing.ts";
@@ -182,6 +184,135 @@ for (
     assert.equal(await users.count({ where: { role: "nobody" } }), 0);
   });
 }
+
+const list = z.string().transform((text) => text.split(","));
+const [User, Plain] = [z.object({ email, roles: list }), z.object({ email: z.string(), roles: z.string() })];
+const Guest = z.object({ guest: z.boolean() });
+const Nested: z.ZodType = z.lazy(() =>
+  z.union([User, z.string().transform((text) => JSON.parse(text)).pipe(Nested)])
+);
+const valibotEmail = v.pipe(v.string(), v.toLowerCase());
+const valibotList = v.pipe(v.string(), v.transform((text) => text.split(",")));
+const ValibotUser = v.object({ email: valibotEmail, roles: valibotList });
+const ValibotPlain = v.object({ email: v.string(), roles: v.string() });
+const same = <T>(row: T): T => row;
+const tidy = (user: { email: string; roles: string }) => ({
+  email: user.email.trim().toLowerCase(),
+  roles: user.roles.split(","),
+});
+
+/** Schemas in which the schema of the field `email` changes its case. */
+const WRAPPED = {
+  "zod's transform": User.transform(same),
+  "zod's readonly": User.readonly(),
+  "zod's union": z.union([Guest, User]),
+  "zod's discriminatedUnion": z.discriminatedUnion("kind", [
+    Guest.extend({ kind: z.literal("guest") }),
+    User.extend({ kind: z.literal("user") }),
+  ]),
+  "zod's intersection": z.intersection(z.object({ roles: list }), z.object({ email })),
+  "zod's preprocess": z.preprocess(same, User),
+  "zod's pipe": Plain.pipe(User),
+  "zod's lazy, which contains itself": Nested,
+  "several wrappers of zod": User.brand("user").optional().nullable().nonoptional().readonly(),
+  "zod/mini": mini.readonly(User),
+  "valibot's pipe": v.pipe(ValibotPlain, ValibotUser, v.transform(same), v.readonly(), v.brand("user")),
+  "valibot's union": v.union([v.object({ guest: v.boolean() }), ValibotUser]),
+  "valibot's variant": v.variant("kind", [v.object({ ...ValibotUser.entries, kind: v.literal("user") })]),
+  "valibot's intersect": v.intersect([v.object({ roles: valibotList }), v.object({ email: valibotEmail })]),
+  "valibot's lazy and optional": v.lazy(() => v.optional(ValibotUser)),
+};
+
+/** Schemas in which muon cannot find what changes the case of the field `email`. */
+const OPAQUE = {
+  "zod's transform of the row": Plain.transform(tidy),
+  "zod's preprocess of the row": z.preprocess(tidy, z.any()),
+  "zod's overwrite of the row": z.object({ email: z.string(), roles: list })
+    .overwrite((user) => ({ ...user, email: user.email.toLowerCase() })),
+  "zod's codec": z.codec(Plain, z.any(), { decode: tidy, encode: same }),
+  "valibot's transform of the row": v.pipe(ValibotPlain, v.transform(tidy)),
+  "valibot's lazy, which reads the row": v.lazy((row) =>
+    Object(row).roles.length > 0 ? ValibotUser : v.never()
+  ),
+  "another library": z3.object({ email: z3.string(), roles: z3.string() }).transform(tidy),
+};
+
+for (const [name, schema] of Object.entries({ ...WRAPPED, ...OPAQUE })) {
+  test(`where finds a unique text as it was typed, in both stored forms, with ${name}`, async () => {
+    await using mesh = await connect(optionsOf());
+    const users = mesh.use(usersOf(schema as z.ZodType));
+    const user = { kind: "user", roles: "staff,admin" };
+    await users.set("new", { ...user, email: "Ada@Shop.example" });
+    await mesh.use(raw).set("old", { ...user, email: "Bob@Shop.example" });
+    assert.equal((await mesh.use(raw).get("new")).email, "ada@shop.example");
+    const keysOf = (email: string) => Array.fromAsync(users.find({ where: { email } }), ({ key }) => key);
+    assert.deepEqual(await keysOf("Ada@Shop.example"), ["new"]);
+    assert.deepEqual(await keysOf("ada@shop.example"), ["new"]);
+    assert.deepEqual(await keysOf("Bob@Shop.example"), ["old"]);
+    const typed = ["ADA@shop.example", "Ada@Shop.example", "Bob@Shop.example", "Eve@Shop.example"];
+    assert.equal(await users.count({ where: { email: { in: typed } } }), 2);
+  });
+}
+
+for (const [name, schema] of Object.entries(WRAPPED)) {
+  test(`where follows the case of a field that is not unique, with ${name}`, async () => {
+    await using mesh = await connect(optionsOf());
+    await mesh.use(raw).set("1", { email: "ada@shop.example" });
+    await mesh.use(raw).set("2", { email: "Ada@Shop.example" });
+    const users = mesh.use(table("users", schema as z.ZodType<Row>));
+    assert.equal(await users.count({ where: { email: "Ada@Shop.example" } }), 2);
+  });
+}
+
+test("where finds no row whose own schema would keep the value apart", async () => {
+  await using mesh = await connect(optionsOf());
+  const digits = z.string().transform((text) => text.replace(/\D/g, ""));
+  const logins = z.discriminatedUnion("kind", [
+    z.object({ kind: z.literal("address"), email, roles: list }),
+    z.object({ kind: z.literal("phone"), email: digits, roles: list }),
+    z.object({ kind: z.literal("token"), email: z.string(), roles: list }),
+  ]);
+  const users = mesh.use(usersOf(logins));
+  for (const [kind, email] of Object.entries({ address: "Ada@x", phone: "+49 1", token: "abc" })) {
+    await users.set(kind, { kind, email, roles: "staff" });
+  }
+  const keysOf = (email: string) => Array.fromAsync(users.find({ where: { email } }), ({ key }) => key);
+  const found = await Promise.all(["Ada@x", "+49 1", "abc", "ABC"].map(keysOf));
+  assert.deepEqual(found, [["address"], ["phone"], ["token"], []]);
+  for (const other of [usersOf(Plain.transform(same)), table("users", logins)]) {
+    assert.equal(await mesh.use(other).count({ where: { email: "ABC" } }), 0);
+  }
+});
+
+test("where finds a unique text that a function of the row trims, or turns into upper case", async () => {
+  await using mesh = await connect(optionsOf());
+  const users = mesh.use(
+    usersOf(Plain.transform((user) => ({ ...tidy(user), email: user.email.trim().toUpperCase() }))),
+  );
+  const typed = Array.from({ length: 300 }, (_, n) => ` user${n} `);
+  for (const email of typed) await users.set(email, { email, roles: "staff" });
+  assert.equal(await users.count({ where: { email: { in: typed } } }), 300);
+});
+
+test("a query reads the store once, unless the schema of the row has to confirm a form", async () => {
+  await using mesh = await connect(optionsOf());
+  const cases = [[User, "Ada", 0], [User.readonly(), "ada", 0], [User.readonly(), "Ada", 1], [
+    z.any(),
+    "Ada",
+    0,
+  ]];
+  for (const [schema, email, expected] of cases as [z.ZodType, string, number][]) {
+    const users = mesh.use(usersOf(schema));
+    await users.count();
+    let finds = 0;
+    Object.assign(await mesh.use(stores).of("").open(), {
+      find: () => (finds++, Promise.resolve([])),
+      count: () => Promise.resolve(0),
+    });
+    await users.count({ where: { email } });
+    assert.equal(finds, expected);
+  }
+});
 
 test("a text that cannot be a key is a TypeError for the program, and an invalid argument for its caller", async () => {
   @Service("shop")

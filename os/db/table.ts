@@ -32,9 +32,10 @@ import { type StoreCall, stores } from "../kv/stores.ts";
 import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
 import { databases, searchable } from "./databases.ts";
+import { countInParts, findInParts } from "./long_lists.ts";
 import { comparableRow, digestFieldOf, isStoredAsRead, withParsedValues } from "./row_values.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
-import type { Db, DbFilter } from "../store/db.ts";
+import type { Db, DbFilter, DbValue } from "../store/db.ts";
 import {
   type AnyQuery,
   compile,
@@ -365,8 +366,8 @@ export class TableCore extends BucketCore {
   ): AsyncGenerator<Row<unknown>, void> {
     warnOfNames(others, { names: ["onInvalid"], of: "table.find" });
     const { offset, ...compiled } = compile(this.#shared.name, query);
-    const where = await withParsedValues(this.#shared, compiled.where);
     if (!this.#shared.indexed) await this.#indexSoon();
+    const where = await this.#withParsedValues(compiled.where);
     const now = () => this.#shared.context?.system.clock.now() ?? 0;
     for (let { after, limit } = compiled, size = PAGE; limit > 0;) {
       const isFirst = after === compiled.after;
@@ -380,7 +381,8 @@ export class TableCore extends BucketCore {
       const entries = await this.#use("find", async (db, options) => {
         this.#check(db, page);
         const began = now();
-        const found = await db.find(db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES }, options);
+        const bounded = db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES };
+        const found = await findInParts(db, bounded, options);
         // The service muon.db takes no larger pages.
         if (db.name !== "muon") size = Math.max(size, grownSize(found, { took: now() - began, where }));
         return found;
@@ -400,12 +402,27 @@ export class TableCore extends BucketCore {
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
     const { table, where, has } = compile(this.#shared.name, query);
-    const filter = { table, where: await withParsedValues(this.#shared, where), ...has && { has } };
     if (!this.#shared.indexed) await this.#indexSoon();
+    const filter = { table, where: await this.#withParsedValues(where), ...has && { has } };
     return await this.#use("count", (db, options) => {
       this.#check(db, filter);
-      return db.count(filter, options);
+      return countInParts(db, filter, options);
     });
+  }
+
+  #withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {
+    return withParsedValues(this.#shared, where, (field, values) => this.#rowsWith(field, values));
+  }
+
+  /** Returns the entries that have one of some stored values in a unique field. */
+  async #rowsWith(field: string, values: readonly DbValue[]): Promise<KvEntry[]> {
+    const entries: KvEntry[] = [];
+    for (let first = 0; first < values.length; first += PAGE) {
+      const where = [{ field, in: values.slice(first, first + PAGE) }];
+      const query = { table: this.#shared.name, where, limit: PAGE };
+      entries.push(...await this.#use("find", (db, options) => db.find(query, options)));
+    }
+    return entries;
   }
 
   /** A query must not depend on an index that another program has declared. The service `muon.db` knows no declarations. */
