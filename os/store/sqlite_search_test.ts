@@ -7,6 +7,7 @@ import { after, test } from "node:test";
 import { openSqlite } from "../../adapters/node/sqlite.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { manualWall } from "../../tests/support/stores.ts";
 import { checkListReads } from "../../tests/support/suites/list_reads.ts";
 import type { Db } from "./db.ts";
@@ -109,12 +110,13 @@ test("a query with a list reads about as many rows as it returns", async () => {
   function resultOf<T>(steps: Generator<void, T>): Promise<T> {
     for (let step = steps.next();; step = steps.next()) if (step.done) return Promise.resolve(step.value);
   }
-  function meter(db: Db) {
+  async function meter(db: Db) {
     const metered = new SqliteSearch({ prepare } as never);
     db.find = (query) => resultOf(metered.find(query, 0));
     db.count = (filter) => resultOf(metered.count(filter, 0));
-    database.exec("ANALYZE");
-    return Promise.resolve(() => Promise.resolve(read));
+    // The store may hold the lock of the file for its upkeep.
+    await until(() => (database.exec("ANALYZE"), true), { despiteErrors: true });
+    return () => Promise.resolve(read);
   }
   await checkListReads(`sqlite:${path}`, { rows: 10_000, meter }).finally(() => database.close());
 });
