@@ -12,7 +12,7 @@ import { callerOf, type CallOutcomes } from "./call_outcomes.ts";
 import type { CallRunner } from "./call_runner.ts";
 import type { EndpointLookup, FoundEndpoint } from "./endpoint_lookup.ts";
 import { asksForOptions, replyWithOptions } from "./method_options.ts";
-import type { ServerOptions } from "./server.ts";
+import type { ServerOptions } from "./server_options.ts";
 
 /** The parts of a server that an {@link Admission} uses. */
 export interface AdmissionParts {

@@ -7,15 +7,8 @@
 
 import { captureContext } from "../system/async_context.ts";
 import type { CallStats } from "../model/call_stats.ts";
-import type { Codecs } from "../codec/codecs.ts";
-import { type Clock, outsideOfTime } from "../system/clock.ts";
+import { outsideOfTime } from "../system/clock.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import type { Entropy } from "../system/entropy.ts";
-import type { MuonError } from "../model/errors.ts";
-import type { Interceptor } from "../model/interceptor.ts";
-import type { Logger } from "../system/log.ts";
-import type { Platform, RunInContext } from "../system/platform.ts";
-import type { SpanRecorder } from "../model/span.ts";
 import type { CallHandler, IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { Admission } from "./admission.ts";
 import { CallOutcomes } from "./call_outcomes.ts";
@@ -23,48 +16,8 @@ import { CallRunner } from "./call_runner.ts";
 import type { DebugInfo } from "./debug.ts";
 import { EndpointLookup, type LoadProtobuf } from "./endpoint_lookup.ts";
 import { asksForOptions } from "./method_options.ts";
-import type { CallQueue } from "./overload/call_queue.ts";
-import type { RunningStreams } from "./running_streams.ts";
-import type { Outgoing } from "./server_call.ts";
+import type { ServerOptions } from "./server_options.ts";
 import { type ServiceEntry, serviceEntry } from "./table.ts";
-
-/** Options of {@link createServer}. */
-export interface ServerOptions {
-  /** Clock. */
-  readonly clock: Clock;
-  /** Captures async contexts. Calls run in the one in which the server was created. @default {none} */
-  readonly platform?: Pick<Platform, "captureContext">;
-  /** Decode inputs and encode outputs. */
-  readonly codecs: Codecs;
-  /** Makes the calls of handlers, and publishes their events. */
-  readonly outgoing: Outgoing;
-  /** Log. */
-  readonly log: Logger;
-  /** Run around every handler, outermost first. @default {[]} */
-  readonly interceptors?: readonly Interceptor[];
-  /** Runs each call, with the logging of its error, in a new async context. @default {none} */
-  readonly inScope?: RunInContext | undefined;
-  /** Maximum number of concurrent calls over all transports. Further calls are refused. @default {Infinity} */
-  readonly maxConcurrentCalls?: number;
-  /** Returns why a call may reach no endpoint of its service, not even one of `Debug`. @default {all calls may} */
-  readonly refusalOf?:
-    | ((call: IncomingCall, service: ServiceDefinition) => MuonError | undefined)
-    | undefined;
-  /** Holds calls while the thread is busy. @default {each call starts when it arrives} */
-  readonly queue?: Pick<CallQueue, "submit" | "ended"> | undefined;
-  /** As {@link CallHandler.namespace}. */
-  readonly namespace?: string | undefined;
-  /** What the `Debug` endpoints report about the process. */
-  readonly debug: DebugInfo;
-  /** Records the calls of sampled traces, and those that fail or are slow. @default {nothing is recorded} */
-  readonly recorder?: SpanRecorder | undefined;
-  /** Aborted when the service stops. @default {never} */
-  readonly stopping?: AbortSignal;
-  /** Learns of the streams, for the stop. @default {the server never stops} */
-  readonly streams?: RunningStreams;
-  /** Random numbers for trace ids, and for the ids of errors whose text is only in the log. */
-  readonly entropy: Entropy;
-}
 
 /** Handles the calls of transports. */
 export interface Server {

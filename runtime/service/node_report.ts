@@ -9,11 +9,11 @@ import type { DebugInfo } from "../server/debug.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
 import { type OpsOptions, unready } from "../server/ops.ts";
 import { Records } from "./debug_records.ts";
-import type { ServiceRuntime } from "./service_runtime.ts";
+import type { ServiceParts } from "./service_parts.ts";
 import { jobWork } from "./shared_work.ts";
 
 /** Returns the source of the `Debug` endpoints. Its functions read the parts of the service, which need not exist yet. */
-export function debugInfoOf(parts: ServiceRuntime): DebugInfo {
+export function debugInfoOf(parts: ServiceParts): DebugInfo {
   const { how, mesh, components: { log, recorder } } = parts;
   const { system, options, handled } = how;
   const { clock } = system;
@@ -58,7 +58,7 @@ export function debugInfoOf(parts: ServiceRuntime): DebugInfo {
 }
 
 /** Returns the checks that now decide whether the node is ready. */
-export function readinessOf(parts: ServiceRuntime): Omit<OpsOptions, "metrics"> {
+export function readinessOf(parts: ServiceParts): Omit<OpsOptions, "metrics"> {
   const { system: { clock }, options } = parts.how;
   return {
     clock,
@@ -76,7 +76,7 @@ export function readinessOf(parts: ServiceRuntime): Omit<OpsOptions, "metrics"> 
 
 /** Returns the subscriptions that keep the node from being ready, each with its problem. */
 function deafnessOf(
-  { how: { handled, routes }, subscriptions }: ServiceRuntime,
+  { how: { handled, routes }, subscriptions }: ServiceParts,
 ): [name: string, problem: string][] {
   // A broker that is away makes all nodes deaf at once. They must go on serving calls.
   const onlySubscribes = routes.length === 0 &&
@@ -85,7 +85,7 @@ function deafnessOf(
 }
 
 /** Returns the keys of the queues and jobs that other nodes may leave to this node. */
-function workOf({ how, readiness, subscriptions }: ServiceRuntime, service: string): readonly string[] {
+function workOf({ how, readiness, subscriptions }: ServiceParts, service: string): readonly string[] {
   if (how.health() !== "ok" || readiness.failing !== undefined) return [];
   const jobs = how.handled.flatMap(({ definition }) =>
     (definition.jobs ?? []).map((job) => jobWork(definition, job))
@@ -94,6 +94,6 @@ function workOf({ how, readiness, subscriptions }: ServiceRuntime, service: stri
 }
 
 /** How long the registry has been unreachable, in ms. Reads and renewals may notice it at different times. */
-function registryAway({ components: { registry, selector }, own }: ServiceRuntime): number {
+function registryAway({ components: { registry, selector }, own }: ServiceParts): number {
   return Math.max(registry.away ?? 0, selector.away, own.registration?.away ?? 0);
 }

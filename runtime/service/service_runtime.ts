@@ -30,6 +30,7 @@ import { warnOfMesh } from "./mesh_warnings.ts";
 import { debugInfoOf, readinessOf } from "./node_report.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 import { OwnRecords } from "./own_records.ts";
+import type { ServiceParts } from "./service_parts.ts";
 import { serviceMetrics } from "./service_metrics.ts";
 import type { FetchDoor } from "./fetch_door.ts";
 import { Ports } from "./ports.ts";
@@ -43,15 +44,13 @@ import { finishWork } from "./stop_order.ts";
 const FAILED_START = 1_000;
 
 /** The parts of one service: server, mesh, listeners, subscriptions and registration. */
-export class ServiceRuntime {
+export class ServiceRuntime implements ServiceParts {
   readonly components: Components;
   readonly mesh: MeshCore;
   readonly server: Server;
   readonly readiness: Readiness;
   readonly how: ServiceRuntimeOptions;
-  /** Id of the node. */
   readonly id: string;
-  /** The resources that the services and their interceptors use. */
   readonly uses: readonly AnyResource[];
   readonly ports: Ports;
   readonly subscriptions: Subscriptions;
@@ -59,9 +58,7 @@ export class ServiceRuntime {
   readonly streams: RunningStreams;
   readonly backlog: Backlog;
   readonly own: OwnRecords;
-  /** This service, as the other services of its process see it. */
   neighbour: Neighbour | undefined;
-  /** Resolves when the last run of a job has ended, after the stop has begun. */
   jobs: Promise<void> = Promise.resolve();
   readonly #closing: AsyncDisposable[] = [];
   readonly #storedQueues: StoredQueues;
@@ -298,7 +295,6 @@ export class ServiceRuntime {
     return [...errors, ...await this.close()];
   }
 
-  /** Aborts `ctx.stopping` of the handlers, and the signal at which the parts end their own work. */
   announceStop(): void {
     this.#stopping.abort(new MuonError("unavailable", "The service stops", { id: "muon.service" }));
   }

@@ -6,7 +6,7 @@
 
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { deadlineIn, Phases, until } from "../mesh/phases.ts";
-import type { ServiceRuntime } from "./service_runtime.ts";
+import type { ServiceParts } from "./service_parts.ts";
 
 /**
  * How long a stop waits for the registry before it tells callers to use other nodes: a quarter of `stopTimeout`, within
@@ -21,7 +21,7 @@ const LEAVING = { least: 100, most: 1_000 };
 const LAST_WORDS = 200;
 
 /** Leaves the registry, and finishes calls and events until the signal is aborted. Returns the errors. */
-export async function finishWork(parts: ServiceRuntime, signal: AbortSignal): Promise<unknown[]> {
+export async function finishWork(parts: ServiceParts, signal: AbortSignal): Promise<unknown[]> {
   const { how, ports, mesh, components: { log } } = parts;
   const { clock } = how.system;
   const phases = new Phases({ clock, log });
@@ -74,7 +74,7 @@ export async function finishWork(parts: ServiceRuntime, signal: AbortSignal): Pr
  * done. This takes at most half of the time: the events received by then need the rest.
  */
 async function untilHandlersDone(
-  parts: ServiceRuntime,
+  parts: ServiceParts,
   calls: Promise<void>,
   signal: AbortSignal,
 ): Promise<void> {
@@ -86,7 +86,7 @@ async function untilHandlersDone(
 }
 
 /** Waits for the registry, but leaves enough time for calls. */
-async function leaveRegistry(parts: ServiceRuntime, left: Promise<void> | undefined): Promise<void> {
+async function leaveRegistry(parts: ServiceParts, left: Promise<void> | undefined): Promise<void> {
   if (left === undefined) return;
   const time = Math.min(LEAVING.most, Math.max(LEAVING.least, stopTimeoutOf(parts) / 4));
   using share = deadlineIn(parts.how.system.clock, time);
@@ -96,6 +96,6 @@ async function leaveRegistry(parts: ServiceRuntime, left: Promise<void> | undefi
   });
 }
 
-function stopTimeoutOf({ how }: ServiceRuntime): number {
+function stopTimeoutOf({ how }: ServiceParts): number {
   return how.options.stopTimeout ?? SERVICE_DEFAULTS.stopTimeout;
 }
