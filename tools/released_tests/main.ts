@@ -2,11 +2,12 @@
  * Runs the unedited tests of the last release against the current source, on Bun. The last line is `N passed, N failed`.
  *
  * ```
- * deno task test:released [--servers] [--quick] [--jobs=4] [--timeout=600] [part of a path]…
+ * deno task test:released [--servers] [--quick] [--isolate] [--jobs=4] [--timeout=600] [part of a path]…
  * ```
  *
  * selection.ts says which files run, moved.ts where the release's source is now, and accepted.ts what may have changed. Tests
  * that need a server or another program run only with `--servers`. `--quick` runs a fixed part of the files, for CI.
+ * Without `--servers` and `--isolate`, light files share their processes.
  *
  * @module
  */
@@ -20,6 +21,7 @@ import { parseArgs } from "node:util";
 import { asCount, fromRoot } from "../flag_values.ts";
 import { hasCommit, LAST_RELEASE, unpack } from "../releases.ts";
 import { ROOT } from "../runtimes.ts";
+import { SHARING } from "../test/jobs.ts";
 import { Output } from "../test/output.ts";
 import { ACCEPTED, ACCEPTED_LINES } from "./accepted.ts";
 import { expectGolden } from "./golden.ts";
@@ -48,6 +50,7 @@ async function main(): Promise<boolean> {
     options: {
       servers: { type: "boolean", default: false },
       quick: { type: "boolean", default: false },
+      isolate: { type: "boolean", default: false },
       jobs: { type: "string", default: String(Math.min(availableParallelism() * 2, 8)) },
       timeout: { type: "string", default: "600" },
     },
@@ -60,30 +63,49 @@ async function main(): Promise<boolean> {
 
   process.prependListener("exit", runner.killAll);
   const output = new Output(files.length);
-  const run = async ({ path, golden }: PublicTest): Promise<void> => {
-    using _ = output.running(path);
+  const run = async (...group: PublicTest[]): Promise<void> => {
+    const paths = group.map(({ path }) => path);
+    const golden = group.some(({ golden }) => golden);
+    using _ = output.running(...paths);
     const env = { MUON_TEST_BARE: String(!flags.servers), WRITE_GOLDEN: golden ? "1" : "" };
-    const outcome = await runner.runFile(path, { runtime: "bun", root, shared, timeout, env });
+    const options = { runtime: "bun", root, shared, timeout, env } as const;
+    const outcomes = paths.length === 1
+      ? [await runner.runFile(paths[0]!, options)]
+      : await runner.runTogether(paths, options);
     const differences = golden ? await goldenDifferences() : [];
-    output.add({
-      ...outcome,
-      failed: [...unacceptedFailures(outcome, ACCEPTED), ...differences.map(({ path }) => `${path} differs`)],
-      output: [outcome.output, ...differences.map(({ path, text }) => `${path}: ${text}`)].join("\n"),
-      // Advice to install programs would mislead while the task itself hides them.
-      ...!flags.servers && { missing: [], skipped: [] },
-    });
+    for (const outcome of outcomes) {
+      output.add({
+        ...outcome,
+        failed: [
+          ...unacceptedFailures(outcome, ACCEPTED),
+          ...differences.map(({ path }) => `${path} differs`),
+        ],
+        output: [outcome.output, ...differences.map(({ path, text }) => `${path}: ${text}`)].join("\n"),
+        // Advice to install programs would mislead while the task itself hides them.
+        ...!flags.servers && { missing: [], skipped: [] },
+      });
+    }
+  };
+  const runInTurns = async (some: readonly PublicTest[]): Promise<void> => {
+    for (const file of some) await run(file);
   };
 
-  // The files that write golden files take turns.
-  const together = files.filter(({ alone }) => !alone);
+  const { alone = [], golden = [], sharing = [], single = [] } = Object.groupBy(files, (file) => {
+    if (file.alone) return "alone";
+    if (file.golden) return "golden";
+    return file.shares && !flags.servers && !flags.isolate ? "sharing" : "single";
+  });
+  const groups = Map.groupBy(sharing, (_, index) => Math.floor(index / SHARING));
   const queue = [
-    together.filter(({ golden }) => golden),
-    ...together.filter(({ golden }) => !golden).map((file) => [file]),
+    // The files that write golden files take turns.
+    () => runInTurns(golden),
+    ...groups.values().map((group) => () => run(...group)),
+    ...single.map((file) => () => run(file)),
   ].values();
   await Promise.all(Array.from({ length: jobs }, async () => {
-    for (const turns of queue) for (const file of turns) await run(file);
+    for (const job of queue) await job();
   }));
-  for (const file of files.filter(({ alone }) => alone)) await run(file);
+  await runInTurns(alone);
   return output.finish();
 }
 

@@ -211,6 +211,17 @@ test("--quick runs the golden test, and the light files that need no program and
   );
 });
 
+test("only light files that need no process of their own share one", async () => {
+  const marks = ["once", "programs", "own process", "alone", "heavy", "very heavy", "slow, on bun"];
+  const files = marks.map((mark) => [`${mark}_test.ts`, `// ${mark}\nimport { run } from "./mod.ts";`]);
+  const tests = await testsIn(treeOf({ "mod.ts": "", ...Object.fromEntries(files) }));
+  assert.equal(tests.length, marks.length);
+  assert.deepEqual(tests.filter(({ shares }) => shares).map(({ path }) => path), [
+    "once_test.ts",
+    "programs_test.ts",
+  ]);
+});
+
 const GOLDEN = "toolkit/cli/golden/real/a.txt";
 const TRANSCRIPT = "$ muon a\nfirst\nsecond\nthird\n";
 const lineOf = (line, was, now) => ({ file: "real/a.txt", line, was, now });

@@ -17,21 +17,26 @@ export interface MarkedFile {
   readonly marks: ReadonlySet<string>;
 }
 
+/** How the release's runner runs a file. */
+interface RunOptions {
+  readonly runtime: "bun";
+  readonly root: string;
+  readonly shared: string;
+  readonly timeout: number;
+  readonly env: Readonly<Record<string, string>>;
+}
+
 /** What this task uses of the release's runner. */
 export interface ReleasedRunner {
   readTestFile(path: string, text: string): MarkedFile;
-  runFile(path: string, options: {
-    readonly runtime: "bun";
-    readonly root: string;
-    readonly shared: string;
-    readonly timeout: number;
-    readonly env: Readonly<Record<string, string>>;
-  }): Promise<Outcome>;
+  runFile(path: string, options: RunOptions): Promise<Outcome>;
+  runTogether(paths: readonly string[], options: RunOptions): Promise<Outcome[]>;
   killAll(): void;
 }
 
 /** Loads the runner from the folder of the release. */
 export async function runnerIn(root: string): Promise<ReleasedRunner> {
   const load = (name: string) => import(pathToFileURL(join(root, "tools", "test", name)).href);
-  return { ...await load("plan.ts"), ...await load("file.ts"), ...await load("process.ts") };
+  const modules = await Promise.all(["plan.ts", "file.ts", "shared_process.ts", "process.ts"].map(load));
+  return Object.assign({}, ...modules);
 }

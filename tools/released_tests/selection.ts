@@ -36,6 +36,8 @@ export interface PublicTest {
    * of the golden files also runs. This depends only on the release.
    */
   readonly quick: boolean;
+  /** Whether the release itself runs the file in a process that it shares with other files. */
+  readonly shares: boolean;
   /** Whether the file compares output with golden files. */
   readonly golden: boolean;
 }
@@ -68,9 +70,11 @@ export async function publicTestsIn(
     const reached = new Set([path]);
     for (const file of reached) for (const imported of imports.get(file) ?? []) reached.add(imported);
     if (marks.has("installs") || !reached.values().some(isPublic)) return [];
-    const isLight = !marks.values().some((mark) => DEAR.test(mark)) && !reached.has(PROGRAMS);
-    const quick = isLight && !imports.get(path)!.some(isPrivate) || path === GOLDEN_TEST;
-    return { path, alone: marks.has("alone"), quick, golden: text.includes("assertGolden(") };
+    const isLight = !marks.values().some((mark) => DEAR.test(mark));
+    const shares = isLight && !marks.has("own process");
+    const quick = isLight && !reached.has(PROGRAMS) && !imports.get(path)!.some(isPrivate) ||
+      path === GOLDEN_TEST;
+    return { path, alone: marks.has("alone"), quick, shares, golden: text.includes("assertGolden(") };
   });
 }
 

@@ -10,7 +10,7 @@ import type { Run } from "./plan.ts";
 export type Job = readonly [Run, ...Run[]];
 
 /** So many files share a process at most. With more, a few long processes would leave cores idle at the end. */
-const SHARING = 48;
+export const SHARING = 48;
 
 /**
  * Returns the processes for these runs, the probably longest first. Neighbours in the list share a process if they can.
