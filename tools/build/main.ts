@@ -12,6 +12,7 @@
  */
 
 import { build as bundle, type BuildOptions, type Metafile, stop, transform } from "esbuild";
+import { readFileSync, writeFileSync } from "node:fs";
 import { copyFile, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import process from "node:process";
@@ -132,10 +133,12 @@ async function putTogether(): Promise<void> {
       portable: true,
     });
     for (const { path, text } of browser.outputFiles!) await writeFile(path, text);
-    for (const file of await readdir(out, { recursive: true })) {
-      if (!file.endsWith(".js") || file.startsWith(EDGE_FOLDER)) continue;
-      await writeFile(join(out, file), markForBun(await shorten(await readFile(join(out, file), "utf8"))));
-    }
+    const bundles = (await readdir(out, { recursive: true }))
+      .filter((file) => file.endsWith(".js") && !file.startsWith(EDGE_FOLDER)).map((file) => join(out, file));
+    // All at once, so that esbuild never waits for the next file. Synchronous calls keep only one file open.
+    await Promise.all(bundles.map(async (path) => {
+      writeFileSync(path, markForBun(await shorten(readFileSync(path, "utf8"))));
+    }));
     await writeUnbuiltFiles(metafile);
   } finally {
     await stop();
@@ -160,10 +163,10 @@ async function unwrapImports(): Promise<void> {
 async function shorten(code: string): Promise<string> {
   const minified = async (code: string) => (await transform(code, { minifyWhitespace: true })).code;
   const meaning = await minified(code);
-  for (const needless of [COMMENTS, INDENTATION]) {
-    const shorter = code.replaceAll(needless, "");
+  for (const needless of [[COMMENTS, INDENTATION], [COMMENTS], [INDENTATION]]) {
+    const shorter = needless.reduce((text, pattern) => text.replaceAll(pattern, ""), code);
     // What matches may be a part of a template.
-    if (shorter !== code && await minified(shorter) === meaning) code = shorter;
+    if (shorter === code || await minified(shorter) === meaning) return shorter;
   }
   return code;
 }
