@@ -24,6 +24,9 @@ import { ROOT } from "../../tools/runtimes.ts";
 import { type Spawned, spawnProgram } from "../support/processes.ts";
 import { takeTurn } from "../support/claim.ts";
 
+/** The folders of the programs whose speed does not matter. Go builds them sooner without its optimizations. */
+const PEERS = /^(tests\/interop|examples)\//;
+
 /**
  * Builds a Go program, unless the cache has it: `$XDG_CACHE_HOME/muon`, by a hash of its sources and of Go's version.
  * The first time, its modules are downloaded, and it takes a minute.
@@ -49,10 +52,11 @@ export function buildGo(folder: string, main = "."): string {
   const work = mkdtempSync(join(cache, "build-"));
   try {
     cpSync(source, work, { recursive: true });
-    const withoutDebugInfo = ["-gcflags=all=-dwarf=false", "-ldflags=-w"];
-    execFileSync("go", ["build", "-trimpath", ...withoutDebugInfo, "-o", "program", main], {
+    const flags = [`-gcflags=all=-dwarf=false${PEERS.test(folder) ? " -N -l" : ""}`, "-ldflags=-w"];
+    execFileSync("go", ["build", "-trimpath", ...flags, "-o", "program", main], {
       cwd: work,
-      env: { ...process.env, GOFLAGS: "-mod=mod -buildvcs=false" },
+      // With a larger `GOGC`, the compiler spends less time on its garbage.
+      env: { ...process.env, GOFLAGS: "-mod=mod -buildvcs=false", GOGC: "400" },
       encoding: "utf8",
       stdio: ["ignore", "pipe", "pipe"],
     });
