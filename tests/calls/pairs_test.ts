@@ -3,7 +3,7 @@
  * runs this file. Run on all three, that is nine pairs. They find each other through the default registry, in a
  * directory of the test's own.
  */
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,5 +1,6 @@
 // test: slow, on bun
 // test: posix
+// test: very heavy
 import { testKeptEvents } from "../support/suites/kept_events.ts";
 
 testKeptEvents({ name: "the default broker" });

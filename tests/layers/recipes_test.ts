@@ -1,6 +1,7 @@
 /** The recipes of the guide on database layers, with the built package: their types hold, and they run on each runtime. */
 // test: installs
 // test: once
+// test: very heavy
 import assert from "node:assert/strict";
 import { cp, mkdir, readFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";

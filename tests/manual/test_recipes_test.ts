@@ -2,6 +2,7 @@
 // test: once
 // test: installs
 // test: posix
+// test: very heavy
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { cp, mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";

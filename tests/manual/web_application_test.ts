@@ -2,6 +2,7 @@
 // test: once
 // test: installs
 // test: posix
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Browser, Page } from "puppeteer-core";

@@ -2,6 +2,7 @@
 // test: once
 // test: installs
 // test: posix
+// test: very heavy
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";

@@ -2,6 +2,7 @@
 // test: once
 // test: installs
 // test: posix
+// test: very heavy
 import { dirname } from "node:path";
 import { test } from "node:test";
 import { RUNTIMES } from "../../tools/runtimes.ts";

@@ -4,6 +4,7 @@
  * own kind.
  */
 // test: installs
+// test: very heavy
 import { build, stop } from "esbuild";
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";

@@ -1,7 +1,7 @@
 /** `muon dev` with a project's settings, fixed ports and starts that go wrong. */
 // test: slow, on bun
 // test: posix
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { access, mkdir, mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
