@@ -155,13 +155,18 @@ const Employee = z.object({
   roles: z.string().transform((text) => text.split(",")),
 });
 
+/** A table's `set` has the type of the schema's output, but parses what it gets. */
+function asRow(input: z.input<typeof Employee>): z.output<typeof Employee> {
+  return input as never;
+}
+
 /** Unique fields that the schema changes: one is stored as it is parsed, and one has a digest beside it. */
 export const PARSED_UNIQUE_FIELDS: Part = {
   since: "00c1d0e5",
   async write(muon, options) {
     await using mesh = await connectAsTool(muon, options);
     const staff = mesh.use(muon.table("staff", Employee, { unique: ["email", "badge"] }));
-    await staff.set("ada", { email: "Ada@Shop.example", badge: "007", roles: "sales,admin" });
+    await staff.set("ada", asRow({ email: "Ada@Shop.example", badge: "007", roles: "sales,admin" }));
     return {};
   },
   async check(muon, options) {
@@ -172,7 +177,7 @@ export const PARSED_UNIQUE_FIELDS: Part = {
     for (const email of ["Ada@Shop.example", "ada@shop.example"]) {
       assert.deepEqual(await Array.fromAsync(staff.find({ where: { email } }), ({ key }) => key), ["ada"]);
     }
-    const bob = { email: "bob@shop.example", badge: "8", roles: "sales" };
+    const bob = asRow({ email: "bob@shop.example", badge: "8", roles: "sales" });
     for (const [field, value] of Object.entries({ email: "ADA@shop.example", badge: "7" })) {
       const isDuplicate = (error: unknown): boolean => muon.duplicateField(error) === field;
       await assert.rejects(staff.set("bob", { ...bob, [field]: value }), isDuplicate);
