@@ -9,7 +9,15 @@
  */
 
 import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
-import { type Dialect, headStartOf, isList, searchSql } from "../../../os/store/sql_search.ts";
+import { rankOf } from "../../../os/store/memory_search.ts";
+import {
+  columnsOf,
+  type Dialect,
+  headStartOf,
+  inTable,
+  isList,
+  searchSql,
+} from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import { ALIVE, DIALECT, NARROW_RANGES, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
@@ -43,7 +51,7 @@ export async function findRows(
   // The planner takes a condition without an index for rare, and would read and sort the whole table.
   const filtersInOrder = order !== undefined && isOrdered && where.some(({ field }) => field !== order.field);
   if ((tries.length === 0 && !filtersInOrder) || isObvious) return await selectRows(session, query, DIALECT);
-  if (tries.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES);
+  if (tries.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES, hasIndex);
   const rows = await firstComplete<Row>(session, isOrdered ? [...tries, inOrder(query)] : tries);
   return rows.filter(({ key }) => key !== null);
 }
@@ -51,11 +59,11 @@ export async function findRows(
 /** Returns the number of rows that match. */
 export async function countRows(session: Session, filter: DbFilter, hasIndex: HasIndex): Promise<number> {
   const tries = conditionTries(filter, hasIndex, "count(*)");
-  const { sql, parameters } = searchSql(NARROW_RANGES, filter);
+  const { from, sql, parameters } = lookUp(NARROW_RANGES, filter, hasIndex);
   const [row] = tries.length > 1
     ? await firstComplete<{ count: string }>(session, tries)
     : await session.query<{ count: string }>(
-      `SELECT count(*) FROM muon_kv WHERE ${ALIVE} AND ${sql}`,
+      `SELECT count(*) FROM ${from} WHERE ${ALIVE} AND ${sql}`,
       parameters,
     );
   return Number(row!.count);
@@ -66,10 +74,39 @@ export async function selectRows(
   session: Session,
   query: DbQuery,
   dialect: Dialect,
+  hasIndex: HasIndex = () => false,
 ): Promise<readonly Row[]> {
-  const { sql, parameters } = searchSql(dialect, query);
-  const select = `SELECT ${COLUMNS} FROM muon_kv WHERE ${ALIVE} AND ${sql}`;
+  const { from, sql, parameters } = lookUp(dialect, query, hasIndex);
+  const select = `SELECT ${COLUMNS} FROM ${from} WHERE ${ALIVE} AND ${sql}`;
   return await session.query<Row>(withinBytes(select, query.bytes), parameters);
+}
+
+/**
+ * As {@link searchSql}, with what follows `FROM`. A list with an index becomes a join that looks up each value. As a condition, it
+ * would make the planner read a whole table that it takes for small, such as one that has grown since the last `ANALYZE`.
+ */
+function lookUp(
+  dialect: Dialect,
+  search: Search,
+  hasIndex: HasIndex,
+): { readonly from: string; readonly sql: string; readonly parameters: readonly unknown[] } {
+  const list = search.where.filter(isList).find(({ field }) => hasIndex(field));
+  const { sql, parameters } = searchSql(dialect, {
+    ...search,
+    where: search.where.filter((one) => one !== list),
+  });
+  if (list === undefined) return { from: "muon_kv", sql, parameters };
+  const pairs = [...new Set(list.in)].map((value) => ({
+    rank: String(rankOf(value)),
+    text: typeof value === "string" ? value : "",
+  }));
+  // `OFFSET 0` keeps the planner from turning the join around.
+  const from = `(SELECT one.* FROM json_to_recordset($${
+    parameters.length + 1
+  }::text::json) AS listed(rank float8, text text),
+    LATERAL (SELECT * FROM muon_kv WHERE ${inTable(search.table)}
+      AND (${columnsOf(dialect, list.field).join()}) = (listed.rank, listed.text) OFFSET 0) one) looked_up`;
+  return { from, sql, parameters: [...parameters, JSON.stringify(pairs)] };
 }
 
 /** Returns the result of the first try that is complete. An empty result is one row of nulls. */
@@ -111,10 +148,10 @@ function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Tr
 
 /** Searches among the rows that meet one condition. It is complete if those are few. */
 function amongFew(first: DbFilter, rest: Search, columns: string): Try {
-  const { inner, outer, parameters } = nested(NARROW_RANGES, first, rest);
+  const { from, inner, outer, parameters } = nested(NARROW_RANGES, first, rest);
   const page = withinBytes(`SELECT ${columns} FROM met WHERE complete AND ${ALIVE} AND ${outer}`, rest.bytes);
   return (most) => ({
-    sql: `WITH met AS MATERIALIZED (SELECT * FROM muon_kv WHERE ${inner} ${hiddenLimit(most)})
+    sql: `WITH met AS MATERIALIZED (SELECT * FROM ${from} WHERE ${inner} ${hiddenLimit(most)})
       SELECT complete, page.* FROM (SELECT count(*) < ${most} AS complete FROM met) counted
       LEFT JOIN LATERAL (${page}) page ON true`,
     parameters,
@@ -158,9 +195,14 @@ function nested(
   dialect: Dialect,
   first: Search,
   second: Search,
-): { readonly inner: string; readonly outer: string; readonly parameters: unknown[] } {
-  const inner = searchSql(dialect, first);
+): { readonly from: string; readonly inner: string; readonly outer: string; readonly parameters: unknown[] } {
+  const inner = lookUp(dialect, first, () => true);
   const placeholder = (position: number) => `$${inner.parameters.length + position}`;
   const outer = searchSql({ ...DIALECT, placeholder }, second);
-  return { inner: inner.sql, outer: outer.sql, parameters: [...inner.parameters, ...outer.parameters] };
+  return {
+    from: inner.from,
+    inner: inner.sql,
+    outer: outer.sql,
+    parameters: [...inner.parameters, ...outer.parameters],
+  };
 }

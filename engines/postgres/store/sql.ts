@@ -247,18 +247,15 @@ export const DIALECT: Dialect = {
         " OR ",
       ),
   placeholder: (position) => `$${position}`,
-  // `IN` with pairs would parse each row once for each value. The planner cannot see the length of these arrays: for a long
-  // one, it would rather read all texts of the index, of which it expects few.
+  // `IN` with pairs would parse each row once for each value. Without the `OR`, or if it saw the length of the arrays, the
+  // planner might use only the rank in an index, and read all texts.
   among([rank, text], values, bind) {
     const any = (list: readonly string[], type: string): string =>
       `ANY(ARRAY(SELECT json_array_elements_text(${bind(JSON.stringify(list))}::text::json)::${type}))`;
     const texts = values.filter((value) => typeof value === "string");
     const ranks = values.filter((value) => typeof value !== "string").map((value) => String(rankOf(value)));
-    const parts = [
-      ...texts.length === 0 ? [] : [`${rank} = 'Infinity' AND ${text} = ${any(texts, "text")}`],
-      ...ranks.length === 0 ? [] : [`${rank} = ${any(ranks, "float8")} AND ${text} = ''`],
-    ];
-    return `(${parts.join(" OR ")})`;
+    const ofTexts = `${rank} = 'Infinity' AND ${text} = ${any(texts, "text")}`;
+    return `(${ofTexts} OR ${rank} = ${any(ranks, "float8")} AND ${text} = '')`;
   },
 };
 

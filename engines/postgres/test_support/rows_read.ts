@@ -23,6 +23,7 @@ const BEGIN = "BEGIN; SET max_parallel_workers_per_gather = 0";
 export function orderQueries(rows: number) {
   const [today, middle] = [{ from: rows - 99 }, { from: rows / 2, to: rows / 2 + 99 }];
   const day = { from: String(rows - 99).padStart(8, "0") };
+  const days = { in: Array.from({ length: 30 }, (_, n) => String(rows - 7 * n).padStart(8, "0")) };
   return [
     { best: 100, query: { where: { status: "paid", created: today }, order: "-created", limit: 256 } },
     { best: 100, query: { where: { status: "paid", created: today } } },
@@ -34,6 +35,9 @@ export function orderQueries(rows: number) {
     { best: 600, query: { where: { status: "paid", created: { to: 600 } } } },
     { best: 1_000, query: { where: { status: "open" }, order: "-created", limit: 20 } },
     { best: 140, query: { where: { note: 1 }, order: "created", limit: 20 } },
+    { best: 30, query: { where: { day: days } } },
+    { best: 30, query: { where: { day: days }, limit: 20 } },
+    { best: 30, query: { where: { day: days }, order: "note", limit: 20 } },
     { best: 4_306, query: { where: { status: "paid" }, order: "-created", limit: 20, offset: 4_200 } },
   ];
 }
