@@ -15,6 +15,14 @@ const SHARED_BY_TOKENS =
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
+    file: "os/cloudflare/cloudflare_test.ts",
+    test: "refuses what is beyond Cloudflare's limits",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects that a list of 91 values is refused. That limit also refused a list of 46 values, " +
+      "once their parsed forms were added.",
+  },
+  {
     file: "os/responses/caller_property_test.ts",
     test: "cached gives each call its own response, and an honest retry the stored one",
     kind: "corrected wrong result",
