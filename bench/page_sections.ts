@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { LIST_STORES, SIZES } from "./lists/question.ts";
+import { LIST_STORES, SIZES, SQL_STORES, WITH_IN } from "./lists/question.ts";
 import type { Row, Section, Table } from "./page.ts";
 import type { Who } from "./question.ts";
 import { SERVERS } from "./rest/question.ts";
@@ -288,67 +288,94 @@ rows. The ratio compares with a table of 10,000 rows. Only SQLite and PostgreSQL
   ),
 };
 
+const listsOfValues: Table = {
+  text:
+    `A query with \`in\` on an indexed field, in a table that the server has analyzed. Each value is in two rows. The ratio
+compares with a table of 10,000 rows.`,
+  head: "time with 100,000 rows, ms",
+  rows: Object.entries(WITH_IN).flatMap(([measure, title]) =>
+    SQL_STORES.flatMap((store) =>
+      rows(`lists_in_${store}`, measure, { [`${store}: ${title}`]: [SIZES[1]!, SIZES[0]!] })
+    )
+  ),
+};
+
 const stores: Section = {
   title: "Stores",
-  tables: [{
-    text:
-      `Reads and writes of small values in a bucket, compared with the bare client. The figures include the server's CPU time. A bucket also
+  tables: [
+    {
+      text:
+        `Reads and writes of small values in a bucket, compared with the bare client. The figures include the server's CPU time. A bucket also
 validates each value, and keeps revisions for watches and conditional writes.`,
-    head: "CPU for an operation, µs",
-    rows: [
-      ...rows("buckets_sqlite", "cpu", {
-        "sqlite: get": ["muon: bucket, get", "limit: node:sqlite, get"],
-        "sqlite: set, one by one": ["muon: bucket, set, one by one", "limit: node:sqlite, set, one by one"],
-        "sqlite: set, 64 at a time": ["muon: bucket, set, 64 at once", "limit: node:sqlite, set, one by one"],
-      }),
-      ...rows("buckets_redis", "cpu", {
-        "redis: get, 64 at a time": ["muon: bucket, get", "limit: ioredis, get"],
-        "redis: set, 64 at a time": ["muon: bucket, set", "limit: ioredis, set"],
-      }),
-      ...rows("buckets_redis", "server", {
-        "redis: set, only the server": ["muon: bucket, set", "limit: ioredis, set"],
-      }),
-      ...rows("writers_postgres", "cpu", {
-        "postgres: set, twelve writers": ["muon: on loopback", "limit: on loopback"],
-      }),
-    ],
-  }, {
-    text:
-      `Twelve writers with a bucket each, compared with a plain write of the server's client. First with 5 ms between them
+      head: "CPU for an operation, µs",
+      rows: [
+        ...rows("buckets_sqlite", "cpu", {
+          "sqlite: get": ["muon: bucket, get", "limit: node:sqlite, get"],
+          "sqlite: set, one by one": ["muon: bucket, set, one by one", "limit: node:sqlite, set, one by one"],
+          "sqlite: set, 64 at a time": [
+            "muon: bucket, set, 64 at once",
+            "limit: node:sqlite, set, one by one",
+          ],
+        }),
+        ...rows("buckets_redis", "cpu", {
+          "redis: get, 64 at a time": ["muon: bucket, get", "limit: ioredis, get"],
+          "redis: set, 64 at a time": ["muon: bucket, set", "limit: ioredis, set"],
+        }),
+        ...rows("buckets_redis", "server", {
+          "redis: set, only the server": ["muon: bucket, set", "limit: ioredis, set"],
+        }),
+        ...rows("writers_postgres", "cpu", {
+          "postgres: set, twelve writers": ["muon: on loopback", "limit: on loopback"],
+        }),
+      ],
+    },
+    {
+      text:
+        `Twelve writers with a bucket each, compared with a plain write of the server's client. First with 5 ms between them
 and the server, as in a network, then on loopback, where the CPU is the limit.`,
-    head: "writes a second, 5 ms away",
-    rows: writers("5 ms away"),
-  }, {
-    head: "writes a second, on loopback",
-    rows: writers("on loopback"),
-  }, {
-    text: "100 concurrent writes of different keys to Deno KV in memory, with each request delayed by 20 ms.",
-    head: "time for all writes, ms",
-    rows: rows("deno_kv", "time", { deno: ["muon: set", "limit: set"] }),
-  }, {
-    text:
-      `An outbox in a local PostgreSQL publishes 10,000 orders with keys, on two topics, until they are stored by the broker, or
+      head: "writes a second, 5 ms away",
+      rows: writers("5 ms away"),
+    },
+    {
+      head: "writes a second, on loopback",
+      rows: writers("on loopback"),
+    },
+    {
+      text:
+        "100 concurrent writes of different keys to Deno KV in memory, with each request delayed by 20 ms.",
+      head: "time for all writes, ms",
+      rows: rows("deno_kv", "time", { deno: ["muon: set", "limit: set"] }),
+    },
+    {
+      text:
+        `An outbox in a local PostgreSQL publishes 10,000 orders with keys, on two topics, until they are stored by the broker, or
 handled by a subscriber. It is compared with 100 concurrent calls of \`publish\`.`,
-    head: "events a second",
-    rows: ["postgres", "redis"].flatMap((broker) =>
-      [["5 ms away", "handled"], ["on loopback", "handled"], ["on loopback", "stored"]].flatMap((
-        [place, measure],
-      ) =>
-        rows(`relay_${broker}`, measure!, {
-          [`${broker}, ${place}: ${measure}`]: [`muon: ${place}`, `limit: ${place}`],
-        })
-      )
-    ),
-  }, {
-    text:
-      `Caches, 64 operations at a time, and databases for tables, 16 at a time. Each is compared with its bare client at the
+      head: "events a second",
+      rows: ["postgres", "redis"].flatMap((broker) =>
+        [["5 ms away", "handled"], ["on loopback", "handled"], ["on loopback", "stored"]].flatMap((
+          [place, measure],
+        ) =>
+          rows(`relay_${broker}`, measure!, {
+            [`${broker}, ${place}: ${measure}`]: [`muon: ${place}`, `limit: ${place}`],
+          })
+        )
+      ),
+    },
+    {
+      text:
+        `Caches, 64 operations at a time, and databases for tables, 16 at a time. Each is compared with its bare client at the
 same consistency, and the ring with calls of a service that has a \`Map\`. A \`find\` returns 10 of 1,000 rows.`,
-    head: "operations a second",
-    rows: [
-      ...["memcached", "ring"].flatMap((engine) => operations(engine, "bucket", ["get", "set"])),
-      ...["cassandra", "opensearch"].flatMap((engine) => operations(engine, "table", ["get", "set", "find"])),
-    ],
-  }, lists],
+      head: "operations a second",
+      rows: [
+        ...["memcached", "ring"].flatMap((engine) => operations(engine, "bucket", ["get", "set"])),
+        ...["cassandra", "opensearch"].flatMap((engine) =>
+          operations(engine, "table", ["get", "set", "find"])
+        ),
+      ],
+    },
+    lists,
+    listsOfValues,
+  ],
 };
 
 const workflows: Section = {
