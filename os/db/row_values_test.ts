@@ -284,6 +284,12 @@ test("where finds no row whose own schema would keep the value apart", async () 
   }
 });
 
+test("a row that the schema refuses confirms no form", async () => {
+  await using mesh = await connect(optionsOf());
+  await mesh.use(raw).set("1", { email: "abc" });
+  assert.equal(await mesh.use(usersOf(Plain.transform(same))).count({ where: { email: "ABC" } }), 0);
+});
+
 test("where finds a unique text that a function of the row trims, or turns into upper case", async () => {
   await using mesh = await connect(optionsOf());
   const users = mesh.use(
