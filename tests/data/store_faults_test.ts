@@ -1,6 +1,7 @@
 /** Buckets and locks on real stores that fail. The slow faults are in store_faults_long_test.ts. */
 // test: slow, on deno
 // test: posix
+// test: very heavy
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import { RedisLink } from "../../engines/redis/client/redis.ts";

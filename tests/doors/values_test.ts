@@ -1,6 +1,6 @@
 /** A value means the same at every door: seeded random schemas and values, for methods and workflows. */
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hono } from "hono";

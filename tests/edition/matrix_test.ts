@@ -1,6 +1,6 @@
 /** Each row of the edition, with and without it, in a process, in a binary, on workerd and in memory. */
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { after, describe, test } from "node:test";
 import { ROWS } from "../../runtime/model/edition.ts";

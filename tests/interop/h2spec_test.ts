@@ -1,5 +1,6 @@
 /** h2spec, the conformance suite of HTTP/2 and HPACK, against the net host. */
 // test: installs
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { serveNet } from "../../adapters/node/net_host.ts";

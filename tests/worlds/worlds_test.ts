@@ -1,6 +1,6 @@
 /** A few seeds of each world. `deno task simulate --seeds 1000` runs more. */
 // test: slow, on node
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
