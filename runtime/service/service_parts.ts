@@ -26,14 +26,23 @@ export interface ServiceParts {
   readonly id: string;
   /** The resources that the services and their interceptors use. */
   readonly uses: readonly AnyResource[];
+  /** The registry, the broker and the other plugins. */
   readonly components: Components;
+  /** Makes the calls of handlers, and publishes their events. */
   readonly mesh: MeshCore;
+  /** Handles incoming calls. */
   readonly server: Server;
+  /** Holds calls while the thread is busy; `undefined` if it is turned off. */
   readonly queue: CallQueue | undefined;
+  /** The streams that handlers send. */
   readonly streams: RunningStreams;
+  /** The listeners. */
   readonly ports: Ports;
+  /** The subscriptions to events. */
   readonly subscriptions: Subscriptions;
+  /** The events that wait in this process and in its outboxes. */
   readonly backlog: Backlog;
+  /** Runs the readiness checks. */
   readonly readiness: Readiness;
   /** The node's records in the registry. */
   readonly own: OwnRecords;

@@ -112,10 +112,11 @@ describe("a node of 793fbd99", { skip: old.skip }, () => {
     };
     const deployments = [
       [old.folder, 3 - 1 / 3_600, job("0 3 * * *"), [3]],
+      [ROOT, 3.5, job("0 3 * * *", "report"), [3]],
       [ROOT, 12, job("0 4 * * *", "report"), [3]],
       [ROOT, 36, job("0 4 * * *", "report"), [3, 28]],
       [old.folder, 60, job("0 3 * * *"), [3, 28, 51]],
-      [ROOT, 108, job("0 3 * * *", "report"), [3, 28, 51, 99]],
+      [ROOT, 108, job("0 3 * * *", "report"), [3, 28, 51, 75]],
     ];
     for (const [folder, hour, define, expected] of deployments) {
       const time = Math.round(midnight + hour * HOUR);
