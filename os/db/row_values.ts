@@ -80,8 +80,13 @@ export async function comparableRow(
   return best;
 }
 
-/** Returns the stored rows that have one of some values in a unique field. */
-type RowsWith = (field: string, values: readonly DbValue[]) => Promise<readonly Pick<KvEntry, "value">[]>;
+/** Reads the stored rows of a table. */
+interface StoredRows {
+  /** Returns those that have one of some values in a unique field. */
+  having(field: string, values: readonly DbValue[]): Promise<readonly Pick<KvEntry, "value">[]>;
+  /** Returns any row, which may have been deleted since; `undefined` if the table is empty. */
+  sample(): Promise<Pick<KvEntry, "value"> | undefined>;
+}
 
 /**
  * Adds to the values in conditions what a write would store for them. The given values stay, because rows may have been written
@@ -90,13 +95,13 @@ type RowsWith = (field: string, values: readonly DbValue[]) => Promise<readonly 
 export async function withParsedValues(
   { schema, unique = [] }: Shape,
   where: readonly DbCondition[],
-  rowsWith: RowsWith,
+  rows: StoredRows,
 ): Promise<readonly DbCondition[]> {
   return await Promise.all(where.map(async (condition) => {
     if (!("in" in condition)) return condition;
     const { field, in: values } = condition;
     const forms = unique.includes(field)
-      ? await uniqueForms(schema, condition, rowsWith)
+      ? await uniqueForms(schema, condition, rows)
       : await foldedForms(parsersOf(schema, field), values);
     return { field, in: [...new Set([...forms, ...values])] };
   }));
@@ -111,11 +116,13 @@ async function foldedForms(ways: readonly FieldParsers[], values: readonly DbVal
 /**
  * A write parses the whole row to decide what a unique field stores, but a query has only a value. So the parsers of the field
  * propose forms, and the schema of the row decides: a form counts if the row that has it would read the same with the value.
+ * A function of the whole row proposes what it makes of the value in some row. In other rows it may do otherwise, so the
+ * usual spellings are proposed, too.
  */
 async function uniqueForms(
   schema: StandardSchemaV1,
   { field, in: values }: { readonly field: string; readonly in: readonly DbValue[] },
-  rowsWith: RowsWith,
+  rows: StoredRows,
 ): Promise<DbValue[]> {
   const [own, ways] = [ownParserOf(schema, field), parsersOf(schema, field)];
   const forms = own === undefined ? [] : await Promise.all(values.map((given) => storedForm(own, given)));
@@ -123,20 +130,26 @@ async function uniqueForms(
   if (parsers.every((parser) => parser === own)) return forms;
   const known = new Set([...values, ...forms]);
   const proposedFor = new Map<DbValue, DbValue[]>();
+  const readIn = async (entry: Pick<KvEntry, "value">, value: DbValue): Promise<unknown> =>
+    Object(await parsed(schema, { ...rowOf(entry.value), [field]: value }))[field];
+  const sample = parsers.includes(WHOLE_ROW) ? await rows.sample() : undefined;
   for (const given of values) {
-    const parsedForms = await formsOf(given, ways, storedForm);
-    for (
-      const form of new Set(parsers.includes(WHOLE_ROW) ? parsedForms.flatMap(spellingsOf) : parsedForms)
-    ) {
+    const proposed = await formsOf(given, ways, storedForm);
+    if (sample !== undefined) {
+      const read = await readIn(sample, given);
+      proposed.push(
+        ...proposed.flatMap(spellingsOf),
+        ...fitsIndex(read) && read !== null ? [read as DbValue] : [],
+      );
+    }
+    for (const form of new Set(proposed)) {
       if (!known.has(form)) proposedFor.set(form, [...proposedFor.get(form) ?? [], given]);
     }
   }
-  for (const entry of await rowsWith(field, [...proposedFor.keys()])) {
+  for (const entry of await rows.having(field, [...proposedFor.keys()])) {
     const form = fieldOf(entry, field);
     const [read, ...others] = await Promise.all(
-      [form, ...proposedFor.get(form) ?? []].map(async (value) =>
-        Object(await parsed(schema, { ...rowOf(entry.value), [field]: value }))[field]
-      ),
+      [form, ...proposedFor.get(form) ?? []].map((value) => readIn(entry, value)),
     );
     if (read !== undefined && others.map(viewOf).includes(viewOf(read))) forms.push(form);
   }

@@ -300,6 +300,22 @@ test("where finds a unique text that a function of the row trims, or turns into 
   assert.equal(await users.count({ where: { email: { in: typed } } }), 300);
 });
 
+test("where finds a unique value that a function of the row changes in any other way", async () => {
+  await using mesh = await connect(optionsOf());
+  const digits = (user: { email: string; roles: string }) => ({
+    ...tidy(user),
+    email: user.email.replace(/\D/g, ""),
+  });
+  const users = mesh.use(usersOf(Plain.transform(digits)));
+  const keysOf = (...emails: string[]) =>
+    Array.fromAsync(users.find({ where: { email: { in: emails } } }), ({ key }) => key);
+  assert.deepEqual(await keysOf("+49 1"), []);
+  await users.set("new", { email: "+49 1", roles: "staff" });
+  await mesh.use(raw).set("old", { email: "+49 2", roles: "staff" });
+  assert.equal((await mesh.use(raw).get("new")).email, "491");
+  assert.deepEqual(await keysOf("+49 1", "+49 2", "+49 3"), ["new", "old"]);
+});
+
 test("a query reads the store once, unless the schema of the row has to confirm a form", async () => {
   await using mesh = await connect(optionsOf());
   const cases = [[User, "Ada", 0], [User.readonly(), "ada", 0], [User.readonly(), "Ada", 1], [

@@ -158,6 +158,8 @@ export interface SharedTable extends BucketOptions {
   indexed?: boolean;
   /** Until when readiness checks take the indexes for complete, in ms on the steady clock. */
   trustedUntil?: number;
+  /** A row in which queries try what the schema makes of a value. */
+  sample?: KvEntry | undefined;
   /** The reasons of the warnings that were logged. */
   warned?: Set<string>;
 }
@@ -411,7 +413,12 @@ export class TableCore extends BucketCore {
   }
 
   #withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {
-    return withParsedValues(this.#shared, where, (field, values) => this.#rowsWith(field, values));
+    const anyRow = { table: this.#shared.name, where: [], limit: 1 };
+    return withParsedValues(this.#shared, where, {
+      having: (field, values) => this.#rowsWith(field, values),
+      sample: async () =>
+        this.#shared.sample ??= (await this.#use("find", (db, options) => db.find(anyRow, options)))[0],
+    });
   }
 
   /** Returns the entries that have one of some stored values in a unique field. */
