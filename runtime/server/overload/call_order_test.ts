@@ -90,12 +90,14 @@ for (const [load, every] of [[1.25, 16], [2, 10], [10, 2]]) {
   });
 }
 
-test("a burst after a lasting overload runs whole again", () => {
+test("a burst after a lasting overload runs whole, and the next overload is noticed again", () => {
   const node = new ModelNode();
   const plan = { ...save, holds: 10, leavesAfter: 500 };
   node.run(steady({ until: 4_000, every: 5 }, plan));
   const results = node.run([...burst(100, { ...plan, at: 5_000 }), { ...save, at: 5_600 }]);
   assert.deepEqual(node.started.slice(-results.length), results);
+  const again = node.run(steady({ from: 7_000, until: 11_000, every: 5 }, plan));
+  assert.ok(usefulShare(again, { from: 9_500, until: 11_000 }) > 0.9);
 });
 
 test("a few canceled calls run in their order while the backlog grows", () => {
@@ -107,15 +109,16 @@ test("a few canceled calls run in their order while the backlog grows", () => {
 
 test("while deadlines are missed, a canceled call still runs before the call that replaces it", () => {
   const node = new ModelNode();
-  const [, other, first, second, last] = node.run([
+  const [, other, first, second, third, last] = node.run([
     { ...save, at: 100, connection: "other", timeout: 700 },
     { ...save, at: 101, connection: "other", leavesAfter: 300 },
     { ...save, at: 102, leavesAfter: 500 },
     { ...save, at: 103, leavesAfter: 300 },
+    { ...save, at: 104, leavesAfter: 700 },
     { ...save, at: 1_200 },
     ...burst(60, { ...save, at: 0, connection: "batch", holds: 30 }),
   ]);
-  assert.deepEqual(node.started.filter(({ at }) => at > 0), [first, second, last, other]);
+  assert.deepEqual(node.started.filter(({ at }) => at > 0), [first, second, third, last, other]);
 });
 
 test("while deadlines are missed, the newest calls of a connection start first, and no canceled call runs after them", () => {
