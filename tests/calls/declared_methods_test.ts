@@ -185,6 +185,27 @@ test("a call that is made as the options arrive comes after the calls that have 
   ]);
 });
 
+test("calls keep their order if the node tells the options of a later service first", async () => {
+  await using cluster = new VirtualCluster();
+  const received = [];
+  await using _ = await serveRaw(cluster, "127.0.0.1", (call) => {
+    const { service, endpoint } = call.head;
+    const isQuestion = endpoint === "Debug.Describe";
+    if (!isQuestion) received.push(service);
+    cluster.clock.after(
+      isQuestion && service === "a" ? 100 : 0,
+      () => call.reply(new TextEncoder().encode("{}")),
+    );
+  });
+  const mesh = await cluster.connect();
+  const options = { address: ADDRESS, contentType: "application/json" };
+  await within(
+    cluster.clock,
+    Promise.all(["a", "b"].map((service) => mesh.call(service, "Any.Get", {}, options))),
+  );
+  assert.deepEqual(received, ["a", "b"]);
+});
+
 test("a call to a service that the node lacks is counted once", async () => {
   await using cluster = new VirtualCluster();
   const server = await serve(cluster);

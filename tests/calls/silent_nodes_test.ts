@@ -393,11 +393,28 @@ describe("a busy node that the registry drops", () => {
 
   test("fails a read whose interceptor refuses every further attempt", () =>
     once(async (sim) => {
+      let attempts = 0;
       const refuse = (next) => (invocation) =>
-        invocation.attempt > 1 ? Promise.reject(REFUSAL) : next(invocation);
+        (attempts = invocation.attempt) > 1 ? Promise.reject(REFUSAL) : next(invocation);
       const { call } = await reports(sim, [15_000], { client: { attemptInterceptors: [refuse] } });
-      assert.equal((await call("read", LONG)).error.detail, "full");
+      assert.deepEqual([(await call("read", LONG)).error.detail, attempts], ["full", 4]);
     }));
+
+  for (const fails of [false, true]) {
+    test(`answers a read while the next attempt's interceptor waits, and then ${fails ? "fails" : "goes on"}`, () =>
+      once(async (sim) => {
+        const slow = (next) => async (invocation) => {
+          if (invocation.attempt !== 2) return await next(invocation);
+          await sim.sleep(5_000);
+          if (fails) throw new Error("no token");
+          return await next(invocation);
+        };
+        const { call, blocked } = await reports(sim, [6_000], { client: { attemptInterceptors: [slow] } });
+        const { by } = await call("read", LONG);
+        await sim.sleep(100);
+        assert.deepEqual([by], blocked);
+      }));
+  }
 });
 
 describe("a node of weight 0", () => {

@@ -96,8 +96,9 @@ test("a burst after a lasting overload runs whole, and the next overload is noti
   node.run(steady({ until: 4_000, every: 5 }, plan));
   const results = node.run([...burst(100, { ...plan, at: 5_000 }), { ...save, at: 5_600 }]);
   assert.deepEqual(node.started.slice(-results.length), results);
-  const again = node.run(steady({ from: 7_000, until: 11_000, every: 5 }, plan));
-  assert.ok(usefulShare(again, { from: 9_500, until: 11_000 }) > 0.9);
+  const [from, until] = [node.now, node.now + 4_000];
+  const again = node.run(steady({ from, until, every: 5 }, plan));
+  assert.ok(usefulShare(again, { from: from + 2_500, until }) > 0.9);
 });
 
 test("a few canceled calls run in their order while the backlog grows", () => {
