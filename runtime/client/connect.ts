@@ -17,6 +17,9 @@ export const CONNECT_TICK = 500;
 /** Number of checks without a call of {@link Connect.want} after which a connect that must not linger ends. */
 const UNWANTED = 3;
 
+/** Time that a host has to accept a bare connection, in ms. A call that has asked has the result at its next check. */
+const KNOCK_TIME = 400;
+
 /** Options of a {@link Connect}. */
 export interface ConnectOptions {
   /** The clock. */
@@ -40,8 +43,6 @@ export interface ConnectOptions {
 export class Connect {
   /** The connection of the attempt that succeeds first. */
   readonly connection: Promise<Connection>;
-  /** Whether the host accepts connections, so that a connect that takes long waits only for a busy node. */
-  isHostAlive = false;
   readonly #dial: (signal: AbortSignal) => Promise<Connection>;
   readonly #options: ConnectOptions;
   readonly #result = Promise.withResolvers<Connection>();
@@ -52,6 +53,8 @@ export class Connect {
   #ticks = 0;
   #wantedAt = 0;
   #isOver = false;
+  /** Until when the host counts as alive, in ms on the steady clock; `undefined` until somebody asks. */
+  #aliveUntil: number | undefined;
 
   /** @param dial Makes one attempt. */
   constructor(dial: (signal: AbortSignal) => Promise<Connection>, options: ConnectOptions) {
@@ -72,6 +75,19 @@ export class Connect {
   /** Says that the connection is still wanted. */
   want(): void {
     this.#wantedAt = this.#ticks;
+  }
+
+  /** Whether the connect may wait only for a busy node. The first question checks if the host accepts connections. */
+  mayBeBusy(): boolean {
+    const { clock, knock } = this.#options;
+    if (knock === undefined) return false;
+    if (this.#aliveUntil === undefined) {
+      this.#aliveUntil = clock.now() + KNOCK_TIME;
+      const controller = new AbortController();
+      this.#attempts.add(controller);
+      knock(controller.signal).then(() => this.#aliveUntil = Infinity, () => {});
+    }
+    return clock.now() < this.#aliveUntil;
   }
 
   /** Ends the connect with an error, unless it is over. */
@@ -99,17 +115,10 @@ export class Connect {
       return this.abort(noConnectionWithin(elapsed));
     }
     this.#timer = clock.after(CONNECT_TICK, () => this.#tick());
-    if (this.#ticks === 1) this.#knock();
     if (elapsed % CONNECT_AGAIN !== 0 || !repeats()) return;
     if (this.#latest !== undefined) this.#attempts.delete(this.#latest);
     this.#latest?.abort();
     this.#latest = this.#attempt(() => {});
-  }
-
-  #knock(): void {
-    const controller = new AbortController();
-    this.#attempts.add(controller);
-    this.#options.knock?.(controller.signal).then(() => this.isHostAlive = true, () => {});
   }
 
   #end(): void {

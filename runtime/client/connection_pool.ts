@@ -200,7 +200,7 @@ export class ConnectionPool implements AsyncDisposable {
     let isOver = false;
     const isBusy = (): boolean =>
       this.#first(node, name)?.examination?.isBusy ??
-        this.#connects.get(keyOf(node, way.transport))?.connect.isHostAlive === true;
+        this.#connects.get(keyOf(node, way.transport))?.connect.mayBeBusy() === true;
     const isSilent = (): boolean => {
       if (isOver || this.#closed) return false;
       const first = this.#first(node, name);

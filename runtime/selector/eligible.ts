@@ -66,7 +66,7 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
   const { tried, ejection } = call;
   const most = scoreVersions(call, options.versions) | REACHABLE_AND_READY | NOT_EJECTED | READY | NOT_TRIED;
   const classes = new Map<number, WeightClass>();
-  const busy: { readonly node: NodeState; readonly score: number }[] = [];
+  const silent: { readonly node: NodeState; readonly score: number }[] = [];
   let best = -1;
   let time: number | undefined;
   let until = Infinity;
@@ -87,7 +87,7 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
     }
     if (node.unready !== undefined) score &= ~(READY | REACHABLE_AND_READY);
     if (node.silence !== undefined && ejection !== false && node.isSilent()) {
-      if (node.silence.isBusy?.()) busy.push({ node, score });
+      silent.push({ node, score });
       // It may only be busy, so it still comes before a node that is unreachable or not ready.
       score &= ~NOT_EJECTED;
       until = Math.min(until, (time ??= now()) + SILENCE_CHECK);
@@ -107,8 +107,10 @@ export function findEligible(call: PickContext, options: EligibleOptions): Eligi
     else if (score === most && weights.length === 0) break;
   }
   if (classes.size === 1 && classes.has(0)) {
-    const better = busy.filter(({ node, score }) => score >= best && weightOf(weights, node, call) > 0);
-    if (better.length > 0) return findEligible(call, { ...options, nodes: better.map(({ node }) => node) });
+    const busy = silent.filter(({ node, score }) =>
+      score >= best && weightOf(weights, node, call) > 0 && node.silence?.isBusy?.()
+    );
+    if (busy.length > 0) return findEligible(call, { ...options, nodes: busy.map(({ node }) => node) });
   }
   return { classes: [...classes.values()], until };
 }
