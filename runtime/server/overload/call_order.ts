@@ -2,15 +2,15 @@
  * The order of one method's waiting calls on each connection.
  *
  * A caller that cancels a call and sends a newer one relies on the newer one coming last. So an orphan runs before the
- * later calls of its connection, or not at all. In a burst it runs. In a lasting overload, it is overtaken and dropped,
- * because the thread would otherwise work only for callers that have left.
+ * later calls of its connection. Only in a lasting overload with many orphans is it overtaken: the thread would otherwise
+ * work only for callers that have left, and dropping it would lose the calls of senders that do not wait.
  *
  * @module
  */
 
 import { LinkedList } from "../../util/linked_list.ts";
-import { LASTING, MANY_ORPHANS } from "./tuning.ts";
-import type { WaitingCall } from "./waiting_calls.ts";
+import { FEW_CONNECTIONS, LASTING, MANY_ORPHANS } from "./tuning.ts";
+import { isCanceled, type WaitingCall } from "./waiting_calls.ts";
 
 /** Keeps the order of the calls of one method, from their arrival until they start or are refused. */
 export class CallOrder {
@@ -22,7 +22,7 @@ export class CallOrder {
   /** Number of steps of time in which the backlog was larger than before. */
   #growth = 0;
   #grewAt = -Infinity;
-  #dropsOrphans = false;
+  #passesOrphans = false;
 
   /** Adds a call that has arrived. `now` is in ms on the steady clock. */
   add(waiting: WaitingCall, now: number): void {
@@ -48,7 +48,6 @@ export class CallOrder {
         const { value: earlier } = calls.first!;
         calls.delete(earlier.turn!);
         earlier.turn = undefined;
-        earlier.isOvertaken = true;
       }
       calls.delete(waiting.turn);
       if (calls.size === 0) this.#connections.delete(peer);
@@ -56,7 +55,7 @@ export class CallOrder {
     if (--this.#size > 0) return;
     this.#largest = this.#growth = 0;
     this.#grewAt = -Infinity;
-    this.#dropsOrphans = false;
+    this.#passesOrphans = false;
   }
 
   /** Returns the oldest call of a call's connection that is not overtaken, or else that call. */
@@ -73,9 +72,10 @@ export class CallOrder {
     due: WaitingCall,
     { orphans, isOverloaded }: { readonly orphans: LinkedList<WaitingCall>; readonly isOverloaded: boolean },
   ): WaitingCall {
-    this.#dropsOrphans ||= orphans.size >= MANY_ORPHANS && (isOverloaded || this.#growth > LASTING.steps);
-    if (this.#dropsOrphans) return due;
-    if (!isOverloaded) return this.firstBefore(due);
+    this.#passesOrphans ||= orphans.size >= MANY_ORPHANS && (isOverloaded || this.#growth > LASTING.steps);
+    if (!this.#passesOrphans && !isOverloaded) return this.firstBefore(due);
+    if (this.#connections.size <= FEW_CONNECTIONS && isAloneAfterOrphans(due)) return this.firstBefore(due);
+    if (this.#passesOrphans) return due;
     // The newest calls must start first, but a few orphans do not hold them up for long.
     let taker = due;
     for (const orphan of orphans.values()) {
@@ -83,4 +83,13 @@ export class CallOrder {
     }
     return taker;
   }
+}
+
+/** Whether all other calls of a call's connection are canceled. Running them first then delays no other caller there. */
+function isAloneAfterOrphans({ turn }: WaitingCall): boolean {
+  if (turn === undefined || turn.next !== undefined) return false;
+  for (let link = turn.previous; link !== undefined; link = link.previous) {
+    if (!link.value.isOrphan && !isCanceled(link.value.call)) return false;
+  }
+  return true;
 }

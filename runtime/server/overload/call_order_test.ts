@@ -7,19 +7,6 @@ import { below, seeded } from "../../system/random.ts";
 
 const save = { method: "save", connection: "editor", timeout: 30_000 };
 
-/** Returns the calls that have started after they were canceled, and after a later call of their method and connection. */
-function outOfOrder(node, results) {
-  const latest = new Map();
-  const numbers = new Map(results.map((call, number) => [call, number]));
-  return node.started.filter((call) => {
-    const key = `${call.method} ${call.connection}`;
-    const isOvertaken = numbers.get(call) < (latest.get(key) ?? -1);
-    if (!isOvertaken) latest.set(key, numbers.get(call));
-    // The node reads a cancellation between two slices.
-    return isOvertaken && call.at + call.leavesAfter < call.startedAt - 100;
-  });
-}
-
 function usefulShare(results, { from, until }) {
   const answered = results.filter(({ isAnswered, endedAt }) =>
     isAnswered && endedAt > from && endedAt < until
@@ -79,14 +66,14 @@ test("the calls of other connections and methods do not wait for a call's orphan
 });
 
 for (const [load, every] of [[1.25, 16], [2, 10], [10, 2]]) {
-  test(`at ${load} times the capacity, a connection whose callers leave after 2 s is served, and keeps its order`, () => {
+  test(`at ${load} times the capacity, a connection whose callers leave after 2 s is served, and loses no call`, () => {
     const node = new ModelNode();
     const peak = { from: load < 2 ? 10_500 : 4_500, until: load < 2 ? 14_000 : 8_000 };
     const results = node.run(
-      steady({ until: peak.until, every }, { ...save, holds: 20, leavesAfter: 2_000 }),
+      steady({ until: peak.until, every }, { ...save, holds: 20, timeout: undefined, leavesAfter: 2_000 }),
     );
     assert.ok(usefulShare(results, peak) > 0.9, `useful: ${usefulShare(results, peak)}`);
-    assert.deepEqual(outOfOrder(node, results), []);
+    assert.equal(node.started.length, results.length);
   });
 }
 
@@ -94,11 +81,39 @@ test("a burst after a lasting overload runs whole, and the next overload is noti
   const node = new ModelNode();
   const plan = { ...save, holds: 10, leavesAfter: 500 };
   node.run(steady({ until: 4_000, every: 5 }, plan));
-  const results = node.run([...burst(100, { ...plan, at: 5_000 }), { ...save, at: 5_600 }]);
+  const results = node.run([...burst(100, { ...plan, at: node.now }), { ...save, at: node.now + 600 }]);
   assert.deepEqual(node.started.slice(-results.length), results);
   const [from, until] = [node.now, node.now + 4_000];
   const again = node.run(steady({ from, until, every: 5 }, plan));
   assert.ok(usefulShare(again, { from: from + 2_500, until }) > 0.9);
+});
+
+for (const timeout of [undefined, 1_000]) {
+  test(`a caller that replaces its only call again and again keeps its order in a lasting overload, with a timeout of ${timeout}`, () => {
+    const node = new ModelNode();
+    const drafts = steady({ from: 2_000, until: 5_000, every: 150 }, { ...save, leavesAfter: 149 });
+    const results = node.run([
+      ...drafts,
+      { ...save, at: 5_000 },
+      ...steady({ until: 6_000, every: 10 }, {
+        ...save,
+        connection: "gateway",
+        holds: 20,
+        timeout,
+        leavesAfter: 700,
+      }),
+    ]);
+    assert.deepEqual(
+      node.started.filter(({ connection }) => connection === "editor"),
+      results.slice(0, drafts.length + 1),
+    );
+  });
+}
+
+test("many callers that each replace their only call are served in a lasting overload", () => {
+  const plans = steady({ until: 6_000, every: 10 }, { ...save, holds: 20, leavesAfter: 500 });
+  const results = new ModelNode().run(plans.map((plan, n) => ({ ...plan, connection: `caller ${n % 100}` })));
+  assert.ok(usefulShare(results, { from: 3_000, until: 6_000 }) > 0.9);
 });
 
 test("a few canceled calls run in their order while the backlog grows", () => {
@@ -122,22 +137,21 @@ test("while deadlines are missed, a canceled call still runs before the call tha
   assert.deepEqual(node.started.filter(({ at }) => at > 0), [first, second, third, last, other]);
 });
 
-test("while deadlines are missed, the newest calls of a connection start first, and no canceled call runs after them", () => {
+test("while deadlines are missed, the newest calls of a connection start first, although many are canceled", () => {
   const node = new ModelNode();
   const plans = steady({ until: 8_000, every: 3 }, { ...save, holds: 10, timeout: 400 });
   const results = node.run(
     plans.map((plan, n) => n % 2 ? { ...plan, leavesAfter: n % 4 === 1 ? 1 : 150 } : plan),
   );
   assert.ok(usefulShare(results, { from: 2_000, until: 8_000 }) > 0.6);
-  assert.deepEqual(outOfOrder(node, results), []);
 });
 
-test("a canceled call that is overtaken is dropped also after a short wait", () => {
+test("while deadlines are missed, a call that was canceled a moment ago runs before its replacement", () => {
   const node = new ModelNode();
   const [canceled, later] = node.run([
     { ...save, at: 260, leavesAfter: 1 },
     { ...save, at: 262 },
     ...burst(60, { ...save, at: 0, connection: "batch", holds: 30, timeout: 300 }),
   ]);
-  assert.deepEqual([canceled.refusal?.status, later.isAnswered], ["canceled", true]);
+  assert.deepEqual(node.started.filter(({ at }) => at > 0), [canceled, later]);
 });

@@ -110,7 +110,6 @@ export class CallQueue implements SlicedWork {
       place: undefined,
       isOrphan: false,
       turn: undefined,
-      isOvertaken: false,
     });
   }
 
@@ -254,8 +253,8 @@ export class CallQueue implements SlicedWork {
   }
 
   /** Whether a call that has lost its place may wait as an orphan. */
-  #keeps({ call, isOvertaken }: WaitingCall, now: number): boolean {
-    return !isOvertaken && now < this.#orphansEnd && mayRunLast(call, now);
+  #keeps({ call }: WaitingCall, now: number): boolean {
+    return now < this.#orphansEnd && mayRunLast(call, now);
   }
 
   #nextOrphan(now: number): boolean {

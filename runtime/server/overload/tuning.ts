@@ -61,11 +61,13 @@ export const OVERTAKERS = 8;
 export const MOST_OVERTAKERS = 128;
 /**
  * An overload lasts if the backlog has grown again after each of so many `steps` of at least `step` ms. A burst, or a few
- * of them, must not count, because their orphans can all run (`call_order.ts`).
+ * of them, must not count, because their calls can keep their order (`call_order.ts`).
  */
 export const LASTING = { step: 500, steps: 4 };
 /** In a lasting overload, calls overtake the orphans of their connection once a method has so many. Fewer cost little. */
 export const MANY_ORPHANS = 8;
+/** Among so many connections, a caller that replaces its only call still keeps its order. With many, none would be answered. */
+export const FEW_CONNECTIONS = 8;
 
 // Work after I/O (`pacer.ts`, `thread_cost.ts`).
 

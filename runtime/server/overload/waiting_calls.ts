@@ -44,8 +44,6 @@ export interface WaitingCall {
   isOrphan: boolean;
   /** Its place among the calls of its method on its connection, until it is overtaken. */
   turn: Link<WaitingCall> | undefined;
-  /** Whether a later call of its method on its connection has started. */
-  isOvertaken: boolean;
 }
 
 /** Receives a call that waits no longer, with an error if its handler must not run. */
@@ -160,7 +158,7 @@ export class WaitingCalls {
   /** Returns why a call must not start, if so. */
   #judge(link: Link<WaitingCall>, now: number): MuonError | undefined {
     const { call, arrived } = link.value;
-    const isWatched = now - arrived > WATCHED_AFTER || (link.value.isOvertaken && isCanceled(call));
+    const isWatched = now - arrived > WATCHED_AFTER;
     if (!isWatched && !this.isOverloaded) return undefined;
     const { deadline = Infinity } = call;
     const timeout = deadline - arrived;
@@ -201,7 +199,8 @@ export function mayRunLast(call: QueuedCall, now: number): boolean {
   return isCanceled(call);
 }
 
-function isCanceled(call: QueuedCall): boolean {
+/** Whether the caller has left, and not because of the deadline. */
+export function isCanceled(call: QueuedCall): boolean {
   const ending = endingOf(call);
   return ending !== undefined && ending.status !== "deadline_exceeded";
 }
