@@ -14,6 +14,7 @@ import { backoff } from "../model/policy.ts";
 import { hasDefaultTimeout } from "../model/policy_provider.ts";
 import { isRenewal } from "../model/renewal.ts";
 import { TRACEPARENT } from "../model/trace.ts";
+import { CALLER_ERRORS } from "../selector/node_state.ts";
 import type { Pick } from "../selector/selector.ts";
 import { uuid } from "../system/entropy.ts";
 import { untilAborted } from "../util/async.ts";
@@ -217,8 +218,10 @@ export class CallAttempts implements AttemptedCall {
     const attempt = this.movedFrom = this.current!;
     const open = this.#open = { attempt, response, signal, isResumed: false };
     response.then(() => answered.abort(canceled()), (error: MuonError) => {
-      if (error.answered && !error.notProcessed) answered.abort(canceled());
-      else if (this.#open === open) this.#open = undefined;
+      // A handler that was frozen often fails only because of that, as when its own calls have timed out.
+      if (error.answered && !error.notProcessed && CALLER_ERRORS.has(error.status)) {
+        answered.abort(canceled());
+      } else if (this.#open === open) this.#open = undefined;
     });
   }
 

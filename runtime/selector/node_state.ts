@@ -312,7 +312,7 @@ export class NodeState implements Candidate {
 }
 
 /** Errors that say nothing of the handler's health. */
-const CALLER_ERRORS: ReadonlySet<Status> = new Set<Status>([
+export const CALLER_ERRORS: ReadonlySet<Status> = new Set<Status>([
   "invalid_argument",
   "not_found",
   "already_exists",

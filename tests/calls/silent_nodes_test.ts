@@ -291,6 +291,19 @@ describe("a busy node that the registry drops", () => {
       ]);
     }));
 
+  test("leaves a read to the other node if its own handler fails unexpectedly", () =>
+    once(async (sim) => {
+      const world = await shop(sim, ["a", "b"]);
+      await world.load(400);
+      world.onRun = (host) => {
+        if (host === "a") throw new Error("its own call has timed out");
+      };
+      world.nodes.a.block(8_000);
+      void sim.sleep(4_000).then(() => world.remove("a"));
+      const { by, took } = await world.call("read", { ...LONG, wait: 10_000 });
+      assert.deepEqual([by, Math.floor(took / 1_000)], ["b", 14]);
+    }));
+
   const REFUSAL = new MuonError("resource_exhausted", "full", { notProcessed: true });
 
   test("still answers a read that the other nodes have refused", () =>
