@@ -7,7 +7,7 @@
 
 import { isSchema, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 
-/** Stands for a function that gets the whole row, and may change any field. */
+/** Stands for a part of a schema that may keep or change any field, such as a function that gets the whole row. */
 export const WHOLE_ROW = "whole row";
 
 /** The vendors of muon's own schemas, which change no text of a row. */
@@ -25,6 +25,8 @@ interface Definition {
   readonly getter?: (input: object) => unknown;
   /** The function of a codec. */
   readonly transform?: unknown;
+  /** What zod does with the fields that an object does not declare. */
+  readonly catchall?: { readonly def: { readonly type: string } };
   readonly innerType?: unknown;
   readonly wrapped?: unknown;
   readonly in?: unknown;
@@ -68,7 +70,7 @@ function waysThrough(part: unknown, field: string, around: readonly unknown[]): 
     ...inner.filter((one) => one !== undefined).map(through),
     ...type === "intersect" ? options.map(through) : [],
     ...type === "union" || type === "variant" ? [options.flatMap(through)] : [],
-    [changesWholeRow(definition) ? [WHOLE_ROW] : []],
+    [changesWholeRow(definition) || (own === undefined && keepsOtherFields(definition)) ? [WHOLE_ROW] : []],
   ]);
 }
 
@@ -81,6 +83,11 @@ function definitionOf(part: unknown, vendor: string): Definition | undefined {
 function changesWholeRow({ type, transform, checks = [] }: Definition): boolean {
   return type === "transform" || type === "raw_transform" || transform !== undefined ||
     checks.some(({ _zod }) => _zod?.def.check === "overwrite");
+}
+
+function keepsOtherFields({ type = "", catchall }: Definition): boolean {
+  return ["record", "loose_object", "object_with_rest"].includes(type) ||
+    (catchall?.def.type ?? "never") !== "never";
 }
 
 /** Returns each combination of the ways through steps that follow each other. */

@@ -234,6 +234,7 @@ const OPAQUE = {
   "valibot's lazy, which reads the row": v.lazy((row) =>
     Object(row).roles.length > 0 ? ValibotUser : v.never()
   ),
+  "zod's catchall": z.object({ roles: list }).catchall(email),
   "another library": z3.object({ email: z3.string(), roles: z3.string() }).transform(tidy),
 };
 
@@ -288,6 +289,22 @@ test("a row that the schema refuses confirms no form", async () => {
   await using mesh = await connect(optionsOf());
   await mesh.use(raw).set("1", { email: "abc" });
   assert.equal(await mesh.use(usersOf(Plain.transform(same))).count({ where: { email: "ABC" } }), 0);
+});
+
+test("where folds no case if an option of a union keeps the field without declaring it", async () => {
+  await using mesh = await connect(optionsOf());
+  await mesh.use(raw).set("1", { guest: true, email: "aB" });
+  await mesh.use(raw).set("2", { guest: true, email: "ab" });
+  const counts = [
+    [z.union([User, Guest.loose()]), 1],
+    [z.union([User, z.record(z.string(), z.any())]), 1],
+    [v.union([ValibotUser, v.looseObject({})]), 1],
+    [v.union([ValibotUser, v.objectWithRest({}, v.any())]), 1],
+    [z.union([User, Guest.strict()]), 2],
+  ];
+  for (const [schema, count] of counts as [z.ZodType<Row>, number][]) {
+    assert.equal(await mesh.use(table("users", schema)).count({ where: { email: "aB" } }), count);
+  }
 });
 
 test("where finds a unique text that a function of the row trims, or turns into upper case", async () => {
