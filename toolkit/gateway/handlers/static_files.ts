@@ -108,6 +108,8 @@ async function fileAt(files: Folder, asked: Unrouted): Promise<BareAnswer | unde
   }
   const pageNames = names.with(-1, `${names.at(-1)}.html`);
   if (asked.isWeb) return await files(pageNames, asked);
+  // A wrapper has chosen another file, to which no redirect of this path leads.
+  if (!pathOf(asked.request).endsWith(path.slice(path.lastIndexOf("/")))) return undefined;
   // Without `web`, a handler or a proxy may guard the page by its one path, and a later handler may serve this path.
   offerLastResort(asked, async () => {
     const page = await files(pageNames, asked);

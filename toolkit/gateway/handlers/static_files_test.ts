@@ -90,6 +90,16 @@ test("without web, a page's path without .html leads to the one path that its gu
   assert.equal((await get("/about", { method: "POST" })).status, 404);
 });
 
+test("a path for which a wrapper has chosen another name is not redirected to that name", async () => {
+  await using mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
+  const files = staticFiles(folder);
+  await using gateway = await createGateway({
+    mesh,
+    handlers: [(asked) => files({ ...asked, path: "/about" })],
+  });
+  assert.equal((await gateway.fetch(new Request("http://localhost/en/start"))).status, 404);
+});
+
 test("the redirect to a page replaces only a response that says that nothing is there", async () => {
   const code = { ...inMemory({ isolated: true }), log: SILENT };
   await using mesh = await connect(code);
