@@ -98,7 +98,9 @@ export const PLACES: Readonly<Record<string, Place>> = {
       if ("refusal" in one) return Promise.resolve(one);
       return Promise.resolve<Send>(async (path, init) => {
         if ("app" in one) return await one.app.fetch(new Request(`https://shop.example${path}`, init));
-        return Response.json(await one.node.client<{ observe(): unknown }>(name).observe());
+        return Response.json(
+          await one.node.client<{ observe(): unknown }>(name, { timeout: realLimit(120_000) }).observe(),
+        );
       });
     };
   },
