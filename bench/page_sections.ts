@@ -3,7 +3,7 @@
  *
  * @module
  */
-import { LIST_STORES, SIZES, SQL_STORES, WITH_IN } from "./lists/question.ts";
+import { LIST_STORES, SIZES, SQL_STORES } from "./lists/question.ts";
 import type { Row, Section, Table } from "./page.ts";
 import type { Who } from "./question.ts";
 import { SERVERS } from "./rest/question.ts";
@@ -278,27 +278,20 @@ function writers(place: string): Row[] {
 
 const lists: Table = {
   text:
-    `A query with \`has\` for the newest 20 articles with a tag. A rare tag is in 20 rows, and a common tag in a tenth of all
-rows. The ratio compares with a table of 10,000 rows. Only SQLite and PostgreSQL have an index of the list.`,
+    `A query with \`has\` finds the newest 20 rows with a tag that 20 rows have, or a tenth of all. Only SQLite and PostgreSQL
+have an index of tags. A query with \`in\` finds the 2,000 rows of 1,000 values of an indexed field, in an analyzed table. The
+ratio compares with a table of 10,000 rows.`,
   head: "time with 100,000 rows, ms",
-  rows: ["rare", "common"].flatMap((tag) =>
-    LIST_STORES.flatMap((store) =>
-      rows(`lists_${store}`, tag, { [`${store}: ${tag} tag`]: [SIZES[1]!, SIZES[0]!] })
-    )
-  ),
+  rows: [
+    ...LIST_STORES.flatMap((store) => bySize(`lists_${store}`, "rare", `${store}: rare tag`)),
+    ...["sqlite", "postgres"].flatMap((store) => bySize(`lists_${store}`, "common", `${store}: common tag`)),
+    ...SQL_STORES.flatMap((store) => bySize(`lists_in_${store}`, "many", `${store}: 1,000 values`)),
+  ],
 };
 
-const listsOfValues: Table = {
-  text:
-    `A query with \`in\` on an indexed field, in a table that the server has analyzed. Each value is in two rows. The ratio
-compares with a table of 10,000 rows.`,
-  head: "time with 100,000 rows, ms",
-  rows: Object.entries(WITH_IN).flatMap(([measure, title]) =>
-    SQL_STORES.flatMap((store) =>
-      rows(`lists_in_${store}`, measure, { [`${store}: ${title}`]: [SIZES[1]!, SIZES[0]!] })
-    )
-  ),
-};
+function bySize(question: string, measure: string, title: string): Row[] {
+  return rows(question, measure, { [title]: [SIZES[1]!, SIZES[0]!] });
+}
 
 const stores: Section = {
   title: "Stores",
@@ -374,7 +367,6 @@ same consistency, and the ring with calls of a service that has a \`Map\`. A \`f
       ],
     },
     lists,
-    listsOfValues,
   ],
 };
 

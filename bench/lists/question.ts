@@ -59,7 +59,7 @@ const withHas = LIST_STORES.map((store): Question => {
 });
 
 /** The queries with `in`, by the keys of their measures. */
-export const WITH_IN = {
+const WITH_IN = {
   few: "rows of 30 values",
   many: "rows of 1,000 values",
   count: "count of 1,000 values",

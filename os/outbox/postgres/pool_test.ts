@@ -1,6 +1,5 @@
 /** An outbox in PostgreSQL does not trust the connections that it borrows from the program. */
 // test: slow, on bun
-// test: very heavy
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
