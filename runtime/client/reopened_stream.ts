@@ -57,7 +57,7 @@ export function furtherCalls(
   const options = { ...plan.options, metadata, [ONE_STREAM]: true };
   return () => {
     const pending = new PendingCall(() => {});
-    const client = { ...plan.client, aroundCall: undefined };
+    const client: ClientCore = { ...plan.client, aroundCall: undefined };
     start({ ...plan, client, span: undefined, input: input(), options, pending });
     return pending;
   };
