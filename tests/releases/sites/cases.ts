@@ -25,7 +25,7 @@ export interface Case {
 /** A sample has each fixed conversation with the site `app2027`, a part of them with the other sites, and few seeds. */
 export type Extent = "sample" | "all";
 
-const EXTENTS = { sample: { every: 7, seeds: 120 }, all: { every: 1, seeds: 2_000 } };
+const EXTENTS = { sample: { every: 11, seeds: 100 }, all: { every: 1, seeds: 2_000 } };
 const WITH_APP = ["app2027", "app", "customized"];
 const FOR_SEEDS = [...WITH_APP, ...WITH_APP, "onlyRoutes", "noApp2027"];
 
@@ -39,7 +39,7 @@ export function casesOf(form: Form, extent: Extent): Case[] {
     );
   return [
     ...fixed("methods", WITH_METHODS, [...WITH_APP, "noApp", "noApp2027", "noSite"]),
-    ...fixed("routes", WITH_ROUTES, ["app2027", "onlyRoutes"]),
+    ...fixed("routes", WITH_ROUTES, ["app2027", "onlyRoutes", ...form === "port" ? ["noSite"] : []]),
     ...fixed("middleware", WITH_MIDDLEWARE, WITH_APP),
     ...fixed("port", WITH_PORT, form === "fetchHandler" ? [] : ["app2027", "noApp2027"]),
     ...Array.from({ length: seeds }, (_, seed) => {

@@ -14,60 +14,73 @@ import process from "node:process";
 import { test } from "node:test";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { release } from "../../support/releases.ts";
-import { casesOf, type Extent } from "./cases.ts";
-import { type Form, type Outcome, PROGRAM, Program } from "./program.ts";
+import { type Case, casesOf, type Extent } from "./cases.ts";
+import type { Script } from "./client.ts";
+import { type Form, PROGRAM, Program } from "./program.ts";
 import { textOf } from "./requests.ts";
 
 const RELEASE = "00c1d0e5";
+const { SITE_CASES, SITE_SHOW } = process.env;
 
-/** Returns the lines that only one outcome has, or both outcomes whole if only their order differs. */
-function differences(released: Outcome, current: Outcome): string[] {
-  const missing = [released, current].flatMap(({ missing }, at) => missing ? `${"-+"[at]} ${missing}` : []);
-  if (released.lines.join("\n") === current.lines.join("\n")) return missing;
-  const marked = (old: readonly string[], now: readonly string[]) => [
-    ...old.map((line) => `- ${line}`),
-    ...now.map((line) => `+ ${line}`),
-  ];
-  const only = marked(without(released.lines, current.lines), without(current.lines, released.lines));
-  return [...missing, ...only.length > 0 ? only : marked(released.lines, current.lines)];
+/** Returns the lines that only one side has, or both sides whole if only their order differs. */
+function differences(released: readonly string[], current: readonly string[]): string[] {
+  if (released.join("\n") === current.join("\n")) return [];
+  const only = marked(without(released, current), without(current, released));
+  return only.length > 0 ? only : marked(released, current);
 }
 
+function marked(released: readonly string[], current: readonly string[]): string[] {
+  return [...released.map((line) => `- ${line}`), ...current.map((line) => `+ ${line}`)];
+}
+
+/** Removes one equal line for each of the others. */
 function without(lines: readonly string[], others: readonly string[]): string[] {
-  const left = [...others];
-  return lines.filter((line) => !left.includes(line) || !left.splice(left.indexOf(line), 1));
+  const left = [...lines];
+  for (const line of others) if (left.includes(line)) left.splice(left.indexOf(line), 1);
+  return left;
+}
+
+/** Holds a conversation with both programs, and prints what differs. Returns whether all was the same. */
+async function isSame(
+  programs: readonly [Program, Program],
+  { name, site, conversation }: Case,
+): Promise<boolean> {
+  const prefix = site === "customized" ? "/api" : "";
+  const script: Script = (client) => conversation(client, (sent) => textOf(sent, prefix));
+  const [released, current] = await Promise.all([
+    programs[0].converse(site, script),
+    programs[1].converse(site, script),
+  ]);
+  // A wait in vain is a failure even if both sides share it.
+  const found = [
+    ...marked(released.failures, current.failures),
+    ...differences(released.lines, current.lines),
+  ];
+  const shown = [...SITE_SHOW ? current.lines : [], ...found];
+  if (shown.length > 0) {
+    console.log([`${name}:`, ...current.steps.map((step) => `> ${step}`), ...shown].join("\n  "));
+  }
+  return found.length === 0;
 }
 
 /** Defines the test of a form. */
 export function compareWithRelease(form: Form, extent: Extent): void {
   const { folder, skip } = release(RELEASE);
   test(`in the form ${form}, sites respond as those of ${RELEASE}, and see the same`, { skip }, async () => {
+    const cases = SITE_CASES
+      ? casesOf(form, "all").filter(({ name }) => name.match(SITE_CASES))
+      : casesOf(form, extent);
+    assert.ok(cases.length > 0, "SITE_CASES matches no name");
     cpSync(join(ROOT, PROGRAM), join(folder, PROGRAM), { recursive: true });
     await using released = new Program(folder, { form, cwd: folder });
     await using current = new Program(ROOT, { form, cwd: folder });
     await Promise.all([released.ready(), current.ready()]);
-    const { SITE_CASES, SITE_SHOW } = process.env;
-    const all = SITE_CASES
-      ? casesOf(form, "all").filter(({ name }) => name.match(SITE_CASES))
-      : casesOf(form, extent);
     const differing: string[] = [];
-    for (const { name, site, conversation } of all) {
-      const prefix = site === "customized" ? "/api" : "";
-      const [old, now] = await Promise.all(
-        [released, current].map((program) =>
-          program.converse(site, (client) => conversation(client, (sent) => textOf(sent, prefix)))
-        ),
-      );
-      const found = differences(old!, now!);
-      if (found.length > 0) differing.push(name);
-      const shown = SITE_SHOW ? now!.lines : [];
-      const report = [`${name}:`, ...now!.steps.map((step) => `> ${step}`), ...shown, ...found];
-      if (found.length + shown.length > 0) console.log(report.join("\n  "));
-    }
-    assert.ok(all.length > 0, "SITE_CASES matches no name");
-    assert.equal(
-      differing.length,
-      0,
-      `${differing.length} of ${all.length} conversations differ; - is ${RELEASE}`,
-    );
+    for (const one of cases) if (!await isSame([released, current], one)) differing.push(one.name);
+    const ofLogs = differences(released.loggedErrors, current.loggedErrors);
+    const summary = `${differing.length} of ${cases.length} conversations differ (- ${RELEASE}, + current): ${
+      differing.join(", ")
+    }`;
+    assert.ok(differing.length + ofLogs.length === 0, [summary, ...ofLogs].join("\n"));
   });
 }

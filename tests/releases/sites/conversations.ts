@@ -88,6 +88,20 @@ function interrupted(sent: Sent, step: Step, { after = "", unsent = 0 } = {}): C
   };
 }
 
+/** Opens a WebSocket, and waits for the echo of one message. */
+function chat(sent: Sent): Conversation {
+  const key = `Sec-WebSocket-Key: ${btoa("sixteen bytes ..")}`;
+  const upgrade = adding(sent, "Connection: Upgrade", "Upgrade: websocket", "Sec-WebSocket-Version: 13", key);
+  return async (client, text) => {
+    await client.ask(text(upgrade));
+    if (client.lines[0]!.includes(" 101 ")) {
+      client.send('\x81\x8c\0\0\0\0{"id":"tea"}');
+      await client.receives('"tea"}');
+    }
+    client.leave();
+  };
+}
+
 function webhook(size: number, ...headers: string[]): Sent {
   return post(
     "POST ~/webhook",
@@ -156,6 +170,9 @@ export const WITH_ROUTES: readonly Conversation[] = [
   single(post("GET ~/own/body", ORDER)),
   single(post("POST ~/own/json", ORDER)),
   single(post("POST ~/own/echo", ORDER)),
+  single(ask("GET ~/own/proxy", "Cookie: a=1")),
+  single(post("POST ~/own/proxy", ORDER)),
+  single(ask("GET ~/own/background")),
   split(OWN_POST, -5),
   expecting(OWN_POST),
   interrupted(ask("GET ~/own/paused"), "resume", FIRST),
@@ -184,6 +201,7 @@ export const WITH_MIDDLEWARE: readonly Conversation[] = [
     name,
   ) => [split(using(POST, name), -5), expecting(using(POST, name))]),
   single(using(POST, "signIn contextStorage")),
+  single(using(POST, "inherited")),
   single(using(GET, "throwText")),
   single(using(GET, "consumeResponse")),
   single(using(post("POST ~/orders/7", ORDER, "X-Method: PUT"), "look methodOverride")),
@@ -203,8 +221,12 @@ export const WITH_MIDDLEWARE: readonly Conversation[] = [
   ]),
 ];
 
-/** Conversations whose outcome depends on chance if the connection belongs to the runtime's own server. */
+/** Conversations for muon's own ports. `fetchHandler` takes no WebSockets, and the servers in front of it leave the others to chance. */
 export const WITH_PORT: readonly Conversation[] = [
+  ...["look res headersLate", "basicAuth", "replaceResponse"].map((names) =>
+    chat(using(ask("GET ~/chat"), names))
+  ),
+  chat(ask("GET ~/own/json")),
   bodyAfterResponse(webhook(4_200_000, "Expect: 100-continue")),
   bodyAfterResponse(webhook(4_200_000)),
   bodyAfterResponse(post("POST ~/orders", ORDER, "Host: other.example")),

@@ -11,6 +11,7 @@ import { currentRuntime } from "../../../tools/runtimes.ts";
 import { type Spawned, spawnOn } from "../../support/processes.ts";
 import { socketTo } from "../../support/raw_http.ts";
 import { Changes, Client, type Handlers, type Script } from "./client.ts";
+import type { Journal } from "./program/journal.ts";
 
 /** The folder of the program, from the root of a checkout. */
 export const PROGRAM = "tests/releases/sites/program";
@@ -24,16 +25,18 @@ export interface Outcome {
   readonly steps: readonly string[];
   /** The responses, the state of the connection, and the events of the journal. */
   readonly lines: readonly string[];
-  /** What has never come. */
-  readonly missing: string | undefined;
+  /** The waits that were in vain. */
+  readonly failures: readonly string[];
 }
+
+type Events = Journal["events"];
 
 /** The site program in a process. */
 export class Program implements Handlers, AsyncDisposable {
   isWaiting = false;
   readonly changes = new Changes();
   readonly #process: Spawned;
-  readonly #messages: Record<string, never>[] = [];
+  readonly #messages: unknown[] = [];
   #control!: Socket;
   #addresses!: Record<string, string>;
 
@@ -52,7 +55,12 @@ export class Program implements Handlers, AsyncDisposable {
       this.changes.notify();
     });
     this.#control.on("close", () => this.changes.notify());
-    this.#addresses = await this.#message("the addresses of the sites");
+    this.#addresses = await this.#message<Record<string, string>>("the addresses of the sites");
+  }
+
+  /** The messages of all errors that muon has logged. An error may come after its conversation, so none has a position. */
+  get loggedErrors(): string[] {
+    return [...new Set(this.#process.stdout.match(/^logged .*/gm)?.map(normalized))].sort();
   }
 
   resume(): void {
@@ -62,23 +70,25 @@ export class Program implements Handlers, AsyncDisposable {
   /** Runs a script on a new connection to a site. */
   async converse(site: string, script: Script): Promise<Outcome> {
     using client = new Client(this.#addresses[site]!, this);
-    let missing: string | undefined;
-    const miss = (error: Error) => void (missing ??= error.message);
+    const failures: string[] = [];
+    const miss = (error: Error) => void failures.push(error.message);
     await script(client).then(() => client.finish()).catch(miss);
     this.#control.write("settle\n");
-    const events = await this.#message("the end of all handlers").catch((error) => {
+    const events = await this.#message<Events>("the end of all handlers").catch((error) => {
       miss(error);
       this.#control.write("abandon\n");
-      return this.#message("the events");
+      return this.#message<Events>("the events");
     });
     this.isWaiting = false;
-    const seen = Object.keys(events).sort().flatMap((tag) => events[tag].map((event) => `[${tag}] ${event}`));
-    return { steps: client.steps, lines: [...client.lines, ...seen].map(normalized), missing };
+    const seen = Object.keys(events).sort().flatMap((tag) =>
+      events[tag]!.map((event) => `[${tag}] ${event}`)
+    );
+    return { steps: client.steps, lines: [...client.lines, ...seen].map(normalized), failures };
   }
 
-  async #message(what: string): Promise<Record<string, never>> {
+  async #message<T>(what: string): Promise<T> {
     await this.changes.until(what, () => this.#messages.length > 0 || this.#control.destroyed);
-    if (this.#messages.length > 0) return this.#messages.shift()!;
+    if (this.#messages.length > 0) return this.#messages.shift() as T;
     await this.#process.exited;
     throw new Error(`The program has ended: ${this.#process.stderr.slice(-2_000)}`);
   }

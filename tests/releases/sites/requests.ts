@@ -102,6 +102,12 @@ export const CALLS: readonly Sent[] = [
     .map((path) => ask(`HEAD ~${path}`)),
   ...["GET /healthz", "HEAD /healthz", "POST /healthz", "GET /", "DELETE ~/orders/7", "PATCH ~/orders/7"]
     .map((line) => ask(line)),
+  ...["GET /images/terminal.svg", "HEAD /images/terminal.svg", "GET /%69mages/web.webp"].map((line) =>
+    ask(line)
+  ),
+  ask("GET /images/web.webp", "Range: bytes=-100"),
+  ask("GET ~/orders/7?access_token=secret"),
+  ask("GET ~/orders/7", "Cookie: a=1; __Host-muon-token=secret"),
   ask("GET ~/admin/report", ADA),
   ask("GET ~/orders/latest", 'If-None-Match: "v1"'),
   ask("GET ~/files/100", "Range: bytes=10-19"),

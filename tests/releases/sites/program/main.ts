@@ -1,43 +1,35 @@
 /**
  * Serves all sites in one form: `main.ts FORM`. It runs on a release and on the current code.
  *
- * It prints the address of its control port. There it sends lines of JSON: first the addresses of the sites, then for each
+ * It prints the errors of its log, and the address of its control port. There it sends lines of JSON: first the addresses of the sites, then for each
  * conversation `"waiting"` if a handler waits, and the events. It reads the lines `resume`, `settle` and `abandon`.
  *
  * @module
  */
 
-import { once } from "node:events";
 import { mkdtempSync, writeFileSync } from "node:fs";
 import { createServer } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { createService, fetchHandler, SILENT } from "../../../../mod.ts";
+import { createService, fetchHandler, jsonLogger } from "../../../../mod.ts";
 import { startMuon } from "../../../support/command.ts";
 import { runningSystem } from "../../../support/running_clock.ts";
 import { journal, nextJournal } from "./journal.ts";
+import { listen, serveNatively } from "./listen.ts";
+import { ownRoutes } from "./routes.ts";
 import { shopOf } from "./shop.ts";
 import { type Site, sites } from "./sites.ts";
 
 const ANY_PORT = "127.0.0.1:0";
-const CODE = { registry: "memory", broker: "memory", settings: { kv: "memory" }, log: SILENT };
-
-/** Listens with the runtime's own server, and returns its address. */
-async function listen(fetch: (request: Request) => Promise<Response>): Promise<string> {
-  const { Bun, Deno } = globalThis as never;
-  const where = { hostname: "127.0.0.1", port: 0 };
-  if (Bun) return Bun.serve({ ...where, fetch, idleTimeout: 0, development: false }).url.host;
-  if (Deno) return `127.0.0.1:${Deno.serve({ ...where, onListen() {} }, fetch).addr.port}`;
-  const server = (await import("@hono/node-server")).serve({ ...where, fetch });
-  await once(server, "listening");
-  return `127.0.0.1:${server.address().port}`;
-}
+const log = jsonLogger((line) => console.log(`logged ${JSON.parse(line).message}`), { level: "error" });
+const CODE = { registry: "memory", broker: "memory", settings: { kv: "memory" }, log };
 
 /** Each form starts a site, and returns its address. A system of its own gives each site its own registry. */
 const FORMS: Record<string, (site: Site) => Promise<string>> = {
   async port({ web, edition }) {
     const service = createService({ ...CODE, system: await runningSystem(), web, publicAddress: ANY_PORT });
+    if (web === undefined) service.app((app) => app.route("/own", ownRoutes()));
     await service.handle(shopOf(edition)).start();
     return service.publicAddress!;
   },
@@ -46,7 +38,7 @@ const FORMS: Record<string, (site: Site) => Promise<string>> = {
     const service = createService({ ...CODE, system: await runningSystem(), web }).handle(shopOf(edition));
     const handler = fetchHandler(service);
     await service.start();
-    return await listen((request) => handler(request, { clientAddress: "127.0.0.7" }));
+    return await serveNatively((request) => handler(request, { clientAddress: "127.0.0.7" }));
   },
 
   async api({ web, edition }) {
@@ -78,4 +70,5 @@ const control = createServer({ noDelay: true }, (socket) => {
     if (line === "settle") await current.settled();
     if (current === journal) turnPage(current.events);
   });
-}).listen(0, "127.0.0.1", () => console.log(`control port 127.0.0.1:${control.address().port}.`));
+});
+console.log(`control port ${await listen(control)}.`);

@@ -197,6 +197,7 @@ const SCRIPTED: Record<string, MiddlewareHandler> = {
   awaitAbortOfClone: before((c) => journal.abortOf(c.req.raw.clone().signal)),
   signalLate: after(reads(({ req: { raw: { signal } } }) => [signal.aborted, signal.reason?.name])),
   shortTimeout: timeout(1),
+  inherited: before(reads((c) => Request.prototype.text.call(c.req.raw))),
   throwText: before(() => fail("no Error")),
   consumeResponse: after(reads((c) => c.res.text())),
 };
@@ -206,13 +207,17 @@ export function chosenAt(
   position: number,
   app: Parameters<typeof methodOverride>[0]["app"],
 ): MiddlewareHandler {
-  const all = { ...MIDDLEWARE, ...SCRIPTED, methodOverride: methodOverride({ app, header: "x-method" }) };
+  const all: typeof SCRIPTED = {
+    ...MIDDLEWARE,
+    ...SCRIPTED,
+    methodOverride: methodOverride({ app, header: "x-method" }),
+  };
   return async (c, next) => {
     using _ = journal.working();
     const name = c.req.header("x-use")?.split(" ")[position];
     if (name === undefined) return await next();
     note(c, `${name} begins`);
-    const response = await all[name](c, next);
+    const response = await all[name]!(c, next);
     note(c, `${name} ends`);
     return response;
   };

@@ -4,24 +4,28 @@
  * @module
  */
 
-import { once } from "node:events";
+import { Buffer } from "node:buffer";
 import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
 import { type Context, Hono } from "hono";
 import { setCookie } from "hono/cookie";
 import { HTTPException } from "hono/http-exception";
 import { stream, streamSSE } from "hono/streaming";
 import { journal } from "./journal.ts";
+import { listen } from "./listen.ts";
 import { factsOf, note, outcomeOf } from "./middleware.ts";
 
 let upstream: Promise<string> | undefined;
 
-/** Starts a server for a route that passes on the result of `fetch`, and returns its URL. */
-async function startUpstream(): Promise<string> {
-  const server = createServer((_, response) => {
-    response.writeHead(202, "Taken", { "set-cookie": ["a=1", "b=2"], "content-length": 8 }).end("upstream");
-  }).listen(0, "127.0.0.1");
-  await once(server, "listening");
-  return `http://127.0.0.1:${server.address().port}/`;
+/** Returns the URL of a server for the routes that pass on the result of `fetch`. It responds with the request that it got. */
+async function upstreamUrl(): Promise<string> {
+  upstream ??= listen(createServer(async (request, response) => {
+    const seen = Buffer.from(`${request.method} ${request.headers.cookie} ${await text(request)}`);
+    response.writeHead(202, "Taken", { "set-cookie": ["a=1", "b=2"], "content-length": seen.length }).end(
+      seen,
+    );
+  }));
+  return `http://${await upstream}/`;
 }
 
 function bytes(text: string): Uint8Array {
@@ -40,7 +44,7 @@ function streamOf(...parts: string[]): ReadableStream {
 
 /** Returns a stream that has one part, and then goes on as a source says. */
 function firstAnd(source: UnderlyingDefaultSource): Response {
-  const start = (controller) => controller.enqueue(bytes("first"));
+  const start = (controller: ReadableStreamDefaultController) => controller.enqueue(bytes("first"));
   return new Response(new ReadableStream({ start, ...source }));
 }
 
@@ -62,7 +66,7 @@ export const ROUTES: Readonly<Record<string, (c: Context) => Response | Promise<
   fixedRedirect: () => Response.redirect("https://app.example/", 308),
   statusText: () => new Response("tea", { status: 418, statusText: "Short And Stout" }),
   rareStatus: (c) => c.text("rare", 451),
-  unknownStatus: (c) => c.text("unknown", 599),
+  unknownStatus: () => new Response("unknown", { status: 599 }),
   cookies: (c) => {
     setCookie(c, "a", "1", { expires: new Date(0) });
     setCookie(c, "b", "thé", { httpOnly: true });
@@ -80,7 +84,7 @@ export const ROUTES: Readonly<Record<string, (c: Context) => Response | Promise<
     streamSSE(c, async (out) => {
       for (const data of ["first", "der\nnière"]) await out.writeSSE({ data, event: "tea" });
     }),
-  fetched: async () => await fetch(await (upstream ??= startUpstream())),
+  fetched: async () => await fetch(await upstreamUrl()),
   notFound: (c) => c.notFound(),
   throws: () => {
     throw new RangeError("of a route");
@@ -93,6 +97,12 @@ export const ROUTES: Readonly<Record<string, (c: Context) => Response | Promise<
 /** Routes for particular conversations. */
 const SCRIPTED: typeof ROUTES = {
   ownClose: (c) => c.text("bye", 200, { connection: "close" }),
+  proxy: async (c) => await fetch(new Request(await upstreamUrl(), c.req.raw)),
+  background: (c) => {
+    const work = journal.working();
+    c.executionCtx.waitUntil(journal.pause().then(() => (note(c, "background"), work[Symbol.dispose]())));
+    return c.text("accepted", 202);
+  },
   echo: (c) => new Response(c.req.raw.body),
   paused: (c) =>
     stream(c, async (out) => {

@@ -10,14 +10,20 @@ import { type Context, Method, MuonError, Service } from "../../../../mod.ts";
 import { clientAddressOf } from "../../../../toolkit/gateway/site/mod.ts";
 import { journal } from "./journal.ts";
 
+const Any = z.unknown();
+const Status = z.object({ status: z.number() });
 const Bytes = z.instanceof(Uint8Array);
+const Payload = z.object({ payload: Bytes });
 const File = z.object({ data: Bytes, type: z.string(), name: z.string() });
 const Id = z.object({ id: z.string() });
 const Search = Id.extend({ q: z.string().optional(), tags: z.array(z.string()).optional() });
 const Order = z.object({ sku: z.string(), count: z.number().optional(), due: z.date().optional() });
+const Change = Order.extend(Id.shape);
+const User = z.object({ id: z.number() });
+const Photo = z.object({ sku: z.string(), photo: File });
 const Size = z.object({ size: z.number(), declared: z.boolean().optional() });
 
-function bytesOf(size: number): Uint8Array {
+function bytesOf(size: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(size).map((_, at) => at % 251);
 }
 
@@ -47,88 +53,88 @@ async function untilAborted(ctx: Context): Promise<void> {
 export function shopOf(edition: 2027 | undefined): new () => object {
   @Service("shop", { edition })
   class Shop {
-    @Method({ input: Search, http: "GET /orders/:id" })
-    find(input, ctx: Context) {
+    @Method({ input: Search, output: Any, http: "GET /orders/:id" })
+    find(input: z.infer<typeof Search>, ctx: Context) {
       return called("find", input, ctx);
     }
 
-    @Method({ http: "GET /orders/latest" })
-    latest(input, ctx: Context) {
+    @Method({ input: Any, output: Any, http: "GET /orders/latest" })
+    latest(input: unknown, ctx: Context) {
       called("latest", input, ctx);
       ctx.setHeader({ "cache-control": "public, max-age=60", etag: '"v1"' });
       return { text: "grüner Tee ☕ ".repeat(400) };
     }
 
-    @Method({ input: Order, http: "POST /orders", httpStatus: 201 })
-    place(input, ctx: Context) {
+    @Method({ input: Order, output: Any, http: "POST /orders", httpStatus: 201 })
+    place(input: z.infer<typeof Order>, ctx: Context) {
       ctx.setHeader({ location: "/orders/7", "set-cookie": "cart=; Max-Age=0", vary: "accept-language" });
       return called("place", input, ctx);
     }
 
-    @Method({ input: Order.extend(Id.shape), http: "PUT /orders/:id" })
-    change(input, ctx: Context) {
+    @Method({ input: Change, output: Any, http: "PUT /orders/:id" })
+    change(input: z.infer<typeof Change>, ctx: Context) {
       return called("change", input, ctx);
     }
 
     @Method({ input: Id, http: "DELETE /orders/:id" })
-    remove(input, ctx: Context) {
+    remove(input: z.infer<typeof Id>, ctx: Context) {
       called("remove", input, ctx);
     }
 
-    @Method({ input: z.object({ id: z.number() }), http: "GET /users/:id" })
-    user(input, ctx: Context) {
+    @Method({ input: User, output: Any, http: "GET /users/:id" })
+    user(input: z.infer<typeof User>, ctx: Context) {
       return called("user", input, ctx);
     }
 
-    @Method({ http: "GET /admin/report" })
-    report(input, ctx: Context) {
+    @Method({ input: Any, output: Any, http: "GET /admin/report" })
+    report(input: unknown, ctx: Context) {
       return ["report", called("report", input, ctx)];
     }
 
-    @Method()
-    echo(input, ctx: Context) {
+    @Method({ input: Any, output: Any })
+    echo(input: unknown, ctx: Context) {
       return called("echo", input, ctx);
     }
 
-    @Method({ input: z.object({ status: z.number() }), http: "GET /status/:status" })
-    status(input, ctx: Context) {
+    @Method({ input: Status, output: Any, http: "GET /status/:status" })
+    status(input: z.infer<typeof Status>, ctx: Context) {
       ctx.setHttpStatus(called("status", input, ctx).status);
       ctx.setHeader({ location: "/orders/7", "x-early": "method" });
       return "status";
     }
 
     @Method({ input: Id, http: "GET /fail/:id" })
-    fail(input, ctx: Context) {
+    fail(input: z.infer<typeof Id>, ctx: Context) {
       const { id } = called("fail", input, ctx);
       ctx.setHeader({ "x-failed": id });
-      throw id === "bug" ? new RangeError("a bug") : new MuonError(id, "épuisé");
+      throw id === "bug" ? new RangeError("a bug") : new MuonError(id as MuonError["status"], "épuisé");
     }
 
-    @Method({ input: z.object({ payload: Bytes }), http: "POST /webhook", body: "payload" })
-    webhook(input, ctx: Context) {
+    @Method({ input: Payload, output: Any, http: "POST /webhook", body: "payload" })
+    webhook(input: z.infer<typeof Payload>, ctx: Context) {
       return called("webhook", input, ctx).payload.length;
     }
 
-    @Method({ input: z.object({ sku: z.string(), photo: File }), http: "POST /photos" })
-    addPhoto(input, ctx: Context) {
+    @Method({ input: Photo, http: "POST /photos" })
+    addPhoto(input: z.infer<typeof Photo>, ctx: Context) {
       called("addPhoto", input, ctx);
     }
 
     @Method({ input: Size, output: File, http: "GET /files/:size", download: true })
-    file(input, ctx: Context) {
+    file(input: z.infer<typeof Size>, ctx: Context) {
       ctx.setHeader({ etag: '"v1"' });
       return { data: bytesOf(called("file", input, ctx).size), type: "text/html", name: "thé.html" };
     }
 
     @Method({ input: Size, output: Bytes, http: "GET /exports/:size", download: true })
-    async *export(input, ctx: Context) {
+    async *export(input: z.infer<typeof Size>, ctx: Context) {
       const { size, declared } = called("export", input, ctx);
       if (declared) ctx.setHeader({ "content-length": String(3 * size) });
       for (let part = 0; part < 3; part++) yield bytesOf(size);
     }
 
-    @Method({ input: Id, http: "GET /feeds/:id" })
-    async *feed(input, ctx: Context) {
+    @Method({ input: Id, output: Any, http: "GET /feeds/:id" })
+    async *feed(input: z.infer<typeof Id>, ctx: Context) {
       const { id } = called("feed", input, ctx);
       if (id === "empty") return;
       if (id === "refused") throw new MuonError("not_found", "no such feed");
@@ -138,29 +144,34 @@ export function shopOf(edition: 2027 | undefined): new () => object {
       yield "dernière";
     }
 
-    @Method({ http: "GET /live" })
-    async *live(input, ctx: Context) {
+    @Method({ input: Any, output: Any, http: "GET /live" })
+    async *live(input: unknown, ctx: Context) {
       called("live", input, ctx);
       const aborted = untilAborted(ctx);
       yield "first";
       await aborted;
     }
 
-    @Method({ http: "GET /paused" })
-    async paused(input, ctx: Context) {
+    @Method({ input: Id, output: Any, kind: "bidi", http: "POST /chat" })
+    async *chat(lines: AsyncIterable<z.infer<typeof Id>>, ctx: Context) {
+      for await (const line of lines) yield called("chat", line, ctx);
+    }
+
+    @Method({ input: Any, output: Any, http: "GET /paused" })
+    async paused(input: unknown, ctx: Context) {
       called("paused", input, ctx);
       await journal.pause();
       return "resumed";
     }
 
-    @Method({ http: "GET /wait" })
-    wait(input, ctx: Context) {
+    @Method({ input: Any, http: "GET /wait" })
+    wait(input: unknown, ctx: Context) {
       called("wait", input, ctx);
       return untilAborted(ctx);
     }
 
-    @Method({ http: "POST /wait" })
-    waitAfterBody(input, ctx: Context) {
+    @Method({ input: Any, http: "POST /wait" })
+    waitAfterBody(input: unknown, ctx: Context) {
       called("waitAfterBody", input, ctx);
       return untilAborted(ctx);
     }

@@ -4,9 +4,9 @@
  * @module
  */
 
-import { Hono } from "hono";
+import { type Context, Hono } from "hono";
 import { basicAuth } from "hono/basic-auth";
-import { defineWeb, typedCalls, type Web } from "../../../../toolkit/gateway/site/mod.ts";
+import { defineWeb, staticFiles, typedCalls, type Web } from "../../../../toolkit/gateway/site/mod.ts";
 import { chosenAt, note } from "./middleware.ts";
 import { ownRoutes } from "./routes.ts";
 
@@ -35,8 +35,9 @@ function application(prefix: string): Hono {
     .post(`${prefix}/inner`, (c) => app.request(`${prefix}/orders`, c.req.raw, c.env));
 }
 
-const COMMON = { hosts: ["shop.example"], expose: "shop.echo", handlers: [typedCalls] };
-const metadata = { user: (c) => c.get("user") };
+// The programs run in the folder of the release, so both serve the same files.
+const COMMON = { hosts: ["shop.example"], expose: "shop.echo", handlers: [typedCalls, staticFiles("docs")] };
+const metadata = { user: (c: Context) => c.get("user") };
 
 /** Returns the sites by their names. */
 export function sites(): Record<string, Site> {
