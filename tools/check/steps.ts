@@ -56,7 +56,8 @@ function run([file, ...args]: Program, shown: boolean): Promise<{ code: number; 
   return new Promise((resolve, reject) => {
     const child = spawn(file, args, {
       cwd: ROOT,
-      env: { ...process.env, NO_COLOR: "1" },
+      // With a larger `GOGC`, tsc spends less time on its garbage.
+      env: { ...process.env, NO_COLOR: "1", ...!shown && { GOGC: "400" } },
       stdio: shown ? "inherit" : ["ignore", "pipe", "pipe"],
     });
     let output = "";

@@ -21,6 +21,7 @@ import { parseArgs } from "node:util";
 import { asCount, fromRoot } from "../flag_values.ts";
 import { hasCommit, LAST_RELEASE, unpack } from "../releases.ts";
 import { ROOT } from "../runtimes.ts";
+import { FRUGAL } from "../test/frugal.ts";
 import { SHARING } from "../test/jobs.ts";
 import { Output } from "../test/output.ts";
 import { ACCEPTED, ACCEPTED_LINES } from "./accepted.ts";
@@ -67,7 +68,11 @@ async function main(): Promise<boolean> {
     const paths = group.map(({ path }) => path);
     const golden = group.some(({ golden }) => golden);
     using _ = output.running(...paths);
-    const env = { MUON_TEST_BARE: String(!flags.servers), WRITE_GOLDEN: golden ? "1" : "" };
+    const env = {
+      ...flags.quick && FRUGAL,
+      MUON_TEST_BARE: String(!flags.servers),
+      WRITE_GOLDEN: golden ? "1" : "",
+    };
     const options = { runtime: "bun", root, shared, timeout, env } as const;
     const outcomes = paths.length === 1
       ? [await runner.runFile(paths[0]!, options)]

@@ -27,6 +27,7 @@ import { createBarePath } from "./bare_path.ts";
 import { pathsIn } from "../files.ts";
 import { type Outcome, runFile } from "./file.ts";
 import { readTestFlags, type TestFlags } from "./flags.ts";
+import { FRUGAL } from "./frugal.ts";
 import { groupOf } from "./groups.ts";
 import { doJobs, type Job, jobsOf } from "./jobs.ts";
 import { Output } from "./output.ts";
@@ -93,10 +94,13 @@ function isNamedRun(run: Run): boolean {
 }
 
 async function runJob(job: Job): Promise<void> {
-  const [{ file, runtime, hidden }] = job;
+  const [{ file, runtime, stage, hidden }] = job;
   const paths = job.map(({ file }) => file.path);
   using _ = output.running(...paths);
-  const env = hidden || flags.bare ? hiddenEnv : flags.ci ? ciEnv : {};
+  const env = {
+    ...(stage === "quick" || stage === "ci") && FRUGAL,
+    ...hidden || flags.bare ? hiddenEnv : flags.ci ? ciEnv : {},
+  };
   const options = { runtime, root: flags.root, shared, timeout: flags.timeout ?? timeLimitOf(file), env };
   const outcomes = job.length === 1 ? [await runFile(paths[0]!, options)] : await runTogether(paths, options);
   for (const outcome of outcomes) output.add(judged(outcome, job[paths.indexOf(outcome.file)]!));

@@ -11,18 +11,13 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { testCommand } from "../runtimes.ts";
 import { type Outcome, type RunOptions, surroundingsOf, textOf, withTests } from "./file.ts";
+import { FRUGAL } from "./frugal.ts";
 import { readReport } from "./junit.ts";
 import { type Section, sectionsOf } from "./next_file.ts";
 import { runProcess } from "./process.ts";
 
 /** What Bun prints for an error outside of a test. Its JUnit report lacks such errors. */
 const UNHANDLED = "# Unhandled error between tests";
-
-/**
- * Tests are short, and keep all cores busy. So Bun's last compiler and the threads of its garbage collector would cost
- * more time than they save.
- */
-const FRUGAL = { BUN_JSC_useFTLJIT: "0", BUN_JSC_useConcurrentGC: "0", BUN_JSC_numberOfGCMarkers: "1" };
 
 /** Runs the files one after the other. If the process ends early, the only outcome is that of the file that was running. */
 export async function runTogether(files: readonly string[], options: RunOptions): Promise<Outcome[]> {
