@@ -17,9 +17,9 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import type { Logger } from "../../mod.ts";
 import { binaryOf, currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { tsc } from "../../tools/check/steps.ts";
 import { runMuon } from "../support/run_muon.ts";
 import { blocksOf, type Snippet, snippetsOf } from "../support/snippets.ts";
+import { typeErrors } from "../support/type_errors.ts";
 import { pathsIn } from "../../tools/files.ts";
 
 // Inside the tree, so that the snippets find the package as their readers' files do.
@@ -162,8 +162,7 @@ describe("the pages", () => {
         config,
         JSON.stringify({ extends: join(ROOT, "tsconfig.json"), include: [], files: paths }),
       );
-      const [file, ...args] = tsc("-p", config, "--pretty", "false");
-      await promisify(execFile)(file, args).catch(({ stdout, stderr }) => assert.fail(`${stdout}${stderr}`));
+      assert.equal(await typeErrors(config), "");
     });
   }
 });

@@ -12,6 +12,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { typeErrors } from "../support/type_errors.ts";
 
 const here = fileURLToPath(new URL(".", import.meta.url));
 const tsc = fileURLToPath(new URL("../../node_modules/typescript/bin/tsc", import.meta.url));
@@ -32,7 +33,33 @@ describe("types", () => {
   });
 
   test("uses of the types of earlier releases compile", async () => {
-    assert.equal(await diagnostics(join(here, "tsconfig.released.json")), "");
+    assert.equal(await typeErrors(join(here, "tsconfig.released.json")), "");
+  });
+
+  test("a check of single files reports a wrong use of muon, and an error that was expected in vain", async () => {
+    const folder = await mkdtemp(join(tmpdir(), "muon-types-"));
+    try {
+      const lines = [
+        'import { run } from "@muon/muon";',
+        "export const count: number = run;",
+        "// @ts-expect-error",
+        "export const one: number = 1;",
+      ];
+      await writeFile(join(folder, "wrong.mts"), lines.join("\n"));
+      const config = {
+        extends: join(here, "../../tsconfig.json"),
+        compilerOptions: { types: [] },
+        include: ["wrong.mts"],
+      };
+      await writeFile(join(folder, "tsconfig.json"), JSON.stringify(config));
+      const errors = await typeErrors(join(folder, "tsconfig.json"));
+      assert.deepEqual(errors.match(/(?<=wrong\.mts:)\d+: error TS\d+/g), [
+        "2: error TS2322",
+        "3: error TS2578",
+      ]);
+    } finally {
+      await rm(folder, { recursive: true });
+    }
   });
 
   for (const dialect of ["standard", "legacy"]) {

@@ -2,13 +2,13 @@
 // test: slow, on bun
 // test: heavy
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { describeService } from "../../runtime/server/debug.ts";
 import { definition, endpoints, name, serviceOf, version } from "../../tests/fixtures/described_services.ts";
 import { SCHEMAS } from "../../tests/fixtures/schemas.ts";
+import { typeErrors } from "../../tests/support/type_errors.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { typesFile } from "./typescript.ts";
 
@@ -45,14 +45,7 @@ async function compile(files: Record<string, string>) {
     for (const [name, text] of Object.entries(files)) await writeFile(join(folder, name), text);
     const config = { extends: "../../tsconfig.json", include: ["*.ts"] };
     await writeFile(join(folder, "tsconfig.json"), JSON.stringify(config));
-    const tsc = join(ROOT, "node_modules/typescript/bin/tsc");
-    return await new Promise<string>((resolve) => {
-      execFile(
-        "node",
-        [tsc, "-p", folder, "--pretty", "false"],
-        (_, stdout, stderr) => resolve(stdout + stderr),
-      );
-    });
+    return await typeErrors(join(folder, "tsconfig.json"));
   } finally {
     await rm(folder, { recursive: true });
   }
