@@ -18,7 +18,7 @@ const tests = args.length === process.argv.length - 2;
 const tool = (name: string, ...rest: string[]) =>
   deno("run", "-A", "--no-check", "--quiet", join(ROOT, "tools", name), ...rest);
 
-// Run every step, even after a failure, to report all problems at once. The check of types leaves a core idle.
+// Run every step, even after a failure, to report all problems at once.
 const checks = await Promise.all([
   step("fmt", deno("fmt", "--check")),
   step("lint", deno("lint")),
