@@ -22,6 +22,7 @@ import { DNS } from "./dns.ts";
 import type { ServerKind } from "./kind.ts";
 import { KUBERNETES } from "./kubernetes.ts";
 import { httpAnswers, tcpAnswers } from "./probes.ts";
+import { createOrCopy } from "./template.ts";
 import { ZIPKIN } from "./zipkin.ts";
 import { ZOOKEEPER } from "./zookeeper.ts";
 
@@ -99,7 +100,11 @@ export const SERVERS = {
         ...["-A", "trust", "-U", "postgres", "-E", "UTF8", "--locale=C", "--no-sync"],
       ]);
       if (process.getuid?.() === 0) execFileSync("chown", ["postgres:", folder]);
-      execFileSync(file!, args, { cwd: folder, stdio: "pipe" });
+      createOrCopy(
+        program,
+        join(folder, "data"),
+        () => execFileSync(file!, args, { cwd: folder, stdio: "pipe" }),
+      );
     },
     command: ({ program, folder, ports: [port] }) =>
       asPostgres([
