@@ -1,10 +1,6 @@
-/** What the releases have stored on servers. */
+/** What the oldest and the latest release have stored on servers. servers_between_test.ts has the other releases. */
 // test: once
 // test: programs
-import { ENGINES } from "./engines.ts";
-import { testStored } from "./suite.ts";
+import { SERVER_KINDS, testStored } from "./suite.ts";
 
-/** stored_test.ts has the files. Debian has no Consul: see consul_long_test.ts. */
-const ELSEWHERE = ["sqlite", "deno", "consul"];
-
-for (const kind of Object.keys(ENGINES)) if (!ELSEWHERE.includes(kind)) testStored(kind);
+for (const kind of SERVER_KINDS) testStored(kind, (releases) => releases.toSpliced(1, releases.length - 2));

@@ -34,8 +34,19 @@ const NEWER: Record<string, unknown[]> = {
 
 const muon = await releaseIn(ROOT);
 
-/** Tests the samples of an engine. They take turns on one server. */
-export function testStored(kind: keyof typeof ENGINES): void {
+/** The engines that are servers of Debian. stored_test.ts has the files, and consul_long_test.ts has Consul. */
+export const SERVER_KINDS = (Object.keys(ENGINES) as (keyof typeof ENGINES)[])
+  .filter((kind) => !["sqlite", "deno", "consul"].includes(kind));
+
+/**
+ * Tests the samples of an engine. They take turns on one server.
+ *
+ * @param choose Picks some of the releases that have a sample. It gets the oldest first.
+ */
+export function testStored(
+  kind: keyof typeof ENGINES,
+  choose = (releases: readonly ReleaseName[]): readonly ReleaseName[] => releases,
+): void {
   const skip = kind !== "sqlite" && kind !== "deno" && without(kind);
   let current: Engine | undefined;
   async function emptyEngine(): Promise<Engine> {
@@ -49,7 +60,7 @@ export function testStored(kind: keyof typeof ENGINES): void {
   describe(kind, () => {
     after(() => current?.[Symbol.asyncDispose]());
     for (const [name, sample] of Object.entries(SAMPLES).filter(([, { engine }]) => engine === kind)) {
-      for (const release of releasesSince(sample.since)) {
+      for (const release of choose(releasesSince(sample.since))) {
         test(`${name}: opens the data of ${release}, and refuses a newer format`, { skip }, async () => {
           using _ = keepAlive();
           await checkFixture(await emptyEngine(), { name, release });
