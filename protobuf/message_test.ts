@@ -1,5 +1,4 @@
 /** `message` in each place that takes a schema. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import process from "node:process";

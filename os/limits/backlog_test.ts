@@ -1,5 +1,5 @@
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../runtime/system/clock.ts";

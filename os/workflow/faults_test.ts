@@ -1,4 +1,4 @@
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";

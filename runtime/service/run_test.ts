@@ -1,5 +1,4 @@
 /** What `run` does with a command line and with signals, on a machine in memory. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import {

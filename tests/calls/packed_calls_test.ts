@@ -1,5 +1,4 @@
 /** When calls use packed CBOR, and that nothing else gets it. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";

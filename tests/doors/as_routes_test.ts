@@ -1,5 +1,4 @@
 /** To the middleware and the helpers of Hono, methods and files are routes of the application. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

@@ -1,6 +1,7 @@
 /** The application of docs/guides/whole_application.md, as the binary of docs/guides/single_file.md, in Chromium. */
 // test: once
 // test: installs
+// test: very heavy
 // test: posix
 import { rm } from "node:fs/promises";
 import { join } from "node:path";

@@ -3,7 +3,7 @@
  * is stopped, or killed, under load. This process publishes, and notes which member took what.
  */
 // test: slow, on bun
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

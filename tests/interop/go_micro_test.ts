@@ -4,6 +4,7 @@
  */
 // test: slow, on bun
 // test: installs
+// test: very heavy
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";

@@ -3,6 +3,7 @@
  * uses its registry and its broker `nats`.
  */
 // test: installs
+// test: very heavy
 // test: slow, on deno
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";

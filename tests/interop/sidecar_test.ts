@@ -1,5 +1,6 @@
 /** The Python and Go programs of `examples/sidecar`, each behind `muon sidecar`. */
 // test: installs
+// test: very heavy
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { join } from "node:path";

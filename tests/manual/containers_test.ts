@@ -4,7 +4,7 @@
  * run. The name `nats` is replaced by the server's address, which is the work of Docker's DNS.
  */
 // test: once
-// test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

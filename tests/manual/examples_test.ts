@@ -3,7 +3,7 @@
  * this file, the greeter's client on another one, too. They find each other through the default registry, in a
  * directory of the test's own.
  */
-// test: heavy
+// test: very heavy
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

@@ -1,6 +1,6 @@
 /** The shop of examples/os/shop.ts on SQLite, and on one server for each runtime. os_example_long_test.ts has all pairs. */
 // test: slow, on node
-// test: heavy
+// test: very heavy
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { testShopOn } from "../support/suites/os_example.ts";
 

@@ -1,6 +1,5 @@
 /** A service goes on when its log cannot be written. */
 // test: posix
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";

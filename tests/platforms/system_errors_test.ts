@@ -1,5 +1,4 @@
 /** A real lack of descriptors or of rights gives errors that name the cause, and leaves nothing broken. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { chmod, mkdtemp, rm } from "node:fs/promises";

@@ -4,6 +4,7 @@
  */
 // test: slow, on bun
 // test: installs
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

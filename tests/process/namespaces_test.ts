@@ -1,5 +1,5 @@
 // test: slow, on node
-// test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,6 +1,5 @@
 /** How a real process of this runtime ends when it cannot start, and what it says then. */
 // test: heavy
-// test: every runtime
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:net";

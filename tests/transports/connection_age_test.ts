@@ -1,4 +1,3 @@
-// test: every runtime
 // test: heavy
 import { test } from "node:test";
 import { callThroughRenewal } from "../support/suites/connection_age.ts";

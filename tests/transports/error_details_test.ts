@@ -1,5 +1,4 @@
 /** The details of errors as connect-node reads them over its three protocols, and as muon's clients do. */
-// test: every runtime
 import { create, fromBinary, toBinary, toJson } from "@bufbuild/protobuf";
 import { StructSchema, TimestampSchema } from "@bufbuild/protobuf/wkt";
 import { createClient } from "@connectrpc/connect";

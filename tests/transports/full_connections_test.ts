@@ -1,6 +1,6 @@
 // test: once
 /** The calls of one method fill a connection, and the other methods of the node go on. */
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -2,7 +2,6 @@
  * Messages up to the largest that is taken, and around the sizes at which they are cut, there and back over this
  * runtime's own sockets.
  */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";

@@ -7,7 +7,7 @@
  */
 // test: slow, on bun
 // test: posix
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,6 +1,6 @@
 /** What the page shows to a developer, in a real browser. */
 // test: once
-// test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";

@@ -1,6 +1,6 @@
 /** The page for workflows in a real browser. */
 // test: once
-// test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -1,7 +1,7 @@
 /** The runner of tests, run over tests that go wrong in every way it has to notice. */
 // test: once
 // test: posix
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,4 +1,4 @@
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import process from "node:process";
 import { test } from "node:test";

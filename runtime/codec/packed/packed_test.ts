@@ -1,4 +1,3 @@
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";

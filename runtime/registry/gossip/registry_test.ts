@@ -1,5 +1,4 @@
 /** The registry in the simulator. All times are virtual. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, Method, Service } from "../../../mod.ts";

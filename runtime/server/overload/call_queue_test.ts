@@ -1,5 +1,5 @@
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { burst, ModelNode, type Plan, type Result, steady } from "../../../tests/support/fakes/event_loop.ts";
