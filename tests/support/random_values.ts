@@ -112,6 +112,48 @@ export function randomValue(seed: number): unknown {
   return pick(random, [rows, { rows, next: item(2) }]);
 }
 
+/** Keys at the limits of array indexes, and keys that only look like numbers. */
+const NUMBER_LIKE_KEYS = [
+  ...[
+    "0",
+    "00",
+    "01",
+    "-0",
+    "-1",
+    "+1",
+    " 1",
+    "1.0",
+    "3.5",
+    "1e3",
+    "0x1",
+    "1/",
+    "1:",
+    "/",
+    ":",
+    "١",
+    "",
+    "a",
+  ],
+  ...[2 ** 31 - 1, 2 ** 31, 2 ** 32 - 2, 2 ** 32 - 1, 2 ** 32, 9_999_999_999, 1e10].map(String),
+  "9007199254740993",
+];
+
+/** Returns the same list of nested objects for the same seed. Most of their keys are numbers. */
+export function randomMaps(seed: number): unknown {
+  const random = seeded(seed);
+  const key = (): string =>
+    below(random, 4) === 0
+      ? pick(random, NUMBER_LIKE_KEYS)
+      : `${below(random, pick(random, [30, 3_000, 1e9]))}`;
+  const item = (levels: number): unknown =>
+    levels > 0 && below(random, 10) === 0
+      ? map(levels - 1)
+      : pick(random, [...USUAL, undefined, NaN, ..."y\u007f\u0080é緑"]);
+  const map = (levels: number): unknown =>
+    Object.fromEntries(Array.from({ length: pick(random, [0, 1, 3, 10, 30]) }, () => [key(), item(levels)]));
+  return Array(pick(random, [1, 2, 8])).fill(map(2));
+}
+
 /** Whether the value of a seed may have two keys that become the same in UTF-8. */
 export function hasBrokenKeys(seed: number): boolean {
   return seed % 15 === 1;

@@ -167,7 +167,7 @@ function readObject(size: number, levels: number): unknown {
   if (levels === 0 || size > end - from) return NOT_PLAIN;
   const object: Record<string, unknown> = {};
   for (let i = 0; i < size; i++) {
-    const key = readKey();
+    const key = readIndex() ?? readKey();
     if (key === undefined) return NOT_PLAIN;
     const value = read(levels - 1);
     if (value === NOT_PLAIN) return NOT_PLAIN;
@@ -176,7 +176,24 @@ function readObject(size: number, levels: number): unknown {
   return object;
 }
 
-/** Cache of keys by their length and their first and last bytes. A frequent key is decoded only once. */
+/**
+ * Reads a key of up to ten digits as a number, from which a runtime need not make a text. Returns `undefined`, and reads nothing, if
+ * the next item is anything else, or has a leading zero.
+ */
+function readIndex(): number | undefined {
+  const length = source[from]! - 0x60;
+  if (!(length >= 1 && length <= 10 && length < end - from)) return undefined;
+  let index = 0;
+  for (let i = 1; i <= length; i++) {
+    const digit = source[from + i]! - 0x30;
+    if (digit < 0 || digit > 9 || (i > 1 && index === 0)) return undefined;
+    index = index * 10 + digit;
+  }
+  from += 1 + length;
+  return index;
+}
+
+/** Cache of keys by their length and their first, middle and last bytes. A frequent key is decoded only once. */
 const known: string[] = new Array(512).fill("");
 
 /** Reads a text that is a key. Returns `undefined` if the next item is no such text. */
@@ -186,7 +203,8 @@ export function readKey(): string | undefined {
   if (initial >> 5 !== 3) return undefined;
   const length = readArgument(initial & 31);
   if (length === -1 || length > end - from) return undefined;
-  const place = (length * 37 + source[from]! * 7 + source[from + length - 1]!) & 511;
+  const middle = source[from + ((length - 1) >> 1)]!;
+  const place = (length * 37 + source[from]! * 7 + middle * 71 + source[from + length - 1]!) & 511;
   const guess = known[place]!;
   if (length > 0 && guess.length === length && isNext(guess)) {
     from += length;
@@ -219,6 +237,7 @@ function readText(length: number): string | typeof NOT_PLAIN {
 
 /** Decodes `length` bytes from `start` on. Returns {@link NOT_PLAIN} if they are not UTF-8. */
 export function textIn(source: Uint8Array, start: number, length: number): string | typeof NOT_PLAIN {
+  if (length === 1 && source[start]! < 0x80) return String.fromCharCode(source[start]!);
   if (length <= SHORT) {
     const ascii = units[length]!;
     let any = 0;

@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { test } from "node:test";
-import { nested, rowsOf } from "../../../tests/support/random_values.ts";
+import { nested, randomMaps, rowsOf } from "../../../tests/support/random_values.ts";
 import {
   assertAsCbor,
+  assertSameLimit,
   compareSeeds,
   outcomeOf,
   packed,
@@ -12,6 +13,7 @@ import {
 } from "../../../tests/support/suites/packed_properties.ts";
 import { toHex } from "../../util/bytes.ts";
 import { cbor } from "../cbor/cbor.ts";
+import { readCbor } from "../cbor/reader.ts";
 import type { Marshal } from "../codec.ts";
 import { AS_JSON, HEADER, PACKED } from "./format.ts";
 import { createPacker } from "./packed.ts";
@@ -62,6 +64,38 @@ test("objects travel as JSON without a prototype, with any key, as instances and
     assert.deepEqual(jsonOf([...padding, item]), [{ ...item }]);
   }
   assert.deepEqual(jsonOf(nested(60)), [["the innermost text"]]);
+});
+
+test("an object with an array index as a key stays a map of CBOR, also as a row", () => {
+  const padding = Array(7).fill(0);
+  for (const key of ["0", "9", "2026", "4294967294"]) {
+    assert.deepEqual(jsonOf([...padding, { a: "ab", c: "c", [key]: { b: 1 } }]), [{ b: 1 }, "ab"]);
+    const rows = Array(8).fill({ [key]: 1 });
+    assert.equal(toHex(packed().encode(rows)), toHex(PLAIN.encode(rows)));
+  }
+  for (const key of ["", "01", "-1", "1.5", "1e3", "2026-01-31", "4294967296"]) {
+    assert.deepEqual(jsonOf([...padding, { [key]: 1 }]), [{ [key]: 1 }]);
+  }
+});
+
+test("random objects whose keys are numbers, or look like numbers, arrive as they were sent", () => {
+  for (let seed = 0; seed < 150; seed++) {
+    const value = randomMaps(seed);
+    const label = `seed ${seed}`;
+    // The general reader makes a text of each key.
+    const expected = readCbor(PLAIN.encode(value), 64);
+    assert.equal(JSON.stringify(expected), JSON.stringify(value), label);
+    assert.deepEqual(PLAIN.decode(PLAIN.encode(value)), expected, label);
+    assertAsCbor(value, label);
+    assertSameLimit(value, label);
+  }
+});
+
+test("an object with an array index as a key may have no key __proto__, and no more levels than in CBOR", () => {
+  assertAsCbor([ROWS, JSON.parse('{"1":1,"__proto__":{"a":1}}')]);
+  for (const levels of [61, 62, 63]) {
+    for (const inner of ["text", "y", 1, {}]) assertAsCbor([ROWS, nested(levels, { 1: inner })]);
+  }
 });
 
 test("eight or more rows with the same keys have them written once", () => {

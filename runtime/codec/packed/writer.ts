@@ -76,14 +76,12 @@ export class PackedWriter implements ContainerWriter {
   }
 
   writeObject(value: Fields, levels: number): boolean {
-    if (this.#count < WORTH_PACKING) {
-      const keys = Object.keys(value);
-      if ((this.#count += keys.length) < WORTH_PACKING) return this.#writeMap(value, keys, levels);
-    }
     const shape = this.#expected;
     this.#expected = undefined;
-    return shape !== undefined && hasKeys(value, shape.keys)
-      ? this.#writeRow(value, shape, levels)
+    if (shape !== undefined && hasKeys(value, shape.keys)) return this.#writeRow(value, shape, levels);
+    const keys = Object.keys(value);
+    return (this.#count += keys.length) < WORTH_PACKING || isIndex(keys[0])
+      ? this.#writeMap(value, keys, levels)
       : this.#writeObjectAsJson(value, levels);
   }
 
@@ -126,9 +124,11 @@ export class PackedWriter implements ContainerWriter {
     writeHead(0xa0, keys.length);
     for (let i = 0; i < keys.length; i++) {
       const key = keys[i]!;
-      if (key === "__proto__" || !writeText(key) || !this.#writeItem(value[key], key, levels - 1)) {
-        return false;
-      }
+      if (key === "__proto__" || !writeText(key)) return false;
+      const item = value[key];
+      // A single character costs less in CBOR than as an item of the JSON.
+      const isCharacter = typeof item === "string" && item.length === 1;
+      if (!(isCharacter ? write(item, levels - 1) : this.#writeItem(item, key, levels - 1))) return false;
     }
     return true;
   }
@@ -225,6 +225,14 @@ function isShortText(item: unknown): item is string {
   return typeof item === "string" && item.length <= LONGEST_IN_JSON;
 }
 
+/**
+ * Whether a key is an array index. Such keys come first in an object. Runtimes store them apart from other keys, and copy
+ * an object that has any, or walk it with `for … in`, many times more slowly.
+ */
+function isIndex(key: string | undefined): boolean {
+  return key !== undefined && key.charCodeAt(0) <= 0x39 && `${Number(key) >>> 0}` === key;
+}
+
 /** Some old libraries give all lists a `toJSON`, which `JSON.stringify` would call. */
 function withoutToJson<T extends object>(list: T): T {
   return "toJSON" in list ? Object.defineProperty(list, "toJSON", { value: undefined }) : list;
@@ -257,7 +265,7 @@ function hasKeys(value: Fields, keys: readonly string[]): boolean {
 
 /** Whether keys may become a shape. */
 function fitShape(keys: readonly string[]): boolean {
-  if (keys.length > MAX_KEYS) return false;
+  if (keys.length > MAX_KEYS || isIndex(keys[0])) return false;
   // A UTF-16 unit takes up to three bytes, and so does a head.
   let bytes = 3;
   for (const key of keys) {

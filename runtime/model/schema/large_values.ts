@@ -58,8 +58,10 @@ export function sizeOf(value: unknown, most: number, perItem = Infinity): number
     const parts = Array.isArray(next) ? next : partsOf(next);
     size += parts.length;
     if (size > most) break;
-    for (const part of parts) {
-      if (isContainer(part)) (open ??= []).push(part);
+    for (let i = 0; i < parts.length; i++) {
+      const part = parts[i];
+      if (typeof part === "string") size += part.length / perItem;
+      else if (isContainer(part)) (open ??= []).push(part);
       else size += lengthOf(part) / perItem;
     }
   }

@@ -57,7 +57,7 @@ export function assertAsCbor(value: unknown, label?: string): void {
 }
 
 /** Asserts that a value fits a limit exactly if its CBOR does, and that the error would name the size of the CBOR. */
-function assertSameLimit(value: unknown, label: string): void {
+export function assertSameLimit(value: unknown, label: string): void {
   const { length } = PLAIN.encode(value);
   for (const json of [undefined, "writes"] as const) {
     assert.equal(packed({ maxMessage: length - 1, json }).encode(value).length, length, label);
