@@ -74,7 +74,9 @@ export class Program implements Handlers, AsyncDisposable {
     const miss = (error: Error) => void failures.push(error.message);
     await script(client).then(() => client.finish()).catch(miss);
     this.#control.write("settle\n");
-    const events = await this.#message<Events>("the end of all handlers").catch((error) => {
+    const events = await this.#message<Events>(
+      "the end of all handlers, whose events may now appear in later cases",
+    ).catch((error) => {
       miss(error);
       this.#control.write("abandon\n");
       return this.#message<Events>("the events");
@@ -102,7 +104,7 @@ export class Program implements Handlers, AsyncDisposable {
 /** Replaces what is random by nature. */
 function normalized(line: string): string {
   return line
-    .replace(/(?<=127\.0\.0\.1:)\d{4,5}/g, "<port>")
+    .replace(/(?<=(?:127\.0\.0\.1|localhost):)\d{4,5}/g, "<port>")
     .replace(/\b[\da-f]{32}(-[\da-f]{16})?\b/g, "<trace>")
     .replace(/\bshop-[\da-f-]{36}/g, "<node>");
 }

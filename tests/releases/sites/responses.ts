@@ -31,11 +31,13 @@ export function parseResponse(text: string, isHead: boolean): Parsed {
     // The sort is stable, so cookies keep their order.
     .sort(([one], [other]) => one < other ? -1 : one > other ? 1 : 0);
   const named = new Map(headers);
+  // Deno's server gives a 205 no length, and keeps the connection.
+  const unframed = statusLine.includes(" 205") ? 0 : Infinity;
   const { body, end } = isHead || /^\S+ (101|204|304)/.test(statusLine)
     ? { body: "", end: start }
     : named.get("transfer-encoding") === "chunked"
     ? chunksFrom(text, start)
-    : bodyFrom(text, start, Number(named.get("content-length") ?? Infinity));
+    : bodyFrom(text, start, Number(named.get("content-length") ?? unframed));
   const content = named.get("content-encoding") === "gzip" ? unzipped(body) : body;
   return {
     lines: [

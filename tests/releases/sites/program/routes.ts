@@ -48,6 +48,12 @@ function firstAnd(source: UnderlyingDefaultSource): Response {
   return new Response(new ReadableStream({ start, ...source }));
 }
 
+async function inBackground(c: Context): Promise<void> {
+  using _ = journal.working();
+  await journal.pause();
+  note(c, "background");
+}
+
 /** The routes at `/own/NAME` that respond without waiting for the client, and keep the connection. */
 export const ROUTES: Readonly<Record<string, (c: Context) => Response | Promise<Response>>> = {
   json: (c) => c.json({ tea: "thé ☕" }),
@@ -99,8 +105,7 @@ const SCRIPTED: typeof ROUTES = {
   ownClose: (c) => c.text("bye", 200, { connection: "close" }),
   proxy: async (c) => await fetch(new Request(await upstreamUrl(), c.req.raw)),
   background: (c) => {
-    const work = journal.working();
-    c.executionCtx.waitUntil(journal.pause().then(() => (note(c, "background"), work[Symbol.dispose]())));
+    c.executionCtx.waitUntil(inBackground(c));
     return c.text("accepted", 202);
   },
   echo: (c) => new Response(c.req.raw.body),

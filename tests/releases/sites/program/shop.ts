@@ -23,6 +23,9 @@ const User = z.object({ id: z.number() });
 const Photo = z.object({ sku: z.string(), photo: File });
 const Size = z.object({ size: z.number(), declared: z.boolean().optional() });
 
+/** The timeout of the methods that wait for the client, in ms. */
+const NEVER = 3_600_000;
+
 function bytesOf(size: number): Uint8Array<ArrayBuffer> {
   return new Uint8Array(size).map((_, at) => at % 251);
 }
@@ -157,20 +160,20 @@ export function shopOf(edition: 2027 | undefined): new () => object {
       for await (const line of lines) yield called("chat", line, ctx);
     }
 
-    @Method({ input: Any, output: Any, http: "GET /paused" })
+    @Method({ input: Any, output: Any, http: "GET /paused", timeout: NEVER })
     async paused(input: unknown, ctx: Context) {
       called("paused", input, ctx);
       await journal.pause();
       return "resumed";
     }
 
-    @Method({ input: Any, http: "GET /wait" })
+    @Method({ input: Any, http: "GET /wait", timeout: NEVER })
     wait(input: unknown, ctx: Context) {
       called("wait", input, ctx);
       return untilAborted(ctx);
     }
 
-    @Method({ input: Any, http: "POST /wait" })
+    @Method({ input: Any, http: "POST /wait", timeout: NEVER })
     waitAfterBody(input: unknown, ctx: Context) {
       called("waitAfterBody", input, ctx);
       return untilAborted(ctx);
