@@ -177,7 +177,11 @@ const OF_RESPONSES: Record<string, MiddlewareHandler> = {
   redirect: (c) => Promise.resolve(c.redirect("/login")),
   forget: () => Promise.resolve(),
   throwEarly: before(() => fail(new RangeError("early"))),
-  throwLate: after(() => fail(new RangeError("late"))),
+  throwLate: after((c) => {
+    // Hono would copy the length into the response for the error, whose end would then never come.
+    c.header("content-length", undefined);
+    fail(new RangeError("late"));
+  }),
   throwHttp: before(() => fail(new HTTPException(402, { message: "pay first" }))),
   delay: before(() => new Promise((resolve) => setImmediate(resolve))),
 };
