@@ -27,7 +27,7 @@ export class EarlierCommit implements Disposable {
       recursive: true,
       filter: (path) => basename(path) !== "node_modules",
     });
-    for (const path of ["node_modules", "bench/documents/node_modules"]) {
+    for (const path of ["node_modules", "bench/documents/node_modules", "bench/peers/node_modules"]) {
       symlinkSync(join(ROOT, path), join(this.#root, path), "junction");
     }
   }

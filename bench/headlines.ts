@@ -28,6 +28,10 @@ function cpu(question: string, title: string): Headline {
   return { title, question, measure: "cpu", runtime: "bun", of: "muon", beside: PEERS };
 }
 
+function server(question: string, title: string): Headline {
+  return { ...cpu(question, title), measure: "server", beside: { Hono: "Hono" } };
+}
+
 /** Returns the rows of the table. The first two are muon's best and worst call beside the peers, on any runtime. */
 export function headlinesOf(answers: readonly Answer[]): Headline[] {
   const ranked = DATA_ROWS.flatMap((row) =>
@@ -52,17 +56,8 @@ const USUAL: readonly Headline[] = [
   cpu("workload_order", "a call with an order, 1 kB each way"),
   cpu("workload_page", "a call that returns a page of 50 rows, 19 kB"),
   cpu("workload_gateway", "that page through an HTTP gateway"),
-  {
-    ...cpu("rest_hello", "the greeter as a REST route, only the server"),
-    measure: "server",
-    beside: { Hono: "Hono" },
-  },
-  {
-    ...cpu("rest_hello", "the same with a middleware"),
-    measure: "server",
-    of: "muon with a middleware",
-    beside: { Hono: "Hono with a middleware" },
-  },
+  server("rest_plain_get", "a browser's `GET` of a REST route, only the server"),
+  server("rest_middleware_get", "the same with `requestId` and `secureHeaders`"),
   cpu("cold_start", "from the start to the first response"),
   {
     ...cpu("cold_start", "the same, as a binary with bytecode"),

@@ -57,12 +57,12 @@ const INTRODUCTION = `# Performance
 
 This page compares muon with other libraries, and with bare code that does the same work. In a clone of the repository,
 \`deno task bench --write\` measures all figures and writes this page, which takes about three hours. The folder \`bench\` has
-the programs, the goals, the figures of each round, and the commit that was measured.
+the programs, the goals, each round's figures, and the measured commit.
 
 The server and the client run in separate processes, and the client checks every response. Unless the text says otherwise,
 each process has its own core. The compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
 is the figure divided by the table's first row, unless the text names another comparison. Rely on the ratios, because
-absolute times differ between machines, and on a shared machine between runs. A dash means that the program does not run on that runtime, or was not measured.`;
+absolute times differ between machines, and on a shared machine between runs. A dash means that the program does not run there, or was not measured.`;
 
 /**
  * Returns the page as Markdown.

@@ -82,11 +82,12 @@ and of the page each take turns in one run. The peers send JSON, which has no ty
   }, {
     text:
       `Public data from npm, with schemas that check only the top level, so that the encoding is most of the cost. muon was
-tuned on the first two sets, and not on the others. \`bench/README.md\` names the sources.`,
+tuned on the first three sets, and not on the others. \`bench/README.md\` names the sources.`,
     head: DATA_HEAD,
     rows: workloads({
       documents_webhooks: "GitHub's webhook payloads",
       documents_countries: "ten countries, in many scripts",
+      documents_versions: "19 maps whose keys are version numbers",
       documents_emoji: "40 emoji with Japanese labels",
       documents_browsers: "browser support of an HTML element",
       documents_licences: "a licence with its text",
@@ -95,21 +96,33 @@ tuned on the first two sets, and not on the others. \`bench/README.md\` names th
   }],
 };
 
+/** Returns a row for each question about a site: one of muon's servers, compared with Hono. */
+function site(of: string, titles: Readonly<Record<string, string>>): Row[] {
+  return Object.entries(titles).flatMap(([question, title]) =>
+    rows(`rest_${question}`, "server", { [title]: [of, SERVERS.hono] })
+  );
+}
+
 const rest: Table = {
   text:
-    `A REST route at the public port, compared with Hono on the runtime's own server. Both check input and output with zod. The
-public port uses \`node:net\` for its limits on connections and slow clients. With a middleware, which here sets one header for
-muon and for Hono, a request also passes \`node:http\` and becomes a \`Request\`.`,
+    `Requests with a browser's headers, compared with Hono on the runtime's own server. Both check a method's input and output
+with zod. The middleware is \`requestId\` and \`secureHeaders\`. muon serves as \`fetchHandler\` on that server, or at its public
+port, which uses \`node:net\` to limit connections and slow clients.`,
   head: "the server's CPU for a request, µs",
-  rows: Object.entries({ rest_hello: "the greeter", rest_order: "the order" }).flatMap((
-    [question, title],
-  ) =>
-    rows(question, "server", {
-      [title]: [SERVERS.muon, SERVERS.hono],
-      [`${title}, with \`web\``]: [SERVERS.web, SERVERS.hono],
-      [`${title}, with a middleware`]: [SERVERS.middleware, SERVERS.honoMiddleware],
-    })
-  ),
+  rows: [
+    ...site(SERVERS.port, {
+      plain_get: "no middleware: `GET` of a method",
+      plain_post: "no middleware: `POST` of 1 kB",
+      middleware_get: "middleware: `GET` of a method",
+      middleware_post: "middleware: `POST` of 1 kB",
+      middleware_own: "middleware: a route of the application",
+    }),
+    ...site(SERVERS.handler, {
+      middleware_get: "`fetchHandler`, middleware: `GET` of a method",
+      middleware_post: "`fetchHandler`, middleware: `POST` of 1 kB",
+      middleware_own: "`fetchHandler`, middleware: a route of the application",
+    }),
+  ],
 };
 
 const calls: Section = {
@@ -163,7 +176,7 @@ muon's extra time pays for encoding, validation, the deadline and the choice of 
     {
       text:
         `JSON over HTTP/1.1 at the service's own port, on 64 connections. Hono with zod checks only the input, and bare Hono checks nothing. muon checks input and output, reads all
-headers as metadata, and finds out which protocol the request uses.`,
+headers as metadata, and detects the protocol.`,
       head: "the server's CPU for a request, µs",
       rows: [
         ...beside("http_json", "server", {
@@ -280,7 +293,7 @@ const lists: Table = {
   text:
     `A query with \`has\` finds the newest 20 rows with a tag that 20 rows have, or a tenth of all. Only SQLite and PostgreSQL
 have an index of tags. A query with \`in\` finds the 2,000 rows of 1,000 values of an indexed field, in an analyzed table. The
-ratio compares with a table of 10,000 rows.`,
+ratio is to 10,000 rows.`,
   head: "time with 100,000 rows, ms",
   rows: [
     ...LIST_STORES.flatMap((store) => bySize(`lists_${store}`, "rare", `${store}: rare tag`)),
@@ -407,6 +420,7 @@ starts in a warm process. muon compiles its code in the global scope, and the fi
     onWorkerd: true,
     rows: [
       ...worker("edge_route", { ...ISOLATE, read: "a later request, µs" }),
+      ...worker("edge_middleware", { read: "the same with a browser's headers and middleware, µs" }),
       ...worker(
         "edge_route",
         { cold: "`leanEdge`: the global scope and the first request, ms" },

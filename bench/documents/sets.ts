@@ -26,6 +26,8 @@ export const SETS = {
     read<{ examples: Document[] }[]>("@octokit/webhooks-examples/api.github.com/index.json")
       .flatMap(({ examples }) => examples),
   countries: () => pages(read("world-countries/countries.json"), 10),
+  versions: () =>
+    Object.values(read<{ data: Record<string, Document> }>("caniuse-db/data.json").data).slice(0, 128),
   emoji: () => pages(read("emojibase-data/ja/data.json"), 40),
   browsers: () =>
     Object.values(

@@ -1,13 +1,14 @@
 /**
  * Bundles a Worker with the built package, as wrangler does with `--minify`, and measures it on workerd.
  *
- *   load.ts muon|lean|hono route|store
+ *   load.ts muon|lean|hono route|middleware|store
  */
 import { build, stop } from "esbuild";
 import { cp, mkdir, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { ROOT } from "../../tools/runtimes.ts";
+import { BROWSER_HEADERS } from "../browser_headers.ts";
 import { installMuon } from "../cold_start/app.ts";
 import { measure, settings } from "../load.ts";
 import { measureWorker } from "./requests.ts";
@@ -40,6 +41,6 @@ await measure(async () => ({
   bytes: bundle!.contents.length,
   ...await measureWorker(
     { code: bundle!.text, count: ISOLATES, hasObject: worker === "store", directory },
-    calls,
+    { calls, headers: worker === "middleware" ? BROWSER_HEADERS : {} },
   ),
 }));

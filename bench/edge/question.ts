@@ -68,6 +68,12 @@ const questions: readonly Question[] = [
       ) => [goal("first", "the first request", 3, name), goal("read", "a warm request", 1.5, name)]),
     ],
   }),
+  question("middleware", [HONO, MUON], {
+    asks: "How much CPU time does a Worker with middleware take for a browser's requests?",
+    rounds: 5,
+    measures: MEASURES,
+    goals: [goal("read", "a warm request", 2)],
+  }),
   question("store", [HONO, MUON], {
     asks: "How much CPU time do a Worker with a login and its Durable Object take?",
     measures: [...MEASURES, WRITE],

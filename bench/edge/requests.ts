@@ -12,20 +12,28 @@ const AFTER_RESPONSE = 20;
 
 type Send = (url: string) => Promise<void>;
 
+/** The requests of {@link measureWorker}. */
+export interface WorkerRequests {
+  /** The number of warm requests that are measured. */
+  readonly calls: number;
+  /** The headers of a request to the greeter. */
+  readonly headers: Readonly<Record<string, string>>;
+}
+
 /**
  * Returns CPU times in µs: `global` and `first` for an isolate, `read` and, with an object, `write` for a warm request.
- *
- * @param calls The number of warm requests that are measured.
  */
 export async function measureWorker(
   options: IsolatesOptions,
-  calls: number,
+  { calls, headers }: WorkerRequests,
 ): Promise<Record<string, number>> {
   const startOfOne = await cpuOfStart({ ...options, count: 1 });
   await using isolates = await startIsolates(options);
   const global = (isolates.cpu() - startOfOne) / (options.count - 1);
   const [home = "", ...fresh] = isolates.urls;
-  const requests = options.hasObject ? await noteRequests(home) : { read: greet };
+  const requests = options.hasObject
+    ? await noteRequests(home)
+    : { read: (url: string) => greet(url, headers) };
   // On Cloudflare, too, a new isolate starts in a process that is warm.
   for (let n = 0; n < Math.min(calls, 200); n++) await requests.read(home);
   const firsts: number[] = [];
@@ -53,8 +61,8 @@ async function cpuOf(isolates: Isolates, work: () => Promise<void>): Promise<num
   return isolates.cpu() - before;
 }
 
-async function greet(url: string): Promise<void> {
-  await expect(await fetch(`${url}/hello/John`), '{"greeting":"Hello John"}');
+async function greet(url: string, headers: WorkerRequests["headers"]): Promise<void> {
+  await expect(await fetch(`${url}/hello/John`, { headers }), '{"greeting":"Hello John"}');
 }
 
 /** Logs in, and writes the note that the requests then read and replace. */

@@ -15,8 +15,6 @@ export interface Context {
     param(name: string): string;
     header(name: string): string | undefined;
   };
-  /** Sets a header of the response. */
-  header(name: string, value: string): void;
   /** Answers with JSON. */
   json(body: unknown): Response;
 }
@@ -32,8 +30,6 @@ export interface App {
     path: string,
     handle: (context: Context) => Response | Promise<Response>,
   ): void;
-  /** Adds a middleware for all paths. */
-  use(middleware: (context: Context, next: () => Promise<void>) => Promise<void>): void;
   /** Answers a request. */
   readonly fetch: (request: Request) => Response | Promise<Response>;
 }
@@ -50,7 +46,7 @@ export async function createApp(): Promise<App> {
 }
 
 /** Serves it on a free port of the loopback, and gives the port. */
-export async function start({ fetch }: App): Promise<number> {
+export async function start({ fetch }: Pick<App, "fetch">): Promise<number> {
   const { Bun, Deno } = globalThis as unknown as {
     Bun?: BunLike;
     Deno?: typeof globalThis.Deno;

@@ -1,26 +1,21 @@
 /**
- * Hono with a REST route, on each runtime's own server. It checks input and output.
+ * Hono with the site, on the runtime's own server. It checks input and output.
  *
- *   hono_rest.ts hello|order plain|middleware
+ *   hono_rest.ts plain|middleware
  */
+import { Hono } from "hono";
 import process from "node:process";
 import { serve } from "../load.ts";
-import { middleware, type Routed, ROUTES } from "../rest/routes.ts";
-import { workloadOf } from "../workload/workloads.ts";
-import { type Context, createApp, start } from "./hono_app.ts";
-import { handlerOf } from "./workload.ts";
+import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "../rest/site.ts";
+import { start } from "./hono_app.ts";
 
-const [name = "", mode] = process.argv.slice(2);
-const [method, path = ""] = ROUTES[name as Routed].split(" ");
-const handle = await handlerOf(workloadOf(name));
-
-function respond(context: Context, input: unknown): Response | Promise<Response> {
-  const output = handle(input);
-  return output instanceof Promise ? output.then((value) => context.json(value)) : context.json(output);
-}
-
-const app = await createApp();
-if (mode === "middleware") app.use(middleware);
-if (method === "GET") app.get(path, (context) => respond(context, { name: context.req.param("name") }));
-else app.post(path, async (context) => respond(context, await context.req.json()));
+const app = process.argv[2] === "middleware" ? applicationWithMiddleware() : new Hono();
+app.get("/orders/:id", async (context) => {
+  const input = OrderId.parse(context.req.param());
+  return context.json(Order.parse(await findOrder(input)));
+});
+app.post("/orders", async (context) => {
+  const input = Order.parse(await context.req.json());
+  return context.json(OrderId.parse(await placeOrder(input)));
+});
 serve(`127.0.0.1:${await start(app)}`);

@@ -41,7 +41,7 @@ export function runPeer({ script, serve, connect, gateway }: Peer): Promise<void
 }
 
 /** Returns the handler of a workload, with its validation, guard and spans. */
-export async function handlerOf({ schemas, handle, users, isTraced }: Workload): Promise<Call> {
+async function handlerOf({ schemas, handle, users, isTraced }: Workload): Promise<Call> {
   if (schemas === undefined) return handle;
   const checkOutput = (output: unknown) => schemas.output.parse(output);
   const checked: Call = (input) => {

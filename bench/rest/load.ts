@@ -1,41 +1,38 @@
 /**
- * Requests a route, with the headers that `fetch` sends, and compares each body whole.
+ * Requests a route of the site with a browser's headers, and compares each body whole.
  *
- *   load.ts hello|order
+ *   load.ts get|post|own
  */
-import { Buffer } from "node:buffer";
 import process from "node:process";
+import { BROWSER_HEADERS } from "../browser_headers.ts";
 import { httpClient } from "../http_client.ts";
 import { load, settings } from "../load.ts";
-import { workloadOf } from "../workload/workloads.ts";
-import { type Routed, ROUTES } from "./routes.ts";
+import type { RouteName } from "./question.ts";
+import { findOrder, sampleOrder } from "./site.ts";
 
-const [name = ""] = process.argv.slice(2);
-const { input, handle } = workloadOf(name);
-const route = ROUTES[name as Routed];
+/** The text of a request, and the value that its response must have. */
+type Exchange = readonly [request: string, output: unknown];
+
 const { address } = settings();
 
-const HEADERS = `Host: ${address}\r\nConnection: keep-alive\r\nUser-Agent: bench\r\nAccept: */*\r\n` +
-  "Accept-Encoding: gzip, deflate, br\r\n";
-
-function bytesOf(value: unknown): string {
-  return Buffer.from(JSON.stringify(value)).toString("latin1");
+function headOf(route: string, headers: Readonly<Record<string, string | number>> = {}): string {
+  const lines = Object.entries({ Host: address, ...BROWSER_HEADERS, ...headers })
+    .map(([name, value]) => `${name}: ${value}\r\n`);
+  return `${route} HTTP/1.1\r\n${lines.join("")}\r\n`;
 }
 
-function requestOf(value: unknown): string {
-  if (route.startsWith("GET")) {
-    return `${route.replace(":name", (value as { name: string }).name)} HTTP/1.1\r\n${HEADERS}\r\n`;
-  }
-  const body = bytesOf(value);
-  return `${route} HTTP/1.1\r\n${HEADERS}Content-Type: application/json\r\n` +
-    `Content-Length: ${body.length}\r\n\r\n${body}`;
+async function exchangeOf(route: RouteName, id: string): Promise<Exchange> {
+  if (route === "get") return [headOf(`GET /orders/${id}`), await findOrder({ id })];
+  if (route === "own") return [headOf(`GET /own/${id}`), { id }];
+  const body = JSON.stringify(sampleOrder(id, 12));
+  const head = headOf("POST /orders", { "Content-Type": "application/json", "Content-Length": body.length });
+  return [head + body, { id }];
 }
 
-const calls = await Promise.all(
-  Array.from({ length: 1024 }, async (_, n) => (
-    { request: requestOf(input(n)), expected: bytesOf(await handle(input(n))) }
-  )),
-);
+const calls = await Promise.all(Array.from({ length: 1024 }, async (_, n) => {
+  const [request, output] = await exchangeOf(process.argv[2] as RouteName, `o-${n}`);
+  return { request, expected: JSON.stringify(output) };
+}));
 const send = httpClient(address);
 await load(async (n) => {
   const { request, expected } = calls[n % calls.length]!;

@@ -1,38 +1,42 @@
 /**
- * muon with its defaults and a public port.
+ * muon with the site, at its public port or as `fetchHandler` on the runtime's own server.
  *
- *   muon.ts hello|order plain|web|middleware
+ *   muon.ts plain|middleware port|handler
  */
 import process from "node:process";
-import { createService, Method, Service, type ServiceOptions, SILENT } from "../../mod.ts";
+import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
+import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
 import { serve, settings } from "../load.ts";
-import { workloadOf } from "../workload/workloads.ts";
-import { middleware, type Routed, ROUTES } from "./routes.ts";
+import { start } from "../peers/hono_app.ts";
+import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "./site.ts";
 
-const [name = "", mode] = process.argv.slice(2);
-const { schemas, handle } = workloadOf(name);
+const [site, form] = process.argv.slice(2);
 
-@Service("bench.shop")
+@Service("bench.shop", { edition: 2027 })
 class Shop {
-  @Method({ ...schemas!, http: ROUTES[name as Routed] })
-  call(input: unknown): unknown {
-    return handle(input);
+  @Method({ input: OrderId, output: Order, http: "GET /orders/:id" })
+  find(input: OrderId): Promise<Order> {
+    return findOrder(input);
   }
-}
 
-async function site(): Promise<ServiceOptions["web"]> {
-  const [{ defineWeb }, { Hono }] = await Promise.all([
-    import("../../toolkit/gateway/site/mod.ts"),
-    import("hono"),
-  ]);
-  return defineWeb(mode === "middleware" ? { app: new Hono().use(middleware) } : {});
+  @Method({ input: Order, output: OrderId, http: "POST /orders" })
+  place(order: Order): Promise<OrderId> {
+    return placeOrder(order);
+  }
 }
 
 const service = createService({
   registryAddress: settings().directory,
   log: SILENT,
-  publicAddress: "127.0.0.1:0",
-  ...mode !== "plain" && { web: await site() },
+  web: defineWeb({ hosts: ["127.0.0.1"], ...site === "middleware" && { app: applicationWithMiddleware() } }),
+  ...form === "port" && { publicAddress: "127.0.0.1:0" },
 }).handle(Shop);
-await service.start();
-serve(service.publicAddress!);
+
+if (form === "port") {
+  await service.start();
+  serve(service.publicAddress!);
+} else {
+  const handler = fetchHandler(service);
+  await service.start();
+  serve(`127.0.0.1:${await start({ fetch: (request) => handler(request) })}`);
+}

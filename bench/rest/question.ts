@@ -1,57 +1,60 @@
 /**
- * A REST route at the public port, beside Hono with the same handler and the same two schemas.
+ * A browser's requests to a site, beside Hono with the same middleware, handlers and schemas.
  *
  * @module
  */
 import { type Goal, PER_CALL, perCall, type Question, type Variant } from "../question.ts";
-import type { Routed } from "./routes.ts";
 
 /** The names of the variants. */
-export const SERVERS = {
-  hono: "Hono",
-  muon: "muon",
-  web: "muon with web",
-  honoMiddleware: "Hono with a middleware",
-  middleware: "muon with a middleware",
+export const SERVERS = { hono: "Hono", port: "muon", handler: "muon as fetchHandler" } as const;
+
+const ROUTES = {
+  get: "a GET of a method",
+  post: "a POST of 1 kB to a method",
+  own: "a GET of a route of the application",
 } as const;
 
-function askAbout(workload: Routed, { what, calls }: { what: string; calls: number }): Question {
-  const load = { script: "rest/load.ts", args: [workload] };
-  const hono = (name: string, mode: string): Variant => (
-    { name, kind: "peer", server: { script: "peers/hono_rest.ts", args: [workload, mode] }, load }
-  );
-  const muon = (name: string, mode: string): Variant => (
-    { name, kind: "muon", server: { script: "rest/muon.ts", args: [workload, mode] }, load }
-  );
+/** The name of a route of the site. */
+export type RouteName = keyof typeof ROUTES;
+
+function askAbout(site: "plain" | "middleware", route: RouteName): Question {
+  const hasMiddleware = site === "middleware";
+  const load = { script: "rest/load.ts", args: [route] };
+  const forms = hasMiddleware ? ["port", "handler"] as const : ["port"] as const;
   return {
-    name: `rest_${workload}`,
-    asks: `What does a request to a REST route cost the server: ${what}?`,
-    calls,
+    name: `rest_${site}_${route}`,
+    asks: `What does ${ROUTES[route]} cost the server, ${hasMiddleware ? "with" : "without"} middleware?`,
+    // On Node, `fetchHandler` runs on `@hono/node-server`.
+    ...hasMiddleware && { packages: "peers" },
+    calls: 2_000,
     quickCalls: 50,
-    inflight: 16,
+    inflight: 32,
     rounds: 15,
-    warmupRounds: 12,
+    // Bun compiles a server's code for about 50,000 requests.
+    warmupRounds: 25,
     variants: [
-      hono(SERVERS.hono, "plain"),
-      muon(SERVERS.muon, "plain"),
-      muon(SERVERS.web, "web"),
-      hono(SERVERS.honoMiddleware, "middleware"),
-      muon(SERVERS.middleware, "middleware"),
+      { name: SERVERS.hono, kind: "peer", server: { script: "peers/hono_rest.ts", args: [site] }, load },
+      ...forms.map((form): Variant => (
+        { name: SERVERS[form], kind: "muon", server: { script: "rest/muon.ts", args: [site, form] }, load }
+      )),
     ],
     measures: [{ ...PER_CALL.find(({ key }) => key === "server")!, digits: 1, ratio: true }],
     baseline: SERVERS.hono,
     figures: perCall,
-    goals: [SERVERS.muon, SERVERS.web].map((name): Goal => ({
-      says: `the server's CPU for a request to ${name}, as a multiple of Hono's`,
+    goals: forms.map((form): Goal => ({
+      says: "the server's CPU for a request, as a multiple of Hono's",
       measure: "server",
-      divide: name,
+      divide: SERVERS[form],
       by: SERVERS.hono,
-      atMost: { bun: 1.15, deno: 1.15, node: 1 },
+      atMost: hasMiddleware ? 2 : { bun: 1.5, deno: 1.5, node: 1.1 },
     })),
   };
 }
 
 export default [
-  askAbout("hello", { what: "the greeter, as a GET with a parameter in its path", calls: 3_000 }),
-  askAbout("order", { what: "an order of 1 kB each way, as a POST", calls: 1_500 }),
+  askAbout("plain", "get"),
+  askAbout("plain", "post"),
+  askAbout("middleware", "get"),
+  askAbout("middleware", "post"),
+  askAbout("middleware", "own"),
 ] as readonly Question[];

@@ -105,6 +105,7 @@ const WORKLOADS = {
     reading(data.series(), data.Series, ({ points }: { points: { v: number }[] }) => points.at(-1)!.v),
   webhooks: () => receiving(SETS.webhooks()),
   countries: () => returning(SETS.countries()),
+  versions: () => receiving(SETS.versions()),
   emoji: () => returning(SETS.emoji()),
   browsers: () => receiving(SETS.browsers()),
   licences: () => returning(SETS.licences()),
