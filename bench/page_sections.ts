@@ -293,7 +293,7 @@ const lists: Table = {
   text:
     `A query with \`has\` finds the newest 20 rows with a tag that 20 rows have, or a tenth of all. Only SQLite and PostgreSQL
 have an index of tags. A query with \`in\` finds the 2,000 rows of 1,000 values of an indexed field, in an analyzed table. The
-ratio is to 10,000 rows.`,
+ratio compares with a table of 10,000 rows.`,
   head: "time with 100,000 rows, ms",
   rows: [
     ...LIST_STORES.flatMap((store) => bySize(`lists_${store}`, "rare", `${store}: rare tag`)),
@@ -370,7 +370,7 @@ handled by a subscriber. It is compared with 100 concurrent calls of \`publish\`
     {
       text:
         `Caches, 64 operations at a time, and databases for tables, 16 at a time. Each is compared with its bare client at the
-same consistency, and the ring with calls of a service that has a \`Map\`. A \`find\` returns 10 of 1,000 rows.`,
+same consistency, and the ring with a service that has a \`Map\`. A \`find\` returns 10 of 1,000 rows.`,
       head: "operations a second",
       rows: [
         ...["memcached", "ring"].flatMap((engine) => operations(engine, "bucket", ["get", "set"])),
