@@ -1,62 +1,34 @@
 /**
  * The net host: one port for HTTP/1.1, HTTP/2 and WebSockets, over `node:net` or `node:tls`. It runs on Node, Deno and
  * Bun. Node always uses it. Deno and Bun use it for client certificates, gRPC, and the ports that any client may reach.
+ * This file listens, limits connections, and drains them.
  *
  * @module
  */
 
-import type { IncomingMessage, Server as HttpServer, ServerResponse } from "node:http";
 import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
-import { captureContext as captureOnNode, separatingRequests } from "./async_context.ts";
-import { loadOnce } from "../../runtime/util/async.ts";
-// @ts-types="@types/ws"
-import type { WebSocketServer } from "ws";
+import { captureContext as captureOnNode } from "./async_context.ts";
 import { type Clock, sleep, type Timer } from "../../runtime/system/clock.ts";
 import { renewalAge } from "../../runtime/system/connection_times.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
-import {
-  type AnswerProtocol,
-  draining,
-  ProtocolRouter,
-  type Refusal,
-  toResponse,
-} from "../../runtime/system/protocol_router.ts";
+import { ProtocolRouter } from "../../runtime/system/protocol_router.ts";
 import type { Platform, RunInContext } from "../../runtime/system/platform.ts";
 import { LIMITS, limitsOf } from "../../runtime/model/policy.ts";
 import { hostPort, listenError } from "../web/address.ts";
-import { BACKLOG, LONGEST_HEAD } from "../web/bounds.ts";
-import { broken, type Report, reporter } from "../web/report.ts";
+import { BACKLOG } from "../web/bounds.ts";
+import { type Report, reporter } from "../web/report.ts";
 import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
-import { NodeRequest } from "./bare_request.ts";
-import {
-  continueUnlessRefused,
-  dropEqualRepeats,
-  headOf,
-  sendAnswer,
-  sendResponse,
-  toRequest,
-} from "./http_bridge.ts";
-import { lingerAfter } from "./lingering.ts";
 import { peekVersion } from "./peek.ts";
-import {
-  type FastPath,
-  type FastPathConnection,
-  type FastPathHost,
-  serveShortRequests,
-} from "./http_fast_path/fast_path.ts";
+import { type Connection, NetHttp1 } from "./net_http1.ts";
 import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "./clock.ts";
 import { machineRandom } from "./random.ts";
 import { probeWithTcp } from "./tcp_keepalive.ts";
 import { watchSlowClients } from "./slow_clients.ts";
-import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
-import { type Handshake, ignoringH2c, serveUpgrade, writeRefusal } from "./upgrade.ts";
-import { WsSocket } from "./ws_socket.ts";
 import { isBunBefore } from "./old_bun.ts";
-import { createOldBunServer } from "./old_bun_http.ts";
 import { importWs } from "./import_ws.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. `node:http` and
@@ -79,19 +51,6 @@ export const SWEEP = 30_000;
 const NEWCOMER = 250;
 /** How long the clients of a shared port have for a last request, and how often to look whether all have left, in ms. */
 const HANDOVER = { longest: 1_000, step: 10 } as const;
-
-interface Connection extends FastPathConnection {
-  /** Number of sweeps since the last request began. Not counted while a request is served. */
-  quiet: number;
-  /** Requests that `node:http` is handling. */
-  requests: number;
-  /** The last of them. */
-  message: IncomingMessage | undefined;
-  /** Serves the connection until a request needs `node:http`. */
-  fastPath: FastPath | undefined;
-  /** Whether it is a WebSocket or speaks HTTP/2. Those close themselves when they are idle. */
-  detached: boolean;
-}
 
 /**
  * Listens with the net host.
@@ -142,17 +101,6 @@ export async function serveNet(
   return host;
 }
 
-/** The package `ws` is loaded with the first WebSocket, to keep startup fast. */
-async function webSocketServer(maxMessage: number): Promise<WebSocketServer> {
-  const { WebSocketServer } = await importWs();
-  return new WebSocketServer({
-    noServer: true,
-    clientTracking: false,
-    perMessageDeflate: false,
-    maxPayload: maxMessage,
-  });
-}
-
 class NetHost implements Host {
   addresses: readonly string[] = [];
   readonly #options: HostOptions;
@@ -160,16 +108,13 @@ class NetHost implements Host {
   readonly #random = machineRandom();
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
-  #http: HttpServer | undefined;
-  readonly #fastPath: FastPathHost;
-  readonly #asOwnRequest: FastPathHost["asOwnRequest"];
+  readonly #http1: NetHttp1;
   readonly #http2: NetHttp2;
   readonly #raw = new Set<Socket>();
   readonly #connections = new Map<Duplex, Connection>();
   #server: Server | undefined;
   #sweeper: Timer | undefined;
   #slowClients: Pick<Timer, "cancel"> | undefined;
-  readonly #sockets = loadOnce(() => webSocketServer(this.#options.maxMessage ?? LIMITS.maxMessage));
   #accepted = 0;
   #draining = false;
   /** Whether requests are still served, but each response closes its connection. */
@@ -186,7 +131,6 @@ class NetHost implements Host {
     this.#report = reporter(options);
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved, raw: true });
     const draining = () => this.#draining;
-    const leaving = () => this.#leaving;
     const { limits, connectionTimes, tls } = options;
     this.#http2 = new NetHttp2({
       clock,
@@ -198,54 +142,17 @@ class NetHost implements Host {
       report: this.#report,
       draining,
     }, captureContext);
-    this.#asOwnRequest = separatingRequests(captureContext);
-    this.#fastPath = {
-      asOwnRequest: this.#asOwnRequest,
-      get draining() {
-        return draining();
-      },
-      get leaving() {
-        return leaving();
-      },
-      keeps: `connection: keep-alive\r\nkeep-alive: timeout=${KEEP_ALIVE / 1_000}\r\n`,
-      find: (head) => {
-        const protocol = this.#draining ? undefined : this.#mounts.http(head);
-        return protocol?.answer === undefined ? undefined : protocol as AnswerProtocol;
-      },
-      failed: (error, { head, protocol }) => {
-        const { status, body } = broken(error, { report: this.#report, protocol, request: head });
-        return { status, headers: { "content-type": "application/json" }, body };
-      },
-    };
-  }
-
-  /** Created for the first request that the fast path cannot serve, as loading `node:http` slows down the start. */
-  #makeHttp(): HttpServer {
-    const options = {
-      keepAliveTimeout: KEEP_ALIVE,
-      requestTimeout: 0,
-      noDelay: true,
-      maxHeaderSize: LONGEST_HEAD,
-      // By default, only the first of two `authorization` headers is kept. All other hosts join them.
-      joinDuplicateHeaders: true,
-      ...ignoringH2c(),
-    };
-    const request = (message: IncomingMessage, response: ServerResponse): void =>
-      void this.#asOwnRequest(() => this.#answer(message, response));
-    const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
-      continueUnlessRefused(response);
-      request(message, response);
-    };
-    const http = isBunBefore("1.4.3")
-      ? createOldBunServer(options, { request, checkContinue })
-      : process.getBuiltinModule("node:http").createServer(options, request).on(
-        "checkContinue",
-        checkContinue,
-      );
-    // Deno's `node:http` closes connections after the response if its server is not listening.
-    Object.defineProperty(http, "listening", { get: () => !this.#draining });
-    http.on("upgrade", (message, socket, head) => this.#upgrade(message, { socket, head }));
-    return http;
+    this.#http1 = new NetHttp1({
+      clock,
+      secure: tls !== undefined,
+      mounts: this.#mounts,
+      report: this.#report,
+      connections: this.#connections,
+      keepAlive: KEEP_ALIVE,
+      maxMessage: options.maxMessage ?? LIMITS.maxMessage,
+      draining,
+      leaving: () => this.#leaving,
+    }, captureContext);
   }
 
   listensOn(server: Server): void {
@@ -341,127 +248,17 @@ class NetHost implements Host {
     peekVersion(socket, (http2, first) => {
       connection.detached = http2;
       if (http2) return void this.#http2.accept(socket, connection.peer, first);
-      this.#serve(connection);
-      socket.emit("data", first);
+      this.#limitAge(connection);
+      this.#http1.accept(connection, first);
     });
   }
 
-  #serve(connection: Connection): void {
+  #limitAge(connection: Connection): void {
     const age = this.#options.connectionTimes?.maxConnectionAge;
     if (age !== undefined) {
       const timer = this.#clock.after(renewalAge(age, this.#random), () => connection.aged = true);
       connection.socket.once("close", () => timer.cancel());
     }
-    if (this.#options.tls !== undefined && process.versions.deno !== undefined) writeBytes(connection.socket);
-    connection.fastPath = serveShortRequests(connection, {
-      host: this.#fastPath,
-      leave: () => {
-        connection.fastPath = undefined;
-        if (process.versions.bun !== undefined) writeHeadsAsBytes(connection.socket);
-        this.#http ??= this.#makeHttp();
-        this.#http.emit("connection", connection.socket);
-      },
-    });
-  }
-
-  async #answer(message: IncomingMessage, response: ServerResponse): Promise<void> {
-    const connection = this.#connections.get(message.socket);
-    if (connection === undefined) return void response.destroy();
-    connection.quiet = 0;
-    connection.requests++;
-    connection.served++;
-    connection.message = message;
-    lingerAfter(response, this.#clock);
-    let gone: (() => void) | undefined = undefined;
-    response.once("close", () => {
-      if (--connection.requests === 0) connection.message = undefined;
-      if (!response.writableFinished) gone?.();
-      if (!this.#draining) return;
-      // Browsers keep their end of a connection open, so close both. If the request is still arriving, that could lose
-      // the response.
-      if (message.complete) connection.socket.destroySoon();
-      else connection.socket.end();
-    });
-    dropEqualRepeats(message);
-    const head = headOf(message);
-    // The server closes connections only while it stops, or at their maximum age. Otherwise that is up to the client.
-    if (this.#draining || this.#leaving || connection.aged) response.shouldKeepAlive = false;
-    if (this.#draining) return sendRefusal(draining(head), response);
-    const protocol = this.#mounts.http(head);
-    if (protocol === undefined) return sendRefusal(this.#mounts.notFound(head), response);
-    try {
-      if (protocol.answer !== undefined) {
-        const request = new NodeRequest(message);
-        gone = () => request.abort();
-        const answer = await protocol.answer(request, connection.peer);
-        if (this.#draining || this.#leaving) response.shouldKeepAlive = false;
-        return await sendAnswer(answer, response);
-      }
-      const abort = new AbortController();
-      gone = () => abort.abort(new DOMException("The client has disconnected", "AbortError"));
-      const request = toRequest(message, { secure: this.#options.tls !== undefined, signal: abort.signal });
-      const answer = await protocol.fetch(request, connection.peer);
-      if (this.#draining || this.#leaving) response.shouldKeepAlive = false;
-      await sendResponse(answer, response);
-    } catch (error) {
-      if (response.destroyed) return;
-      const refusal = broken(error, { report: this.#report, protocol, request: head });
-      if (response.headersSent) response.destroy();
-      else sendRefusal(refusal, response);
-    }
-  }
-
-  #upgrade(message: IncomingMessage, { socket, head }: { socket: Duplex; head: Uint8Array }): void {
-    const connection = this.#connections.get(socket);
-    if (connection === undefined) return void socket.destroy();
-    dropEqualRepeats(message);
-    const request = headOf(message);
-    if (this.#draining) return writeRefusal(draining(request), socket);
-    const found = this.#mounts.socket(request);
-    if ("refusal" in found) {
-      const protocol = this.#mounts.http(request);
-      if (protocol?.upgrade === undefined) return writeRefusal(found.refusal, socket);
-      connection.detached = true;
-      const accept = (handshake: Handshake): void => this.#openSocket(message, socket, handshake);
-      const upgrade = { socket: connection.socket, head, protocol, peer: connection.peer, accept };
-      return void serveUpgrade(message, upgrade).catch((error) =>
-        writeRefusal(broken(error, { report: this.#report, protocol, request }), socket)
-      ).finally(() => connection.detached = false);
-    }
-    connection.detached = true;
-    const { protocol } = found;
-    const { subprotocol, text } = protocol;
-    this.#openSocket(message, socket, {
-      head,
-      subprotocol,
-      text,
-      opened: (one) => protocol.socket(one, connection.peer),
-    });
-  }
-
-  #openSocket(
-    message: IncomingMessage,
-    socket: Duplex,
-    { head, subprotocol, text, headers, opened }: Handshake,
-  ): void {
-    const maxMessage = this.#options.maxMessage ?? LIMITS.maxMessage;
-    this.#sockets().then((sockets) => {
-      if (this.#draining) return writeRefusal(draining(headOf(message)), socket);
-      // Without `verifyClient`, `handleUpgrade` is synchronous, so no other upgrade can change these options in between.
-      sockets.options.handleProtocols = () => subprotocol;
-      sockets.removeAllListeners("headers")
-        .on("headers", (lines) => headers?.forEach((value, name) => lines.push(`${name}: ${value}`)));
-      sockets.handleUpgrade(message, socket, head as Buffer, (accepted) => {
-        opened(new WsSocket(accepted, { copies: false, maxMessage, text }));
-        socket.resume();
-      });
-    }, (error) => {
-      this.#report("cannot load the package ws", error);
-      socket.destroy();
-    }).catch((error) => {
-      this.#report("cannot open a WebSocket", error);
-      socket.destroy();
-    });
   }
 
   #sweepLater(): void {
@@ -565,8 +362,4 @@ function peerOf(socket: Socket): Peer {
   const uri = /URI:([^,]+)/.exec(certificate?.subjectaltname ?? "")?.[1];
   const identity = uri ?? certificate?.subject?.CN;
   return identity === undefined ? { address } : { address, identity: String(identity) };
-}
-
-function sendRefusal(refusal: Refusal, response: ServerResponse): void {
-  void sendResponse(toResponse(refusal), response).catch(() => response.destroy());
 }

@@ -8,15 +8,22 @@ import type { IncomingMessage, ServerOptions } from "node:http";
 import type { Socket } from "node:net";
 import process from "node:process";
 import type { Duplex } from "node:stream";
+// @ts-types="@types/ws"
+import type { WebSocketServer } from "ws";
 import type { MessageSocket, Peer, Protocol } from "../../runtime/system/host.ts";
-import type { Refusal } from "../../runtime/system/protocol_router.ts";
+import { draining, type ProtocolRouter, type Refusal } from "../../runtime/system/protocol_router.ts";
+import { loadOnce } from "../../runtime/util/async.ts";
+import { broken, type Report } from "../web/report.ts";
 import { NodeRequest } from "./bare_request.ts";
+import { dropEqualRepeats, headOf } from "./http_bridge.ts";
+import { importWs } from "./import_ws.ts";
+import { WsSocket } from "./ws_socket.ts";
 
 /** Silence after which TCP checks that the client of a tunnel is still there, in ms. */
 const PROBE_AFTER = 60_000;
 
 /** How to open a WebSocket, and who gets it. */
-export interface Handshake {
+interface Handshake {
   /** Bytes that have arrived after the request. */
   readonly head: Uint8Array;
   readonly subprotocol: string;
@@ -25,6 +32,103 @@ export interface Handshake {
   /** Further headers of the response. @default {none} */
   readonly headers?: Headers;
   opened(socket: MessageSocket): void;
+}
+
+/** Options of {@link Upgrades}. */
+export interface UpgradesOptions {
+  /** The protocols. */
+  readonly mounts: ProtocolRouter;
+  /** Reports errors that no client receives. */
+  readonly report: Report;
+  /** Largest WebSocket message that is accepted, in bytes. */
+  readonly maxMessage: number;
+  /** Whether the host refuses new requests. */
+  readonly draining: () => boolean;
+}
+
+/** A connection on which an upgrade request has arrived. */
+export interface UpgradedConnection {
+  /** Its socket. */
+  readonly socket: Socket;
+  /** The client. */
+  readonly peer: Peer;
+  /** Whether a protocol has taken the connection over. */
+  detached: boolean;
+}
+
+/** Passes upgrade requests to the mounted protocols, and opens their WebSockets. */
+export class Upgrades {
+  readonly #options: UpgradesOptions;
+  readonly #sockets = loadOnce(() => webSocketServer(this.#options.maxMessage));
+
+  constructor(options: UpgradesOptions) {
+    this.#options = options;
+  }
+
+  /** @param head Bytes that have arrived after the request. */
+  serve(message: IncomingMessage, connection: UpgradedConnection, head: Uint8Array): void {
+    const { mounts, report } = this.#options;
+    const { socket } = connection;
+    dropEqualRepeats(message);
+    const request = headOf(message);
+    if (this.#options.draining()) return writeRefusal(draining(request), socket);
+    const found = mounts.socket(request);
+    if ("refusal" in found) {
+      const protocol = mounts.http(request);
+      if (protocol?.upgrade === undefined) return writeRefusal(found.refusal, socket);
+      connection.detached = true;
+      const accept = (handshake: Handshake): void => this.#openSocket(message, socket, handshake);
+      const upgrade = { socket, head, protocol, peer: connection.peer, accept };
+      return void serveUpgrade(message, upgrade).catch((error) =>
+        writeRefusal(broken(error, { report, protocol, request }), socket)
+      ).finally(() => connection.detached = false);
+    }
+    connection.detached = true;
+    const { protocol } = found;
+    const { subprotocol, text } = protocol;
+    this.#openSocket(message, socket, {
+      head,
+      subprotocol,
+      text,
+      opened: (one) => protocol.socket(one, connection.peer),
+    });
+  }
+
+  #openSocket(
+    message: IncomingMessage,
+    socket: Duplex,
+    { head, subprotocol, text, headers, opened }: Handshake,
+  ): void {
+    const { maxMessage, report } = this.#options;
+    this.#sockets().then((sockets) => {
+      if (this.#options.draining()) return writeRefusal(draining(headOf(message)), socket);
+      // Without `verifyClient`, `handleUpgrade` is synchronous, so no other upgrade can change these options in between.
+      sockets.options.handleProtocols = () => subprotocol;
+      sockets.removeAllListeners("headers")
+        .on("headers", (lines) => headers?.forEach((value, name) => lines.push(`${name}: ${value}`)));
+      sockets.handleUpgrade(message, socket, head as Buffer, (accepted) => {
+        opened(new WsSocket(accepted, { copies: false, maxMessage, text }));
+        socket.resume();
+      });
+    }, (error) => {
+      report("cannot load the package ws", error);
+      socket.destroy();
+    }).catch((error) => {
+      report("cannot open a WebSocket", error);
+      socket.destroy();
+    });
+  }
+}
+
+/** The package `ws` is loaded with the first WebSocket, to keep startup fast. */
+async function webSocketServer(maxMessage: number): Promise<WebSocketServer> {
+  const { WebSocketServer } = await importWs();
+  return new WebSocketServer({
+    noServer: true,
+    clientTracking: false,
+    perMessageDeflate: false,
+    maxPayload: maxMessage,
+  });
 }
 
 /** Returns the options with which a server ignores an offer of h2c. Java's client and `curl --http2` add that to any request. */
@@ -47,7 +151,7 @@ export function ignoringH2c(): ServerOptions {
 }
 
 /** Refuses an upgrade, and closes the connection. */
-export function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
+function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
   const headers = { "content-type": "application/json", "content-length": String(body.length) };
   writeHead(socket, { status, headers: new Headers(headers) });
   socket.resume().end(body);
@@ -59,7 +163,7 @@ export function writeRefusal({ status, body }: Refusal, socket: Duplex): void {
  *
  * @param connection `head`: bytes that arrived together with the request. `accept`: opens a WebSocket.
  */
-export async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, peer, accept }: {
+async function serveUpgrade(message: IncomingMessage, { socket, head, protocol, peer, accept }: {
   readonly socket: Socket;
   readonly head: Uint8Array;
   readonly protocol: Protocol;

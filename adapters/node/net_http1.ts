@@ -1,0 +1,202 @@
+/**
+ * Serves the HTTP/1.1 connections of the net host. A connection begins on the fast path, and moves to `node:http` with the
+ * first request that the fast path cannot read.
+ *
+ * @module
+ */
+
+import type { IncomingMessage, Server as HttpServer, ServerResponse } from "node:http";
+import process from "node:process";
+import type { Duplex } from "node:stream";
+import type { Clock } from "../../runtime/system/clock.ts";
+import type { RunInContext } from "../../runtime/system/platform.ts";
+import {
+  type AnswerProtocol,
+  draining,
+  type Refusal,
+  toResponse,
+} from "../../runtime/system/protocol_router.ts";
+import { LONGEST_HEAD } from "../web/bounds.ts";
+import { broken } from "../web/report.ts";
+import { separatingRequests } from "./async_context.ts";
+import { NodeRequest } from "./bare_request.ts";
+import {
+  continueUnlessRefused,
+  dropEqualRepeats,
+  headOf,
+  sendAnswer,
+  sendResponse,
+  toRequest,
+} from "./http_bridge.ts";
+import {
+  type FastPath,
+  type FastPathConnection,
+  type FastPathHost,
+  serveShortRequests,
+} from "./http_fast_path/fast_path.ts";
+import { lingerAfter } from "./lingering.ts";
+import { isBunBefore } from "./old_bun.ts";
+import { createOldBunServer } from "./old_bun_http.ts";
+import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
+import { ignoringH2c, Upgrades, type UpgradesOptions } from "./upgrade.ts";
+
+/** A connection of the net host. */
+export interface Connection extends FastPathConnection {
+  /** Number of sweeps since the last request began. Not counted while a request is served. */
+  quiet: number;
+  /** Requests that `node:http` is handling. */
+  requests: number;
+  /** The last of them. */
+  message: IncomingMessage | undefined;
+  /** Serves the connection until a request needs `node:http`. */
+  fastPath: FastPath | undefined;
+  /** Whether it is a WebSocket or speaks HTTP/2. Those close themselves when they are idle. */
+  detached: boolean;
+}
+
+/** Options of {@link NetHttp1}. */
+export interface NetHttp1Options extends UpgradesOptions {
+  /** Limits how long the rest of a body is read after its response. */
+  readonly clock: Clock;
+  /** Whether the connections have TLS. */
+  readonly secure: boolean;
+  /** The open connections, by their sockets. */
+  readonly connections: ReadonlyMap<Duplex, Connection>;
+  /** How long an idle connection is kept, in ms. */
+  readonly keepAlive: number;
+  /** Whether requests are still served, but each response closes its connection. */
+  readonly leaving: () => boolean;
+}
+
+/** Reads the requests of connections, and passes them to the mounted protocols. */
+export class NetHttp1 {
+  readonly #options: NetHttp1Options;
+  readonly #fastPath: FastPathHost;
+  readonly #upgrades: Upgrades;
+  #http: HttpServer | undefined;
+
+  /** @param captureContext Keeps the requests of a connection apart. */
+  constructor(options: NetHttp1Options, captureContext: () => RunInContext) {
+    const { mounts, report, keepAlive } = this.#options = options;
+    this.#upgrades = new Upgrades(options);
+    this.#fastPath = {
+      asOwnRequest: separatingRequests(captureContext),
+      get draining(): boolean {
+        return options.draining();
+      },
+      get leaving(): boolean {
+        return options.leaving();
+      },
+      keeps: `connection: keep-alive\r\nkeep-alive: timeout=${keepAlive / 1_000}\r\n`,
+      find: (head) => {
+        const protocol = options.draining() ? undefined : mounts.http(head);
+        return protocol?.answer === undefined ? undefined : protocol as AnswerProtocol;
+      },
+      failed: (error, { head, protocol }) => {
+        const { status, body } = broken(error, { report, protocol, request: head });
+        return { status, headers: { "content-type": "application/json" }, body };
+      },
+    };
+  }
+
+  /** Serves a connection, whose first bytes were read already. */
+  accept(connection: Connection, first: Buffer): void {
+    const { socket } = connection;
+    if (this.#options.secure && process.versions.deno !== undefined) writeBytes(socket);
+    connection.fastPath = serveShortRequests(connection, {
+      host: this.#fastPath,
+      leave: () => {
+        connection.fastPath = undefined;
+        if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
+        this.#http ??= this.#makeHttp();
+        this.#http.emit("connection", socket);
+      },
+    });
+    socket.emit("data", first);
+  }
+
+  /** Created for the first request that the fast path cannot serve, as loading `node:http` slows down the start. */
+  #makeHttp(): HttpServer {
+    const options = {
+      keepAliveTimeout: this.#options.keepAlive,
+      requestTimeout: 0,
+      noDelay: true,
+      maxHeaderSize: LONGEST_HEAD,
+      // By default, only the first of two `authorization` headers is kept. All other hosts join them.
+      joinDuplicateHeaders: true,
+      ...ignoringH2c(),
+    };
+    const request = (message: IncomingMessage, response: ServerResponse): void =>
+      void this.#fastPath.asOwnRequest(() => this.#answer(message, response));
+    const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
+      continueUnlessRefused(response);
+      request(message, response);
+    };
+    const http = isBunBefore("1.4.3")
+      ? createOldBunServer(options, { request, checkContinue })
+      : process.getBuiltinModule("node:http").createServer(options, request).on(
+        "checkContinue",
+        checkContinue,
+      );
+    // Deno's `node:http` closes connections after the response if its server is not listening.
+    Object.defineProperty(http, "listening", { get: () => !this.#options.draining() });
+    http.on("upgrade", (message, socket, head) => {
+      const connection = this.#options.connections.get(socket);
+      if (connection === undefined) socket.destroy();
+      else this.#upgrades.serve(message, connection, head);
+    });
+    return http;
+  }
+
+  async #answer(message: IncomingMessage, response: ServerResponse): Promise<void> {
+    const { connections, clock, mounts, report, secure, draining: isDraining, leaving } = this.#options;
+    const connection = connections.get(message.socket);
+    if (connection === undefined) return void response.destroy();
+    connection.quiet = 0;
+    connection.requests++;
+    connection.served++;
+    connection.message = message;
+    lingerAfter(response, clock);
+    let gone: (() => void) | undefined = undefined;
+    response.once("close", () => {
+      if (--connection.requests === 0) connection.message = undefined;
+      if (!response.writableFinished) gone?.();
+      if (!isDraining()) return;
+      // Browsers keep their end of a connection open, so close both. If the request is still arriving, that could lose
+      // the response.
+      if (message.complete) connection.socket.destroySoon();
+      else connection.socket.end();
+    });
+    dropEqualRepeats(message);
+    const head = headOf(message);
+    // The server closes connections only while it stops, or at their maximum age. Otherwise that is up to the client.
+    if (isDraining() || leaving() || connection.aged) response.shouldKeepAlive = false;
+    if (isDraining()) return sendRefusal(draining(head), response);
+    const protocol = mounts.http(head);
+    if (protocol === undefined) return sendRefusal(mounts.notFound(head), response);
+    try {
+      if (protocol.answer !== undefined) {
+        const request = new NodeRequest(message);
+        gone = () => request.abort();
+        const answer = await protocol.answer(request, connection.peer);
+        if (isDraining() || leaving()) response.shouldKeepAlive = false;
+        return await sendAnswer(answer, response);
+      }
+      const abort = new AbortController();
+      gone = () => abort.abort(new DOMException("The client has disconnected", "AbortError"));
+      const request = toRequest(message, { secure, signal: abort.signal });
+      const answer = await protocol.fetch(request, connection.peer);
+      if (isDraining() || leaving()) response.shouldKeepAlive = false;
+      await sendResponse(answer, response);
+    } catch (error) {
+      if (response.destroyed) return;
+      const refusal = broken(error, { report, protocol, request: head });
+      if (response.headersSent) response.destroy();
+      else sendRefusal(refusal, response);
+    }
+  }
+}
+
+function sendRefusal(refusal: Refusal, response: ServerResponse): void {
+  void sendResponse(toResponse(refusal), response).catch(() => response.destroy());
+}
