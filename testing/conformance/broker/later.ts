@@ -96,10 +96,14 @@ export function testLater(run: Run): void {
     await here.publish("blocked", messageOf("first"));
     await harness.block("blocked");
     const got = await collect(there, TOPIC);
-    const at = wall() + 2_000;
-    await Promise.all(
-      Array.from({ length: 1_000 }, (_, i) => here.publish("blocked", messageOf(`${i}`), { at })),
-    );
+    let at = 0;
+    const schedule = async (id: string): Promise<void> => {
+      const due = at = wall() + 2_000;
+      // On a busy machine, the message may be due when it arrives. The topic then refuses it at once.
+      await here.publish("blocked", messageOf(id), { at: due })
+        .catch((error) => wall() < due ? Promise.reject(error) : schedule(id));
+    };
+    await Promise.all(Array.from({ length: 1_000 }, (_, i) => schedule(`${i}`)));
     await here.publish(TOPIC, messageOf("1"), { at: Math.max(at, wall()) + 100 });
     await until(harness, () => got.length === 1);
     assert.equal((await here.scheduled!()).find(({ topic }) => topic === "blocked")?.count, 1_000);
