@@ -78,6 +78,12 @@ test("an object with an array index as a key stays a map of CBOR, also as a row"
   }
 });
 
+test("an object with a few scattered indexes travels as JSON, for which its reader needs less memory", () => {
+  for (const scattered of [{ 200: 5, 404: 1 }, { 1: 1, 1023: 1, a: 1 }, { 1023: 1 }]) {
+    assert.deepEqual(jsonOf([...Array(7).fill(0), scattered]), [scattered]);
+  }
+});
+
 test("random objects whose keys are numbers, or look like numbers, arrive as they were sent", () => {
   for (let seed = 0; seed < 150; seed++) {
     const value = randomMaps(seed);

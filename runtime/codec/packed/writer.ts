@@ -36,6 +36,10 @@ const WORTH_PACKING = 8;
 const LONGEST_IN_JSON = 256;
 /** What the copy of an object or a list counts towards {@link LONGEST}, besides its keys and texts. */
 const COPY_SIZE = 16;
+/** If the first index of an object is at least this large, V8 allocates no slots for the indexes below it. */
+const LARGEST_GAP = 1_024;
+/** Most slots that a map of CBOR may cost its reader for each key. */
+const SLOTS_PER_KEY = 16;
 
 const { hasOwnProperty } = Object.prototype;
 
@@ -80,7 +84,7 @@ export class PackedWriter implements ContainerWriter {
     this.#expected = undefined;
     if (shape !== undefined && hasKeys(value, shape.keys)) return this.#writeRow(value, shape, levels);
     const keys = Object.keys(value);
-    return (this.#count += keys.length) < WORTH_PACKING || isIndex(keys[0])
+    return (this.#count += keys.length) < WORTH_PACKING || suitsMap(keys)
       ? this.#writeMap(value, keys, levels)
       : this.#writeObjectAsJson(value, levels);
   }
@@ -226,9 +230,16 @@ function isShortText(item: unknown): item is string {
 }
 
 /**
- * Whether a key is an array index. Such keys come first in an object. Runtimes store them apart from other keys, and copy
- * an object that has any, or walk it with `for … in`, many times more slowly.
+ * Whether an object with these keys costs less as a map of CBOR. Runtimes store array indexes apart from other keys, and copy an
+ * object that has any, or walk it with `for … in`, many times more slowly. But a reader that assigns a few small indexes, such as
+ * 200 and 404, makes V8 allocate a slot for every index below them, which `JSON.parse` avoids.
  */
+function suitsMap(keys: readonly string[]): boolean {
+  // Indexes come first, in ascending order.
+  if (!isIndex(keys[0])) return false;
+  return Number(keys[0]) >= LARGEST_GAP || Number(keys.findLast(isIndex)) < SLOTS_PER_KEY * keys.length;
+}
+
 function isIndex(key: string | undefined): boolean {
   return key !== undefined && key.charCodeAt(0) <= 0x39 && `${Number(key) >>> 0}` === key;
 }
@@ -265,7 +276,7 @@ function hasKeys(value: Fields, keys: readonly string[]): boolean {
 
 /** Whether keys may become a shape. */
 function fitShape(keys: readonly string[]): boolean {
-  if (keys.length > MAX_KEYS || isIndex(keys[0])) return false;
+  if (keys.length > MAX_KEYS || suitsMap(keys)) return false;
   // A UTF-16 unit takes up to three bytes, and so does a head.
   let bytes = 3;
   for (const key of keys) {
