@@ -1,27 +1,33 @@
 /**
- * A `node:http` request for protocols that do not need a web `Request`. The web's `Request`, `Response`, `Headers`,
+ * A `node:http` request as a bare request. The web's `Request`, `Response`, `Headers`,
  * streams and signal are expensive for small calls.
  *
  * @module
  */
 
 import type { IncomingMessage } from "node:http";
-import type { BareHeaders, BareRequest, BareSignal } from "../../runtime/system/host.ts";
+import type { BareHeaders, BareSignal } from "../../runtime/system/host.ts";
 import { pathOfTarget } from "../../runtime/system/request_path.ts";
+import type { HostRequest } from "../../runtime/system/web_messages.ts";
 import { concat } from "../../runtime/util/bytes.ts";
 import { Departure } from "../../runtime/system/abort_event.ts";
 import { bodyOf } from "./http_bridge.ts";
 
 /** A request. The same object serves as its headers and its signal. */
-export class NodeRequest extends Departure implements BareRequest, BareHeaders {
+export class NodeRequest extends Departure implements HostRequest, BareHeaders {
+  readonly secure: boolean;
   readonly #message: IncomingMessage;
   #body: ReadableStream<Uint8Array<ArrayBuffer>> | undefined;
   /** Rejects the pending read of the whole body. */
   #cutOff: (() => void) | undefined;
 
-  /** @param message The request. Its body is not read yet. */
-  constructor(message: IncomingMessage) {
+  /**
+   * @param message The request. Its body is not read yet.
+   * @param secure Whether it has come over TLS.
+   */
+  constructor(message: IncomingMessage, secure: boolean = false) {
     super();
+    this.secure = secure;
     this.#message = message;
   }
 
@@ -29,8 +35,17 @@ export class NodeRequest extends Departure implements BareRequest, BareHeaders {
     return this.#message.method ?? "GET";
   }
 
+  get path(): string {
+    return pathOfTarget(this.#message.url ?? "/");
+  }
+
   get url(): string {
-    return `http://localhost${pathOfTarget(this.#message.url ?? "/")}`;
+    return `http://localhost${this.path}`;
+  }
+
+  get absoluteUrl(): string | undefined {
+    const target = this.#message.url ?? "/";
+    return target.startsWith("/") ? undefined : URL.parse(target)?.href;
   }
 
   get headers(): BareHeaders {

@@ -1,13 +1,14 @@
 /**
- * Converts between `node:http` and the web's `Request` and `Response`, streaming in both directions.
+ * Reads the requests of `node:http` and sends their answers, streaming in both directions.
  *
  * @module
  */
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import process from "node:process";
-import type { BareAnswer, RequestHead } from "../../runtime/system/host.ts";
+import type { RequestHead } from "../../runtime/system/host.ts";
 import { pathOfTarget } from "../../runtime/system/request_path.ts";
+import type { WebAnswer } from "../../runtime/system/web_messages.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 
 /** Maximum number of bytes of a body that are buffered for a slow reader. */
@@ -52,46 +53,6 @@ export function headOf(message: IncomingMessage): RequestHead {
       for (const name in message.headers) told(this.header(name)!, name);
     },
   };
-}
-
-/**
- * Converts a request to the web's `Request`.
- *
- * @param message The request.
- * @param options `secure`: whether it came over TLS. `signal`: aborted when the client disconnects before the response.
- * @throws {TypeError} If a `Request` cannot have this method or target.
- */
-export function toRequest(
-  message: IncomingMessage,
-  options: { readonly secure: boolean; readonly signal: AbortSignal },
-): Request {
-  const { method = "GET" } = message;
-  const headers: [string, string][] = [];
-  // Repeated headers are already joined here. Deno's `Headers` would join cookies with a comma.
-  headOf(message).forEach!((value, name) => headers.push([name, value]));
-  const bodiless = method === "GET" || method === "HEAD";
-  const init: RequestInit & { duplex: "half" } = {
-    method,
-    headers,
-    signal: options.signal,
-    body: bodiless ? null : bodyOf(message, {
-      cancel: () => void message.resume(),
-      error: (cause) => cause ?? new TypeError("The client went before the request's body was complete"),
-    }),
-    duplex: "half",
-  };
-  return new Request(urlOf(message, options.secure), init);
-}
-
-function urlOf(message: IncomingMessage, secure: boolean): string {
-  const target = message.url ?? "/";
-  if (!target.startsWith("/") && URL.canParse(target)) return new URL(target).href;
-  const base = `${secure ? "https" : "http"}://`;
-  // Two joined hosts are no valid host, and must not become "localhost".
-  const host = message.headers.host?.split(", ", 1)[0] ?? "localhost";
-  const path = pathOfTarget(target);
-  // Not new URL(target, base): a target that starts with "//" would name another host.
-  return URL.canParse(`${base}${host}`) ? `${base}${host}${path}` : `${base}localhost${path}`;
 }
 
 /**
@@ -169,40 +130,26 @@ function sendContinue(to: ServerResponse, status: number): void {
 }
 
 /**
- * Sends a response.
+ * Sends an answer.
  *
- * @param response The response.
- * @param to Where to send it. The rest of its request is read, so that the connection can serve the next
- * one.
+ * @param to Where to send it. The rest of its request is read, so that the connection can serve the next one.
  */
-export async function sendResponse(response: Response, to: ServerResponse): Promise<void> {
-  beforeHead(to, response.status);
-  writeHead(response, to);
-  if (response.body === null || to.req.method === "HEAD") {
-    await response.body?.cancel();
-    to.end();
-  } else {
-    await sendBody(response.body, to);
-  }
-  discardRest(to.req);
-}
-
-/** Sends an answer, as {@link sendResponse} does. */
 export function sendAnswer(
-  { status, headers: single, cookies, body }: BareAnswer,
+  { status, statusText, headers: single, cookies, body }: WebAnswer,
   to: ServerResponse,
 ): Promise<void> | undefined {
-  const headers: Readonly<Record<string, string | string[]>> = cookies === undefined
-    ? single
-    : { ...single, "set-cookie": [single["set-cookie"] ?? [], cookies].flat() };
+  const headers: Readonly<Record<string, string | string[]>> = cookies?.length
+    ? { ...single, "set-cookie": [single["set-cookie"] ?? [], cookies].flat() }
+    : single;
   beforeHead(to, status);
-  if (body instanceof ReadableStream) {
+  if (statusText) to.statusMessage = statusText;
+  if (body === null || body instanceof ReadableStream) {
+    // Unlike `writeHead`, this lets `node:http` add the length of a body that ends at once.
     to.statusCode = status;
     for (const name in headers) to.setHeader(name, headers[name]!);
-    return sendBody(body, to).then(() => discardRest(to.req));
-  }
-  if (body === null) {
-    to.writeHead(status, headers).end();
+    if (body !== null) return sendBody(body, to).then(() => discardRest(to.req));
+    if (to.req.method === "HEAD" || status === 204 || status === 304) to.end();
+    else endWith(undefined, to);
   } else {
     const bytes = typeof body === "string" ? utf8(body) : body;
     to.writeHead(status, { ...headers, "content-length": bytes.length });
@@ -211,6 +158,12 @@ export function sendAnswer(
   }
   discardRest(to.req);
   return undefined;
+}
+
+/** Sends a whole body. Hono copies the headers of a response into the one that replaces it, so a given length may be wrong. */
+function endWith(body: Uint8Array | undefined, to: ServerResponse): void {
+  if (to.hasHeader("content-length")) to.setHeader("content-length", Buffer.byteLength(body ?? ""));
+  inOneWrite(to, () => to.end(body));
 }
 
 /** Bun's `node:http` would send the headers and the body of a response in two packets. */
@@ -224,39 +177,23 @@ function inOneWrite({ socket }: ServerResponse, end: () => void): void {
   }
 }
 
-function latin1(bytes: Uint8Array): string {
+/** Returns bytes as a text with one character for each byte. */
+export function latin1(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 
-function writeHead(response: Response, to: ServerResponse): void {
-  to.statusCode = response.status;
-  if (response.statusText !== "") to.statusMessage = response.statusText;
-  for (const [name, value] of response.headers) {
-    if (name !== "set-cookie") to.setHeader(name, value);
-  }
-  const cookies = response.headers.getSetCookie();
-  if (cookies.length > 0) to.setHeader("set-cookie", cookies);
-}
-
 async function sendBody(body: ReadableStream<Uint8Array>, to: ServerResponse): Promise<void> {
+  if (to.req.method === "HEAD") return await body.cancel().then(() => void to.end());
   const reader = body.getReader();
   const gone = (): void => void reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
   to.once("close", gone);
   // If the connection closed earlier, there is no further event.
   if (to.destroyed) gone();
   try {
-    let next = reader.read();
-    // If the whole body is available at once, as with JSON, it is sent in one write and with its length.
-    const first = await soon(next);
-    if (first === undefined) {
-      to.flushHeaders();
-    } else if (!first.done) {
-      next = reader.read();
-      if ((await soon(next))?.done) {
-        return inOneWrite(to, () => to.end(first.value));
-      }
-      await write(first.value, to);
-    }
+    let { first, next } = await readAtOnce(reader);
+    if (next === undefined) return endWith(first, to);
+    if (first === undefined) to.flushHeaders();
+    else await write(first, to);
     for (;;) {
       const { done, value } = await next;
       if (done) break;
@@ -282,6 +219,31 @@ function write(chunk: Uint8Array, to: ServerResponse): Promise<void> | undefined
     to.on("drain", done);
     to.on("close", done);
   });
+}
+
+/** What a body has yielded at once. */
+export interface BodyStart {
+  /** Its first chunk, if that was there. */
+  readonly first: Uint8Array | undefined;
+  /** The read after that chunk; `undefined` if the body has ended. */
+  readonly next: Promise<ReadableStreamReadResult<Uint8Array>> | undefined;
+}
+
+/**
+ * Reads what a body has now. A `Response` does not tell whether its body is whole, as JSON is. Such a body is sent in one
+ * write and with its length.
+ *
+ * @throws {TypeError} If the first chunk is neither bytes nor a text. The client can still get an error then.
+ */
+export async function readAtOnce(reader: ReadableStreamDefaultReader<Uint8Array>): Promise<BodyStart> {
+  const read = reader.read();
+  const first = await soon(read);
+  if (first === undefined || first.done) return { first: undefined, next: first ? undefined : read };
+  if (typeof first.value !== "string" && !(first.value instanceof Uint8Array)) {
+    throw new TypeError("A response's body must yield Uint8Arrays");
+  }
+  const next = reader.read();
+  return { first: first.value, next: (await soon(next))?.done ? undefined : next };
 }
 
 /** Returns the result of a promise if it settles within a few microtasks. */

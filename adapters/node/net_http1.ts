@@ -10,24 +10,13 @@ import process from "node:process";
 import type { Duplex } from "node:stream";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
-import {
-  type AnswerProtocol,
-  draining,
-  type Refusal,
-  toResponse,
-} from "../../runtime/system/protocol_router.ts";
+import { draining, type Refusal, toAnswer } from "../../runtime/system/protocol_router.ts";
+import { answerBy } from "../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { broken } from "../web/report.ts";
 import { separatingRequests } from "./async_context.ts";
 import { NodeRequest } from "./bare_request.ts";
-import {
-  continueUnlessRefused,
-  dropEqualRepeats,
-  headOf,
-  sendAnswer,
-  sendResponse,
-  toRequest,
-} from "./http_bridge.ts";
+import { continueUnlessRefused, dropEqualRepeats, headOf, sendAnswer } from "./http_bridge.ts";
 import {
   type FastPath,
   type FastPathConnection,
@@ -87,15 +76,10 @@ export class NetHttp1 {
       get leaving(): boolean {
         return options.leaving();
       },
-      keeps: `connection: keep-alive\r\nkeep-alive: timeout=${keepAlive / 1_000}\r\n`,
-      find: (head) => {
-        const protocol = options.draining() ? undefined : mounts.http(head);
-        return protocol?.answer === undefined ? undefined : protocol as AnswerProtocol;
-      },
-      failed: (error, { head, protocol }) => {
-        const { status, body } = broken(error, { report, protocol, request: head });
-        return { status, headers: { "content-type": "application/json" }, body };
-      },
+      keepAlive,
+      secure: options.secure,
+      find: (head) => options.draining() ? undefined : mounts.http(head),
+      failed: (error, { head, protocol }) => toAnswer(broken(error, { report, protocol, request: head })),
     };
   }
 
@@ -157,10 +141,10 @@ export class NetHttp1 {
     connection.served++;
     connection.message = message;
     lingerAfter(response, clock);
-    let gone: (() => void) | undefined = undefined;
+    const request = new NodeRequest(message, secure);
     response.once("close", () => {
       if (--connection.requests === 0) connection.message = undefined;
-      if (!response.writableFinished) gone?.();
+      if (!response.writableFinished) request.abort();
       if (!isDraining()) return;
       // Browsers keep their end of a connection open, so close both. If the request is still arriving, that could lose
       // the response.
@@ -175,19 +159,9 @@ export class NetHttp1 {
     const protocol = mounts.http(head);
     if (protocol === undefined) return sendRefusal(mounts.notFound(head), response);
     try {
-      if (protocol.answer !== undefined) {
-        const request = new NodeRequest(message);
-        gone = () => request.abort();
-        const answer = await protocol.answer(request, connection.peer);
-        if (isDraining() || leaving()) response.shouldKeepAlive = false;
-        return await sendAnswer(answer, response);
-      }
-      const abort = new AbortController();
-      gone = () => abort.abort(new DOMException("The client has disconnected", "AbortError"));
-      const request = toRequest(message, { secure, signal: abort.signal });
-      const answer = await protocol.fetch(request, connection.peer);
+      const answer = await answerBy(protocol, request, connection.peer);
       if (isDraining() || leaving()) response.shouldKeepAlive = false;
-      await sendResponse(answer, response);
+      await sendAnswer(answer, response);
     } catch (error) {
       if (response.destroyed) return;
       const refusal = broken(error, { report, protocol, request: head });
@@ -198,5 +172,9 @@ export class NetHttp1 {
 }
 
 function sendRefusal(refusal: Refusal, response: ServerResponse): void {
-  void sendResponse(toResponse(refusal), response).catch(() => response.destroy());
+  try {
+    void sendAnswer(toAnswer(refusal), response);
+  } catch {
+    response.destroy();
+  }
 }

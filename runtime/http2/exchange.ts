@@ -9,7 +9,6 @@ import type { Clock } from "../system/clock.ts";
 import type {
   BareAnswer,
   BareHeaders,
-  BareRequest,
   HeaderField,
   HttpStream,
   HttpStreamEvents,
@@ -19,6 +18,7 @@ import type {
 import type { FetchProtocol, Refusal } from "../system/protocol_router.ts";
 import { pathOfTarget } from "../system/request_path.ts";
 import { headerList } from "../system/response.ts";
+import { answerBy, type HostRequest, sentUrlOf } from "../system/web_messages.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
 import { ErrorCode } from "./errors.ts";
 import { CONNECTION_HEADERS, headerOf, isValidField, joinValues } from "./fields.ts";
@@ -62,11 +62,11 @@ export class Http2Head implements RequestHead, BareHeaders {
 }
 
 /** A request and its response. */
-export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamEvents {
+export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamEvents {
   readonly signal: Departure = new Departure();
+  readonly secure: boolean;
   readonly #stream: HttpStream;
   readonly #clock: Clock;
-  readonly #secure: boolean;
   #body: ReadableStream<Uint8Array<ArrayBuffer>> | null | undefined;
   #whole: Uint8Array | undefined;
   #responding = false;
@@ -76,7 +76,7 @@ export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamE
   constructor(stream: Http2Stream, { secure, clock }: { readonly secure: boolean; readonly clock: Clock }) {
     super(stream.headers);
     this.#stream = stream;
-    this.#secure = secure;
+    this.secure = secure;
     this.#clock = clock;
     stream.events = this;
     stream.discardsRest = true;
@@ -88,10 +88,7 @@ export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamE
   }
 
   get url(): string {
-    const scheme = this.#secure ? "https://" : "http://";
-    // Only the origin: an authority such as "a/b?" must not change the path.
-    const origin = URL.parse(scheme + (this.header("host") ?? ""))?.origin;
-    return (origin ?? `${scheme}localhost`) + this.path;
+    return sentUrlOf(this);
   }
 
   get whole(): Uint8Array | undefined {
@@ -152,13 +149,8 @@ export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamE
     if (this.header("expect")?.toLowerCase() === "100-continue") {
       this.#stream.writeHeaders([{ name: ":status", value: "100" }], false);
     }
-    if (protocol.answer === undefined) {
-      const { status, headers, body } = await protocol.fetch(this.#webRequest(), peer);
-      await this.#respond(status, headers, body);
-    } else {
-      const answer = await protocol.answer(this, peer);
-      await this.#respond(answer.status, headerList(answer), answer.body);
-    }
+    const answer = await answerBy(protocol, this, peer);
+    await this.#respond(answer.status, headerList(answer), answer.body);
     this.readable();
   }
 
@@ -167,26 +159,6 @@ export class Http2Exchange extends Http2Head implements BareRequest, HttpStreamE
     if (this.#responding) this.#stream.reset(ErrorCode.INTERNAL_ERROR);
     else void this.#respond(status, [["content-type", "application/json"]], body);
     this.readable();
-  }
-
-  #webRequest(): Request {
-    const { method } = this;
-    const headers = new Headers();
-    this.forEach((value, name) => headers.append(name, value));
-    const abort = new AbortController();
-    const body = method === "GET" || method === "HEAD" ? null : this.body;
-    const init: RequestInit & { duplex: "half" } = {
-      method,
-      headers,
-      body,
-      signal: abort.signal,
-      duplex: "half",
-    };
-    this.signal.addEventListener(
-      "abort",
-      () => abort.abort(new DOMException("The client has disconnected", "AbortError")),
-    );
-    return new Request(this.url, init);
   }
 
   async #respond(

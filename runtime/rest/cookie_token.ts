@@ -48,6 +48,9 @@ export function requestWithCookieToken(request: BareRequest, page: Page): BareRe
     get body() {
       return request.body;
     },
+    get whole() {
+      return request.whole;
+    },
     get signal() {
       return request.signal;
     },

@@ -69,7 +69,7 @@ export interface Served<T extends RestTarget, A extends Arrival> {
   /** The methods with routes. @default {none} */
   readonly routes?: {
     /** Finds the route of a request. `method` is that of the route: for `HEAD`, it is `GET`. */
-    match(method: string, path: string, request: BareRequest): RouteMatch<T> | undefined;
+    match(method: string, path: string, request: BareRequest, arrival: A): RouteMatch<T> | undefined;
     /** Calls the method of a route. It must neither throw nor reject. */
     call(visit: Visit<A>, match: RouteMatch<T>): Answer;
   };
@@ -116,7 +116,7 @@ export class FrontDoor<T extends RestTarget, A extends Arrival = Arrival> {
     const { routes } = this.#served;
     const path = pathOf(request);
     const sent = pageHeaders(request);
-    const match = routes?.match(routeMethod(request.method, sent.get), path, request);
+    const match = routes?.match(routeMethod(request.method, sent.get), path, request, arrival);
     const origin = sent.get("origin");
     let { cors } = this.#policy;
     let page = cors.pageOf(request.method, sent, origin);

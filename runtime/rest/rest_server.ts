@@ -313,10 +313,9 @@ function forCaller(thrown: unknown): MuonError {
 
 /** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */
 export function withoutInternal(metadata: Metadata, without: readonly string[] = []): Metadata {
-  if (metadata.size === 0) return metadata;
-  const entries = [...metadata];
-  const outside = entries.filter(([key]) => !INTERNAL.test(key) && !without.includes(key));
-  return outside.length === entries.length ? metadata : Metadata.trusted(new Map(outside));
+  const staysInside = (key: string): boolean => INTERNAL.test(key) || without.includes(key);
+  if (!metadata.pairs.some((text, at) => at % 2 === 0 && staysInside(text))) return metadata;
+  return Metadata.trusted(new Map([...metadata].filter(([key]) => !staysInside(key))));
 }
 
 /** As {@link withoutInternal}, for the headers of a response. Keeps those that a {@link RestServer} reads and removes. */

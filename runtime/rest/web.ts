@@ -56,6 +56,8 @@ export type Upgrade = (
 export interface LocalDoor extends ServedProtocol {
   /** All that the door serves, as `GET /orders/:id`. */
   readonly paths: readonly string[];
+  /** Whether requests pass an application, whose middleware then needs a scope. */
+  readonly hasApp: boolean;
   /** Whether a route of a method or of the application has a path. */
   declares(path: string): boolean;
   /** Responds to a request on the edge. */

@@ -251,7 +251,13 @@ export class Ports {
     const door = this.#web = web[OPEN_DOOR](this.#services, { ...this.#doorOptions, stopping });
     this.#doors.push(door);
     this.#publicPaths = door.paths;
-    return [{ ...door, fetch: scoped(inScope, door.fetch!), upgrade: scoped(inScope, door.upgrade!) }];
+    const answer = door.hasApp ? { answer: scoped(inScope, door.answer!) } : {};
+    return [{
+      ...door,
+      ...answer,
+      fetch: scoped(inScope, door.fetch!),
+      upgrade: scoped(inScope, door.upgrade!),
+    }];
   }
 
   /** Call this once clients may know the address. */

@@ -6,14 +6,12 @@
 
 import { utf8 } from "../util/bytes.ts";
 import { MuonError } from "../model/errors.ts";
-import type { HostOptions, Protocol, RequestHead } from "./host.ts";
+import type { BareAnswer, HostOptions, Protocol, RequestHead } from "./host.ts";
 
 /** A protocol that handles WebSockets. */
 export type SocketProtocol = Protocol & Required<Pick<Protocol, "socket" | "subprotocol">>;
 /** A protocol that handles HTTP requests. */
 export type FetchProtocol = Protocol & Required<Pick<Protocol, "fetch">>;
-/** A protocol that can handle HTTP requests without a web `Request`. */
-export type AnswerProtocol = FetchProtocol & Required<Pick<Protocol, "answer">>;
 
 /** An error response from the host itself. */
 export interface Refusal {
@@ -197,6 +195,11 @@ export function forbiddenMethod({ method }: RequestHead): Refusal | undefined {
   if (method !== "TRACE" && method !== "TRACK" && method !== "CONNECT") return undefined;
   const options = { id: "muon.host", code: 405 };
   return refusal(405, new MuonError("unimplemented", `this server does not take ${method}`, options));
+}
+
+/** Converts an error response to an answer. */
+export function toAnswer({ status, body }: Refusal): BareAnswer {
+  return { status, headers: { "content-type": "application/json" }, body };
 }
 
 /** Converts an error response to a web `Response`. */

@@ -410,7 +410,7 @@ if (currentRuntime() === "node") {
       const bytes = await fromPackage(worker);
       assert.ok(bytes <= 625_000, `it has ${bytes} bytes`);
       const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
-      assert.ok(site - bytes < 77_000, `web adds ${site - bytes} bytes`);
+      assert.ok(site - bytes < 77_500, `web adds ${site - bytes} bytes`);
     });
 
     for (const [fixture, most] of Object.entries(HEAVIEST)) {

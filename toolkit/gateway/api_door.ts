@@ -48,7 +48,7 @@ import {
 } from "./method_calls.ts";
 import { withoutPrefix, withPrefix } from "./prefix.ts";
 import { recordedAdmission } from "./recorded_requests.ts";
-import { type ExposedMethod, namePathOf } from "./routes.ts";
+import { type ExposedMethod, namePathOf, type Routes } from "./routes.ts";
 import { isFor, noteOf, refuseAstray } from "./typed_call.ts";
 
 /** Options of {@link ApiDoor}. */
@@ -72,9 +72,14 @@ export interface ApiArrival extends Sender, Pick<Unrouted, "environment" | "anyS
   readonly isUpgrade?: boolean;
   /** Whether the request has passed the middleware of a method. @default {there is no middleware} */
   readonly hasPassed?: (method: ExposedMethod) => boolean;
+  /** From {@link ApiDoor.routeFinder}, if the request's route was needed before. @default {it was not} */
+  readonly routeAt?: RouteFinder;
   /** Called if neither a route nor a handler serves the request. */
   readonly unserved?: () => void;
 }
+
+/** Finds the method whose route has the path of a request. */
+export type RouteFinder = (method: string, path: string) => RouteMatch<ExposedMethod> | undefined;
 
 const ID = "muon.api";
 /** What is called if it is no method. */
@@ -107,7 +112,7 @@ export class ApiDoor {
     });
     this.front = new FrontDoor<ExposedMethod, ApiArrival>({
       routes: {
-        match: (method, path, request) => this.match(method, path, request),
+        match: (method, path, request, { routeAt }) => this.match(method, path, request, routeAt),
         call: (visit, match) => this.#call(visit, match),
       },
       // A typed call that has missed its method must not reach a handler that serves any path.
@@ -129,22 +134,39 @@ export class ApiDoor {
   }
 
   /** Finds the method that gets a request before any handler. */
-  match(method: string, path: string, request: BareRequest): RouteMatch<ExposedMethod> | undefined {
+  match(
+    method: string,
+    path: string,
+    request: BareRequest,
+    routeAt: RouteFinder = this.routeAt,
+  ): RouteMatch<ExposedMethod> | undefined {
     const { isWeb } = this.#options;
     // The browser's client calls by name, and `/orders/cancel` must not be taken for the route `/orders/:id`.
     if (isTagged(request)) return undefined;
     const note = this.#noteOf(request);
     if (note !== undefined) {
-      const match = note.http === "" ? undefined : this.routeAt(method, path);
+      const match = note.http === "" ? undefined : routeAt(method, path);
       return isFor(note, match?.target) ? match : undefined;
     }
-    return isWeb && wantsSocket(request) && this.streamAt(path) || this.routeAt(method, path);
+    return isWeb && wantsSocket(request) && this.streamAt(path) || routeAt(method, path);
   }
 
   /** Finds the method whose route has the path of a request. */
-  routeAt(method: string, path: string): RouteMatch<ExposedMethod> | undefined {
+  readonly routeAt: RouteFinder = (method, path) => {
     const below = withoutPrefix(this.prefix, path);
     return below === undefined ? undefined : this.#options.backend.routes.match(method, below);
+  };
+
+  /** Returns `routeAt` for one request. It searches once, unless the request's path or the routes change on its way. */
+  routeFinder(): RouteFinder {
+    let last: { method: string; path: string; routes: Routes; match: ReturnType<RouteFinder> } | undefined;
+    return (method, path) => {
+      const { routes } = this.#options.backend;
+      if (last?.path !== path || last.method !== method || last.routes !== routes) {
+        last = { method, path, routes, match: this.routeAt(method, path) };
+      }
+      return last.match;
+    };
   }
 
   /** Finds the method whose name is the path of a request. */

@@ -9,7 +9,7 @@ import { MuonError, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { CallQueue } from "../../runtime/server/overload/call_queue.ts";
 import type { QueuedCall } from "../../runtime/server/overload/waiting_calls.ts";
-import type { HttpCall } from "../serving/rest.ts";
+import type { BareRequest, HttpCall } from "../serving/rest.ts";
 import type { ExposedMethod } from "./routes.ts";
 import type { InTurn } from "./site/site.ts";
 
@@ -80,7 +80,7 @@ function submitterFor(
 }
 
 /** Returns a request as the queue sees it. Its body is not read yet, and the door refuses a malformed timeout later. */
-function callOf(request: Request, arrived: number): QueuedCall {
+function callOf(request: BareRequest, arrived: number): QueuedCall {
   const timeout = Math.max(0, Number(request.headers.get("connect-timeout-ms")) || 0);
   return {
     head: { timeout },
@@ -89,7 +89,7 @@ function callOf(request: Request, arrived: number): QueuedCall {
     body: undefined,
     over: false,
     // Some runtimes create the signal when it is first read, which is costly.
-    get signal(): AbortSignal {
+    get signal(): QueuedCall["signal"] {
       return request.signal;
     },
   };

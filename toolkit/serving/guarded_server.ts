@@ -16,6 +16,7 @@ import {
 import type { Peer } from "../../mod.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
 import type { Protocol } from "../../runtime/system/host.ts";
+import { answerOf } from "../../runtime/system/web_messages.ts";
 import { checkedOption, OptionError } from "../process/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
@@ -159,7 +160,7 @@ function behind(
 ): Protocol {
   const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
     const refused = guard.refuse(request);
-    const response = refused === undefined ? await respond(request, peer) : bareAnswer(refused);
+    const response = refused === undefined ? await respond(request, peer) : answerOf(refused);
     return door === "web" ? response : guard.protectAnswer(response, request);
   };
   return {
@@ -223,8 +224,4 @@ export async function checkListening(
 function requestOf(head: RequestHead): GuardedRequest {
   const get = (name: string) => head.header(name);
   return { method: head.method, url: `http://${get("host")}${head.path}`, headers: { get } };
-}
-
-function bareAnswer({ status, headers, body }: Response): BareAnswer {
-  return { status, headers: Object.fromEntries(headers), body };
 }

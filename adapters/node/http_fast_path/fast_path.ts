@@ -12,10 +12,14 @@
 
 import type { Socket } from "node:net";
 import process from "node:process";
+import { setImmediate } from "node:timers";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
-import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
+import type { FetchProtocol } from "../../../runtime/system/protocol_router.ts";
+import { answerBy, type WebAnswer } from "../../../runtime/system/web_messages.ts";
+import { type BodyStart, latin1, readAtOnce } from "../http_bridge.ts";
+import { ResponseHead } from "./response_head.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
 
 /**
@@ -23,9 +27,8 @@ import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
  * instead of two.
  */
 const SHORT = 4_096;
+const LAST_CHUNK = "0\r\n\r\n";
 const IS_BUN = process.versions.bun !== undefined;
-const NAME = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/;
-const NO_VALUE = /[^\t\x20-\x7e\x80-\xff]/;
 
 /** What the fast path needs from its host. */
 export interface FastPathHost {
@@ -33,16 +36,18 @@ export interface FastPathHost {
   readonly draining: boolean;
   /** Whether the host leaves a shared port, so that each response that begins now is the last one. @default {false} */
   readonly leaving?: boolean;
-  /** Headers of responses that keep the connection open. They say for how long. */
-  readonly keeps: string;
+  /** Whether the connections have TLS. */
+  readonly secure: boolean;
+  /** How long an idle connection is kept, in ms. */
+  readonly keepAlive: number;
   /** Begins a request in an async context of its own. */
   asOwnRequest<R>(begin: () => R): R;
   /** Returns the protocol that answers a request. `undefined`: `node:http` must handle the request. */
-  find(head: RequestHead): AnswerProtocol | undefined;
+  find(head: RequestHead): FetchProtocol | undefined;
   /** Reports that a protocol or its response failed. Returns the response for a client that has none yet. */
   failed(
     error: unknown,
-    about: { readonly head: RequestHead; readonly protocol: AnswerProtocol },
+    about: { readonly head: RequestHead; readonly protocol: FetchProtocol },
   ): BareAnswer;
 }
 
@@ -115,7 +120,7 @@ class ShortRequestReader implements FastPath {
     }
     const head = shortHead(chunk, this.#head);
     if (head === undefined) return this.#giveUp(chunk);
-    const request = new ShortRequest(head, chunk);
+    const request = new ShortRequest(head, chunk, this.#host.secure);
     const protocol = this.#host.find(request);
     if (protocol === undefined) return this.#giveUp(chunk);
     this.#head = head;
@@ -123,7 +128,7 @@ class ShortRequestReader implements FastPath {
     this.#connection.quiet = 0;
     this.#connection.served++;
     try {
-      const answer = this.#host.asOwnRequest(() => protocol.answer(request, this.#connection.peer));
+      const answer = this.#host.asOwnRequest(() => answerBy(protocol, request, this.#connection.peer));
       if (isPromise(answer)) {
         answer.then((answer) => this.#send(answer, protocol)).catch((error) =>
           this.#fail(error, { head: request, protocol })
@@ -145,43 +150,44 @@ class ShortRequestReader implements FastPath {
     socket.emit("data", rest === null ? chunk : Buffer.concat([chunk, rest]));
   }
 
-  #fail(error: unknown, about: { readonly head: RequestHead; readonly protocol: AnswerProtocol }): void {
+  #fail(error: unknown, about: { readonly head: RequestHead; readonly protocol: FetchProtocol }): void {
     if (this.#socket.writable) this.#send(this.#host.failed(error, about), about.protocol);
   }
 
   /** @throws {TypeError} If HTTP does not allow a header of the answer. Nothing is sent then. */
-  #send({ status, headers, cookies, body }: BareAnswer, protocol: AnswerProtocol): void {
+  #send(answer: WebAnswer, protocol: FetchProtocol): void {
+    const { draining, leaving, keepAlive } = this.#host;
+    const isLast = draining || leaving === true || this.#connection.aged === true;
+    const head = new ResponseHead(answer, isLast ? undefined : keepAlive);
+    const { body } = answer;
+    if (!(body instanceof ReadableStream)) return this.#sendWhole(head, body ?? "");
+    if (head.takesBody) return void this.#stream(head, body.getReader(), protocol);
+    body.cancel().catch(() => {});
+    this.#sendWhole(head, "");
+  }
+
+  #sendWhole(head: ResponseHead, content: Uint8Array | string): void {
     const socket = this.#socket;
-    let head = `HTTP/1.1 ${status} ${REASONS[status] ?? ""}\r\n`;
-    for (const name in headers) head += headerLine(name, headers[name]!);
-    if (cookies !== undefined) { for (const cookie of cookies) head += headerLine("set-cookie", cookie); }
-    const last = this.#host.draining || this.#host.leaving === true || this.#connection.aged === true;
-    head += date();
-    head += last ? "connection: close\r\n" : this.#host.keeps;
-    if (body instanceof ReadableStream) {
-      const chunked = headers["content-length"] === undefined;
-      head += chunked ? "transfer-encoding: chunked\r\n\r\n" : "\r\n";
-      return void this.#stream(body.getReader(), { head, chunked, last }, protocol);
-    }
     // The client disconnected, so nobody can receive the response.
     if (!socket.writable) return;
-    if (body === null) {
-      this.#write(`${head}${status === 204 || status === 304 ? "" : "content-length: 0\r\n"}\r\n`);
-    } else {
-      const length = typeof body === "string" ? Buffer.byteLength(body) : body.length;
-      head += `content-length: ${length}\r\n\r\n`;
-      if (length > SHORT) {
-        this.#write(head);
-        socket.write(body);
-      } else if (typeof body !== "string") this.#write(head + latin1(body));
-      else {
-        const text = head + body;
-        // Headers have one byte per character, so only those in ASCII can be written as UTF-8 with the body.
-        if (Buffer.byteLength(text) === head.length + length) socket.write(text);
-        else this.#write(head + latin1(utf8(body)));
-      }
+    const body = head.takesBody ? content : "";
+    const length = Buffer.byteLength(body);
+    const lines = head.text(length);
+    if (head.isChunked(length)) {
+      this.#write(lines);
+      this.#writeChunk(body);
+      this.#write(LAST_CHUNK);
+    } else if (length > SHORT) {
+      this.#write(lines);
+      socket.write(body);
+    } else if (typeof body !== "string") this.#write(lines + latin1(body));
+    else {
+      const text = lines + body;
+      // Headers have one byte per character, so only those in ASCII can be written as UTF-8 with the body.
+      if (Buffer.byteLength(text) === lines.length + length) socket.write(text);
+      else this.#write(lines + latin1(utf8(body)));
     }
-    this.#sent(last);
+    this.#sent(head.isLast);
   }
 
   /** Writes text, one byte per character. Bun gets bytes, as in `writeHeadsAsBytes`. */
@@ -189,45 +195,71 @@ class ShortRequestReader implements FastPath {
     return this.#socket.write(IS_BUN ? Buffer.from(text, "latin1") : text, "latin1");
   }
 
-  #writeChunk(bytes: Uint8Array): boolean {
-    this.#write(`${bytes.length.toString(16)}\r\n`);
-    this.#socket.write(bytes);
+  /** The stream of a route may also yield texts. */
+  #writeChunk(chunk: Uint8Array | string): boolean {
+    const length = Buffer.byteLength(chunk);
+    if (length === 0) return true;
+    this.#write(`${length.toString(16)}\r\n`);
+    this.#socket.write(chunk);
     return this.#write("\r\n");
   }
 
-  /** Streams a body. Waits while the client reads slowly. */
   async #stream(
+    head: ResponseHead,
     reader: ReadableStreamDefaultReader<Uint8Array>,
-    { head, chunked, last }: { readonly head: string; readonly chunked: boolean; readonly last: boolean },
-    protocol: AnswerProtocol,
+    protocol: FetchProtocol,
+  ): Promise<void> {
+    const request = this.#request!;
+    let start: BodyStart | undefined;
+    try {
+      start = await readAtOnce(reader);
+      if (start.next === undefined) this.#sendWhole(head, start.first ?? "");
+      else await this.#pipe(head, reader, start);
+    } catch (error) {
+      if (start === undefined) return this.#fail(error, { head: request, protocol });
+      if (this.#socket.writable) this.#host.failed(error, { head: request, protocol });
+      // The response ends without its last chunk, so the client notices that it is incomplete.
+      this.#socket.destroy();
+    }
+  }
+
+  /** Streams a body. Waits while the client reads slowly. */
+  async #pipe(
+    head: ResponseHead,
+    reader: ReadableStreamDefaultReader<Uint8Array>,
+    { first, next }: BodyStart,
   ): Promise<void> {
     const socket = this.#socket;
-    const request = this.#request!;
+    const isChunked = head.isChunked(undefined);
     let room: () => void = () => {};
-    const hasRoom = () => room();
+    // In the next turn: a stream whose chunks are always ready would otherwise keep the thread.
+    const hasRoom = () => void setImmediate(room);
     const gone = () => {
       reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
       room();
     };
+    const write = (chunk: Uint8Array): Promise<void> | undefined => {
+      // Chunks that are ready together need only one system call.
+      if (socket.writableCorked === 0) {
+        socket.cork();
+        process.nextTick(() => socket.uncork());
+      }
+      const takesMore = isChunked ? this.#writeChunk(chunk) : chunk.length === 0 || socket.write(chunk);
+      return takesMore ? undefined : new Promise((resolve) => room = resolve);
+    };
+    if (!socket.writable) return gone();
     socket.on("drain", hasRoom);
     socket.on("close", gone);
     try {
-      if (socket.writable) this.#write(head);
-      else gone();
-      for (;;) {
-        const { done, value } = await reader.read();
-        if (!socket.writable) return;
-        if (done) break;
-        if (value.length === 0) continue;
-        const takesMore = chunked ? this.#writeChunk(value) : socket.write(value);
-        if (!takesMore) await new Promise<void>((resolve) => room = resolve);
+      this.#write(head.text(undefined));
+      if (first !== undefined) await write(first);
+      for (let read = await next!; !read.done && socket.writable; read = await reader.read()) {
+        await write(read.value);
       }
-      if (chunked) this.#write("0\r\n\r\n");
-      this.#sent(last || this.#host.draining);
-    } catch (error) {
-      if (socket.writable) this.#host.failed(error, { head: request, protocol });
-      // The response ends without its last chunk, so the client notices that it is incomplete.
-      socket.destroy();
+      if (!socket.writable) return gone();
+      if (isChunked) this.#write(LAST_CHUNK);
+      socket.uncork();
+      this.#sent(head.isLast || this.#host.draining);
     } finally {
       socket.off("drain", hasRoom);
       socket.off("close", gone);
@@ -236,13 +268,15 @@ class ShortRequestReader implements FastPath {
 
   #sent(last: boolean): void {
     const socket = this.#socket;
+    // The close that follows is not the client's, and must not abort the request's signal.
+    if (last) socket.off("close", this.#gone);
     if (last && this.#held === undefined) socket.destroySoon(); // Browsers keep their end of the connection open.
     else if (last) {
       // Ignore further requests, but keep reading. Otherwise the close of the connection would go unnoticed.
       socket.off("data", this.#read);
       socket.resume();
       socket.end();
-    } else if (socket.writableNeedDrain) socket.once("drain", () => this.#next());
+    } else if (socket.writableNeedDrain) socket.once("drain", () => this.#sent(this.#host.draining));
     else this.#next();
   }
 
@@ -263,61 +297,4 @@ class ShortRequestReader implements FastPath {
   readonly #gone = (): void => {
     this.#request?.abort();
   };
-}
-
-/**
- * Reason phrases of the statuses that muon sends; HTTP allows an empty one for others. They do not come from `node:http`:
- * Deno runs microtasks while it loads that module, and a response in one of them could not load it again.
- */
-const REASONS: Readonly<Record<number, string>> = {
-  200: "OK",
-  201: "Created",
-  202: "Accepted",
-  204: "No Content",
-  206: "Partial Content",
-  301: "Moved Permanently",
-  302: "Found",
-  303: "See Other",
-  304: "Not Modified",
-  307: "Temporary Redirect",
-  308: "Permanent Redirect",
-  400: "Bad Request",
-  401: "Unauthorized",
-  403: "Forbidden",
-  404: "Not Found",
-  405: "Method Not Allowed",
-  408: "Request Timeout",
-  409: "Conflict",
-  412: "Precondition Failed",
-  413: "Payload Too Large",
-  415: "Unsupported Media Type",
-  416: "Range Not Satisfiable",
-  429: "Too Many Requests",
-  500: "Internal Server Error",
-  501: "Not Implemented",
-  502: "Bad Gateway",
-  503: "Service Unavailable",
-  504: "Gateway Timeout",
-};
-
-function headerLine(name: string, value: string): string {
-  if (NAME.test(name) && !NO_VALUE.test(value)) return `${name}: ${value}\r\n`;
-  throw new TypeError(`A response has a header that HTTP cannot carry: ${JSON.stringify(name)}`);
-}
-
-function latin1(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
-}
-
-let second = 0;
-let written = "";
-
-/** Returns the `date` header. It is created once per second. */
-function date(): string {
-  const now = Math.floor(Date.now() / 1_000);
-  if (now !== second) {
-    second = now;
-    written = `date: ${new Date(now * 1_000).toUTCString()}\r\n`;
-  }
-  return written;
 }

@@ -554,3 +554,126 @@ test("a text is sent as UTF-8, and a header beside it with one byte for each cha
     assert.ok(response.endsWith("content-length: 3\r\n\r\n\u00c3\u00bc!"), response);
   }
 });
+
+/** Returns a stream of which each piece arrives in a later turn of the event loop. */
+function slowly(...pieces: (string | Uint8Array)[]): ReadableStream {
+  return new ReadableStream({
+    async pull(controller) {
+      await new Promise((resolve) => setImmediate(resolve));
+      if (pieces.length === 0) controller.close();
+      else controller.enqueue(pieces.shift());
+    },
+  });
+}
+
+const CHUNKED = { "transfer-encoding": "chunked", connection: "keep-alive" };
+const RESPONSES: Record<string, () => Response> = {
+  "JSON": () => Response.json({ name: "gr\u00fc\u00df" }, { status: 422 }),
+  "a long text": () => new Response("x".repeat(10_000), { headers: { "content-type": "text/plain" } }),
+  "no body": () => new Response(null, { status: 302, headers: { location: "/a" } }),
+  "an empty stream": () => new Response(new ReadableStream({ start: (controller) => controller.close() })),
+  "304 with a length": () => new Response(null, { status: 304, headers: { "content-length": "7" } }),
+  "its own phrase": () => new Response(utf8("a"), { status: 200, statusText: "Fine" }),
+  "a status without a phrase": () => new Response(utf8("a"), { status: 299 }),
+  "cookies": () => new Response(null, { headers: [["set-cookie", "a=1"], ["set-cookie", "b=2"]] }),
+  "its own length": () => new Response(utf8("abc"), { headers: { "content-length": "3" } }),
+  "its own date and idle time": () =>
+    new Response(utf8("a"), { headers: { date: "yesterday", "keep-alive": "timeout=5" } }),
+  "a stream": () => new Response(slowly(utf8("a"), utf8(""), utf8("bc"))),
+  "a stream of texts": () => new Response(slowly("gr\u00fc", "\u00df")),
+  "a stream with a length": () =>
+    new Response(slowly(utf8("a"), utf8("bc")), { headers: { "content-length": "3" } }),
+  "the headers of Hono's streams": () => new Response(slowly(utf8("a")), { headers: CHUNKED }),
+  "those headers and a whole body": () => new Response(utf8("a"), { headers: CHUNKED }),
+  "those headers and no body": () => new Response(null, { headers: CHUNKED }),
+};
+
+for (const [what, respond] of Object.entries(RESPONSES)) {
+  test(`a response with ${what} is written as node:http writes it`, async () => {
+    const fetch = (request: Request) =>
+      request.url.endsWith("/end") ? new Response("end!", { status: 410 }) : respond();
+    const written: unknown[] = [];
+    // A repeated header moves the connection to node:http.
+    for (const repeated of ["", "x-a: 1\r\nx-a: 2\r\n"]) {
+      await using wire = await Wire.serving({ name: "test", matches: () => true, fetch });
+      wire.write(`GET / HTTP/1.1\r\nhost: x\r\n${repeated}\r\n`);
+      await until(() => wire.received !== "");
+      wire.write("GET /end HTTP/1.1\r\nhost: x\r\n\r\n");
+      const [response] = (await wire.until(whole)).split("HTTP/1.1 410");
+      const [status, ...lines] = response.slice(0, response.indexOf("\r\n\r\n")).split("\r\n");
+      const headers = lines.map((line) => line.toLowerCase().replace(/^date: .* gmt$/, "date")).sort();
+      written.push({ status, headers, body: response.slice(response.indexOf("\r\n\r\n")) });
+    }
+    assert.deepEqual(written[0], written[1]);
+  });
+}
+
+test("a whole body is sent with its real length, whatever its response says", async () => {
+  for (const repeated of ["", "x-a: 1\r\nx-a: 2\r\n"]) {
+    for (const body of ["short", null]) {
+      const fetch = () => new Response(body, { headers: { "content-length": "1000" } });
+      await using wire = await Wire.serving({ name: "test", matches: () => true, fetch });
+      wire.write(`GET / HTTP/1.1\r\nhost: x\r\n${repeated}\r\n`);
+      const received = await wire.until((received) => received.endsWith(`\r\n\r\n${body ?? ""}`));
+      assert.deepEqual(plain(received).match(/content-length: \d+/g), [
+        `content-length: ${body?.length ?? 0}`,
+      ]);
+    }
+  }
+});
+
+test("a stream whose chunks are always ready leaves turns to other work", async () => {
+  let chunks = 0;
+  const turn = Promise.withResolvers<number>();
+  const pull = (controller: ReadableStreamDefaultController) => {
+    if (++chunks === 100) setImmediate(() => turn.resolve(chunks));
+    if (chunks === 20_000) controller.close();
+    else controller.enqueue(utf8("a row of a table\n"));
+  };
+  await using wire = await Wire.to(() => ({ status: 200, headers: {}, body: new ReadableStream({ pull }) }));
+  wire.write(post("input"));
+  assert.ok(await turn.promise < 10_000);
+  const received = await wire.until((received) => received.endsWith("\r\n0\r\n\r\n"));
+  assert.equal(received.split("a row of a table").length, 20_000);
+});
+
+test("a stream that begins with something else than bytes gets the client an error", async () => {
+  const start = (controller: ReadableStreamDefaultController) => controller.enqueue(new ArrayBuffer(1));
+  await using wire = await Wire.to(() => ({ status: 200, headers: {}, body: new ReadableStream({ start }) }));
+  wire.write(post("input"));
+  assert.match(await wire.until((received) => received.endsWith("}")), /^HTTP\/1\.1 500 /);
+});
+
+test("a draining host closes a connection once its large body has left", async () => {
+  const body = new Uint8Array(20_000_000).fill(0x78);
+  const asked = Promise.withResolvers<void>();
+  await using wire = await Wire.to(() => (asked.resolve(), { status: 200, headers: {}, body }));
+  wire.socket.pause();
+  wire.write(post("input"));
+  await asked.promise;
+  const drained = wire.host.drain(new AbortController().signal);
+  // The host looks once more for idle connections after 250 ms.
+  await new Promise((resolve) => setTimeout(resolve, 400));
+  wire.socket.resume();
+  await wire.end();
+  await drained;
+  assert.ok(wire.received.length > body.length);
+});
+
+test("a response can close its connection, which does not abort the signal of its request", async () => {
+  let signal: AbortSignal;
+  await using wire = await Wire.serving({
+    name: "test",
+    matches: () => true,
+    fetch(request) {
+      signal = request.signal;
+      return new Response("!", { headers: { connection: "close" } });
+    },
+  });
+  wire.write(post("input"));
+  assert.deepEqual((await wire.until(whole)).match(/connection: .*/g), ["connection: close"]);
+  await wire.end();
+  wire.socket.destroy();
+  await wire.host.drain(new AbortController().signal);
+  assert.equal(signal.aborted, false);
+});

@@ -4,8 +4,9 @@
  * @module
  */
 
-import type { BareHeaders, BareRequest, BareSignal, RequestHead } from "../../../runtime/system/host.ts";
+import type { BareHeaders, BareSignal, RequestHead } from "../../../runtime/system/host.ts";
 import { pathOfUrl } from "../../../runtime/system/request_path.ts";
+import type { HostRequest } from "../../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../../web/bounds.ts";
 import { Departure } from "../../../runtime/system/abort_event.ts";
 
@@ -109,9 +110,10 @@ function isSpace(text: string, at: number): boolean {
 }
 
 /** A short request. The same object serves as its head, headers and signal. */
-export class ShortRequest extends Departure implements BareRequest, BareHeaders, RequestHead {
+export class ShortRequest extends Departure implements HostRequest, BareHeaders, RequestHead {
   readonly method: string;
   readonly path: string;
+  readonly secure: boolean;
   readonly whole: Uint8Array<ArrayBuffer>;
   readonly #headers: ReadonlyMap<string, string>;
   #body: ReadableStream<Uint8Array<ArrayBuffer>> | undefined;
@@ -119,9 +121,15 @@ export class ShortRequest extends Departure implements BareRequest, BareHeaders,
   /**
    * @param head Its head.
    * @param chunk Its bytes. They are not copied, as nobody writes to this memory again.
+   * @param secure Whether it has come over TLS.
    */
-  constructor({ method, path, headers, text }: ShortHead, chunk: Buffer<ArrayBuffer>) {
+  constructor(
+    { method, path, headers, text }: ShortHead,
+    chunk: Buffer<ArrayBuffer>,
+    secure: boolean = false,
+  ) {
     super();
+    this.secure = secure;
     this.method = method;
     this.path = path;
     this.#headers = headers;
@@ -148,11 +156,12 @@ export class ShortRequest extends Departure implements BareRequest, BareHeaders,
 
   get body(): ReadableStream<Uint8Array<ArrayBuffer>> {
     return this.#body ??= new ReadableStream({
-      start: (controller) => {
-        if (this.whole.length > 0) controller.enqueue(this.whole);
+      pull: (controller) => {
+        // A copy: the reader may detach its chunk, and `whole` must stay.
+        if (this.whole.length > 0) controller.enqueue(this.whole.slice());
         controller.close();
       },
-    });
+    }, { highWaterMark: 0 });
   }
 
   header(name: string): string | null {

@@ -53,6 +53,13 @@ test("the body of a short request can be read at once, as a stream, or not at al
   assert.deepEqual(await Array.fromAsync(given(`${LINE}${HOST}Content-Length: 0\r\n\r\n`).body), []);
 });
 
+test("the reader of the body may detach its chunk", async () => {
+  const chunk = Buffer.from(utf8(`${LINE}${HOST}${LENGTH}\r\ninput`).buffer);
+  const request = new ShortRequest(shortHead(chunk, undefined)!, chunk);
+  for await (const { buffer } of request.body) structuredClone(buffer, { transfer: [buffer] });
+  assert.equal(text(request.whole), "input");
+});
+
 test("a head equal to the previous one is not parsed again; one that only starts the same is", () => {
   const first = read(`${LINE}${HOST}${LENGTH}\r\ninput`)!;
   assert.equal(read(`${LINE}${HOST}${LENGTH}\r\nother`, first), first);

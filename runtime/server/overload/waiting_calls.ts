@@ -17,7 +17,9 @@ import { type Link, LinkedList } from "../../util/linked_list.ts";
 import { HEAD_START, MOST_OVERTAKERS, OVERTAKERS, RESERVE, URGENT, WATCHED_AFTER } from "./tuning.ts";
 
 /** What the queue needs to know about a call. */
-export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over" | "signal"> {
+export interface QueuedCall extends Pick<IncomingCall, "arrived" | "deadline" | "body" | "over"> {
+  /** Aborted when the caller has given up. */
+  readonly signal: { readonly aborted: boolean; readonly reason?: unknown };
   /** Has its timeout. */
   readonly head: Pick<IncomingCall["head"], "timeout">;
   /** Who calls, if that is known. The calls of one connection have the same object. */

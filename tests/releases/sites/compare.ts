@@ -16,6 +16,7 @@ import { ROOT } from "../../../tools/runtimes.ts";
 import { release } from "../../support/releases.ts";
 import { type Case, casesOf, type Extent } from "./cases.ts";
 import type { Script } from "./client.ts";
+import { withoutCorrections } from "./corrections.ts";
 import { type Form, PROGRAM, Program } from "./program.ts";
 import { textOf } from "./requests.ts";
 
@@ -54,7 +55,7 @@ async function isSame(
   // A wait in vain is a failure even if both sides share it.
   const found = [
     ...marked(released.failures, current.failures),
-    ...differences(released.lines, current.lines),
+    ...withoutCorrections(differences(released.lines, current.lines), current.steps),
   ];
   const shown = [...SITE_SHOW ? current.lines : [], ...found];
   if (shown.length > 0) {
@@ -77,7 +78,7 @@ export function compareWithRelease(form: Form, extent: Extent): void {
     await Promise.all([released.ready(), current.ready()]);
     const differing: string[] = [];
     for (const one of cases) if (!await isSame([released, current], one)) differing.push(one.name);
-    const ofLogs = differences(released.loggedErrors, current.loggedErrors);
+    const ofLogs = withoutCorrections(differences(released.loggedErrors, current.loggedErrors), []);
     const summary = `${differing.length} of ${cases.length} conversations differ (- ${RELEASE}, + current): ${
       differing.join(", ")
     }`;

@@ -176,8 +176,8 @@ async function start(
       authFlag: isPrivate ? null : "--api_auth",
       authenticates: !isPrivate && flags.api_auth !== undefined,
       fetch: (request, peer) => gateway.fetch(request, { peer }),
-      // A `Request` has the real URL, and its `Response` gets all headers of the guard.
-      ...!proxies && !site?.app && { answer: (request, peer) => gateway.answer(request, peer) },
+      // A proxy needs the real URL of a `Request`, and its `Response` gets all headers of the guard.
+      ...!proxies && { answer: (request, peer) => gateway.answer(request, peer) },
       ...(proxies || site) && { upgrade: (request, peer) => gateway.upgrade(request, peer) },
       sockets: gateway,
       ops,

@@ -15,6 +15,8 @@ import {
   type Web,
 } from "../../../runtime/rest/web.ts";
 import { DESTINATIONS } from "../../../runtime/server/shortcuts.ts";
+import type { BareRequest, Peer } from "../../../runtime/system/host.ts";
+import { sentUrlOf } from "../../../runtime/system/web_messages.ts";
 import { exposureOf, matchesAny } from "../../inspect/exposure.ts";
 import { limitsOf } from "../../serving/rest.ts";
 import { Admission, PROXY_HEADERS } from "../admission.ts";
@@ -103,13 +105,13 @@ function openDoor(
     paths: site.paths,
     matches: () => true,
     declares: (path) => site.declares(path),
-    ...app === undefined && { answer: (request, peer) => site.answer(request, { peer }) },
-    async fetch(request, { address, identity }) {
-      // A middleware may tell tenants apart by the host, so a cache must know it. Requests may share a connection's peer.
-      const peer = { address, identity };
-      DESTINATIONS.set(peer, { url: request.url, host: request.headers.get("host") });
-      return (await site.respond(request, { peer })).response;
-    },
+    hasApp: app !== undefined,
+    answer: (request, peer) =>
+      site.answer(request, {
+        peer: app === undefined ? peer : withDestination(peer, request, sentUrlOf(request)),
+      }),
+    fetch: async (request, peer) =>
+      (await site.respond(request, { peer: withDestination(peer, request, request.url) })).response,
     upgrade: async (request, peer) =>
       refuseUpgrade(request) ?? await site.answer(request, { peer, isUpgrade: true }),
     async respond(request, arrival) {
@@ -126,4 +128,11 @@ function openDoor(
     },
     drain: (signal) => site.door.calls.drain(signal),
   };
+}
+
+/** A middleware may tell tenants apart by the host, so a cache must know it. Requests may share a connection's peer. */
+function withDestination({ address, identity }: Peer, { headers }: BareRequest, url: string): Peer {
+  const peer = { address, identity };
+  DESTINATIONS.set(peer, { url, host: headers.get("host") });
+  return peer;
 }

@@ -20,12 +20,12 @@ export interface RespondOptions {
  * route, the other headers of the answer replace those of the middleware.
  */
 export function respondWith(context: Context, answer: BareAnswer, { isDownload }: RespondOptions): Response {
-  // The `Response` of @hono/node-server would share its headers with Hono's own.
+  // The `Response` of @hono/node-server would share its headers with Hono's own. In version 1, it also forgets later changes.
   const headers = new Headers(context.res.headers);
   for (const [name, value] of headerList(answer)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
     else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
-    else if (!headers.has(name) || !yields(answer, name)) headers.set(name, value);
+    else if (!yields(answer, name) || !headers.has(name)) headers.set(name, value);
     // A policy for the site's own pages must not let an upload run scripts. Browsers enforce all policies of a response.
     else if (isDownload && name === "content-security-policy") headers.append(name, value);
   }
@@ -47,8 +47,9 @@ export async function ownNotFound(context: Context): Promise<Response | undefine
 /** Returns the rule for a page that a middleware, such as Hono's `cors`, has allowed; `undefined` if none has. */
 export function corsOf({ req, res: { headers } }: Context): Cors | undefined {
   const origin = req.header("origin");
+  if (origin === undefined) return undefined;
   const allowed = headers.get("access-control-allow-origin");
-  if (origin === undefined || allowed !== origin && allowed !== "*") return undefined;
+  if (allowed !== origin && allowed !== "*") return undefined;
   const takesCookies = headers.get("access-control-allow-credentials") === "true" &&
     /^[a-z][\w+.-]*:\/\//.test(allowed);
   return new Cors({ origins: [takesCookies ? origin : "*"] });

@@ -22,23 +22,23 @@ import { type Passage, rebuilt, withoutBodyHeaders } from "./passage.ts";
 /** Options of {@link imitation}. */
 export interface ImitationOptions extends Pick<ApiDoorOptions, "backend" | "clock" | "limits" | "handlers"> {
   readonly door: Pick<ApiDoor, "namedAt" | "prefix">;
-  /** Whether the request matches the route of a method. */
-  readonly hasRoute: boolean;
 }
 
 /**
  * Returns the passage of a call by name to a method with a route; `undefined` for any other request.
  *
+ * @param hasRoute Whether the request matches the route of a method.
  * @throws {MuonError} `invalid_argument` if the request looks like an imitation, or the route cannot carry its input.
  */
 export function imitation(
   request: Request,
+  hasRoute: boolean,
   options: ImitationOptions,
 ): Passage | Promise<Passage> | undefined {
   if (request.url.includes("?") && new URL(request.url).searchParams.has(TYPED_CALL)) {
     throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
   }
-  if (options.hasRoute || !options.handlers.includes(browserCalls)) return undefined;
+  if (hasRoute || !options.handlers.includes(browserCalls)) return undefined;
   const url = new URL(request.url);
   const named = options.door.namedAt(url.pathname);
   if (named?.route === undefined) return undefined;

@@ -20,7 +20,7 @@ export interface Dispatch {
   /** The route of the request's method. */
   readonly route: MatchedRoute | undefined;
   /** Responds if the request passes all middleware, and no other route responds. */
-  respond(context: Context): Promise<Response>;
+  readonly respond: (context: Context) => Promise<Response>;
   /** Gets the application's response, and returns the final one. @default {the caller of {@link runApp} does that} */
   readonly finish?: (response: Promise<Response | undefined>) => Promise<Response | undefined>;
 }
@@ -43,8 +43,6 @@ type Matched = [[Entry, Record<string, string | number>][], string[]?];
 
 /** The key in `c.env` of the door's {@link Enter}. */
 const ENTER = Symbol("muon.web.enter");
-
-const dispatches = new WeakMap<Context, Dispatch>();
 
 /** How many routes each application had when it got its last route. */
 const routeCounts = new WeakMap<HonoApp, number>();
@@ -123,13 +121,13 @@ class DoorRouter {
     const found = [...shared];
     const matched: Matched = values === undefined ? [found] : [found, [...values]];
     if (found.length === 0) return matched;
-    const [[first, route], parameters] = found[0]!;
+    const [[handler, route], parameters] = found[0]!;
     const entering = (context: Context, next: Next): unknown => {
       const dispatch = enterOf(context)?.(context.req.raw);
-      if (dispatch === undefined) return first(context, next);
+      if (dispatch === undefined) return handler(context, next);
       const run = (known: Dispatch): unknown => {
-        dispatches.set(context, known);
-        nameLastRoute(matched, known.route);
+        bindLastRoute(matched, known);
+        const first = route.handler === lastRoute ? known.respond : handler;
         const rest = (): ReturnType<MiddlewareHandler> => first(context, next);
         return known.finish === undefined
           ? rest()
@@ -146,28 +144,29 @@ function enterOf(context: Context): Enter | undefined {
   return context.env?.[ENTER];
 }
 
+/** Runs only for a request that {@link bindLastRoute} has not seen. */
 async function lastRoute(context: Context): Promise<Response> {
   // An application from `basePath` shares its routes with its origin, whose router is no `DoorRouter`.
-  const dispatch = dispatches.get(context) ?? await enterOf(context)?.(context.req.raw);
+  const dispatch = await enterOf(context)?.(context.req.raw);
   return await (dispatch?.respond(context) ?? ownNotFound(context)) ??
     context.text("404 Not Found: app.request reaches methods only with c.env as its third argument", 404);
 }
 
-/** Without a method, the last route takes the pattern of the application's own route, which `routePath(c, -1)` is meant to find. */
-function nameLastRoute([found, values]: Matched, ofMethod: MatchedRoute | undefined): void {
-  const at = found.findIndex(([[, route]]) => route.handler === lastRoute);
-  const own = found.slice(0, at).findLast(([[, route]]) => !isMiddleware(route))?.[0][1];
-  const named = ofMethod ?? own;
-  if (at < 0 || named === undefined) return;
-  const [[handler, route]] = found[at]!;
-  const parameters = Object.entries(ofMethod?.parameters ?? {}).map(([name, value]) => {
-    const encoded = encodeURIComponent(value);
-    return [name, values === undefined ? encoded : values.push(encoded) - 1];
-  });
-  found[at] = [
-    [handler, { ...route, path: named.path }],
-    Object.fromEntries(parameters),
-  ];
+/**
+ * Gives a request its own last route, which leads to its door. Without a method, that route takes the pattern of the
+ * application's own route, which `routePath(c, -1)` is meant to find.
+ */
+function bindLastRoute([found, values]: Matched, { route: ofMethod, respond }: Dispatch): void {
+  const at = found.findIndex((one) => one[0][1].handler === lastRoute);
+  if (at < 0) return;
+  const [[, route], matchedParameters] = found[at]!;
+  const named = ofMethod ?? found.findLast((one, index) => index < at && !isMiddleware(one[0][1]))?.[0][1];
+  const parameters: Record<string, string | number> = named === undefined ? matchedParameters : {};
+  for (const name in ofMethod?.parameters) {
+    const encoded = encodeURIComponent(ofMethod.parameters[name]!);
+    parameters[name] = values === undefined ? encoded : values.push(encoded) - 1;
+  }
+  found[at] = [[respond, named === undefined ? route : { ...route, path: named.path }], parameters];
 }
 
 /** Returns the response that Hono would take from the first handler of a request. */

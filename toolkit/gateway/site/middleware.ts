@@ -7,9 +7,13 @@
 
 import type { Context } from "hono";
 import { applies, editionIn } from "../../../runtime/model/edition.ts";
+import { onlyReads } from "../../../runtime/rest/body.ts";
 import { middlewareFor } from "../../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
+import { sentUrlOf, webRequestOf } from "../../../runtime/system/web_messages.ts";
 import {
+  type BareRequest,
+  isPromise,
   pathOf,
   type ProxyAnswer,
   refuse,
@@ -18,7 +22,13 @@ import {
   routeMethod,
   statusOf,
 } from "../../serving/rest.ts";
-import { type ApiArrival, type ApiDoor, type ApiDoorOptions, wantsSocket } from "../api_door.ts";
+import {
+  type ApiArrival,
+  type ApiDoor,
+  type ApiDoorOptions,
+  type RouteFinder,
+  wantsSocket,
+} from "../api_door.ts";
 import { isFromTypedClient, isTagged } from "../by_name.ts";
 import { forwardedAddress } from "../client_address.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
@@ -28,11 +38,18 @@ import { spellingOf } from "../static/spelling.ts";
 import { isStale, refuseAstray } from "../typed_call.ts";
 import { connectionBindings } from "./conn_info.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
-import { imitation } from "./imitation.ts";
+import { imitation, type ImitationOptions } from "./imitation.ts";
 import { type Dispatch, type MatchedRoute, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
-import { methodPassage, type Passage, rebuilt, socketPassage, untypedPassage } from "./passage.ts";
+import {
+  arrivedPassage,
+  methodPassage,
+  type Passage,
+  rebuilt,
+  socketPassage,
+  untypedPassage,
+} from "./passage.ts";
 import { corsFor, forTypedClient } from "./typed_refusal.ts";
 
 /** Options of {@link Middleware}. */
@@ -56,15 +73,20 @@ export interface SiteArrival extends ApiArrival {
 export interface SiteResponse {
   readonly response: Response;
   readonly upgrade?: ProxyAnswer | undefined;
+  /** The body of the response, if the door has made it whole, and no middleware has read or replaced it. */
+  readonly whole?: Uint8Array | string | undefined;
 }
 
 /** One request on its way through the application. Each context of Hono has its own. */
 interface Exchange {
   readonly passage: Passage;
   readonly arrival: SiteArrival;
+  readonly routeAt: RouteFinder;
   readonly streams: OpenStreams;
   /** The response of the door, once the request has reached it. */
   answer?: ProxyAnswer | undefined;
+  /** That response as the middleware has got it, if its body is whole. */
+  plain?: { readonly response: Response; readonly whole: Uint8Array | string };
 }
 
 const ESCAPED_ASCII = /%[2-7][\da-f]/gi;
@@ -73,14 +95,21 @@ const ESCAPED_ASCII = /%[2-7][\da-f]/gi;
 export class Middleware {
   readonly #door: ApiDoor;
   readonly #options: MiddlewareOptions;
+  readonly #imitating: ImitationOptions;
 
   constructor(door: ApiDoor, options: MiddlewareOptions) {
     this.#door = door;
     this.#options = options;
+    this.#imitating = { ...options, door };
   }
 
-  /** Responds to a request whose host is ours. */
-  async respond(sent: Request, arrival: SiteArrival): Promise<SiteResponse> {
+  /**
+   * Responds to a request whose host is ours.
+   *
+   * @param sent The `Request` of another server, or what a port of muon has read.
+   * @param routeAt Finds the route of this request.
+   */
+  async respond(sent: BareRequest, arrival: SiteArrival, routeAt: RouteFinder): Promise<SiteResponse> {
     const { app, backend, handlers, log, trustedProxies = 0, stopping = new AbortController().signal } =
       this.#options;
     const tagged = isFromTypedClient(sent);
@@ -92,13 +121,16 @@ export class Middleware {
         ),
       };
     }
+    // The port responds itself to a method that no `Request` can have.
+    const own = isWebRequest(sent) ? undefined : webRequestOf(sent, this.#usualUrl(sent, sentUrlOf(sent)));
     let passage: Passage;
     try {
-      passage = await this.#passageOf(this.#normalized(sent));
+      const pending = this.#passageOf(own ?? this.#normalized(sent as Request), routeAt, own && sent.whole);
+      passage = isPromise(pending) ? await pending : pending;
     } catch (error) {
       return { response: responseOf(refuse(sent, error)) };
     }
-    const exchange: Exchange = { passage, arrival, streams: new OpenStreams() };
+    const exchange: Exchange = { passage, arrival, routeAt, streams: new OpenStreams() };
     const { environment, peer, waitUntil = (work) => this.#logFailure(work) } = arrival;
     const connection = connectionBindings(peer, forwardedAddress(sent.headers, trustedProxies));
     const response = await ending(
@@ -111,7 +143,7 @@ export class Middleware {
         inner: (request) => this.#innerDispatch(request, exchange),
       }),
     );
-    const { answer } = exchange;
+    const { answer, plain } = exchange;
     if (tagged && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
       return {
         response: await forTypedClient(response, {
@@ -120,22 +152,35 @@ export class Middleware {
         }),
       };
     }
-    return { response, upgrade: answer?.status === 101 && response.status === 204 ? answer : undefined };
+    const upgrade = answer?.status === 101 && response.status === 204 ? answer : undefined;
+    return {
+      response,
+      upgrade,
+      whole: response === plain?.response && !response.bodyUsed ? plain.whole : undefined,
+    };
   }
 
-  /** Returns a request with the client's scheme, whose URL Hono and the door read in the same way. */
   #normalized(sent: Request): Request {
-    // Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the dots, and the door would go on after `#`.
-    const url = new URL(sent.url);
-    if (sent.url.includes("#")) url.hash = "";
-    if (this.#isForwardedHttps(sent)) url.protocol = "https:";
-    return url.href === sent.url ? sent : rebuilt(sent, { url: url.href });
+    const url = this.#usualUrl(sent, sent.url);
+    return url === sent.url ? sent : rebuilt(sent, { url });
   }
 
-  #isForwardedHttps(request: Request): boolean {
+  /** Returns the URL of a request with the client's scheme, and so that Hono and the door read it in the same way. */
+  #usualUrl(sent: BareRequest, sentUrl: string): string {
+    // Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the dots, and the door would go on after `#`.
+    const url = new URL(sentUrl);
+    if (sentUrl.includes("#")) url.hash = "";
+    if (this.#isForwardedHttps(sent)) url.protocol = "https:";
+    return url.href;
+  }
+
+  #isForwardedHttps(request: BareRequest): boolean {
     const { trustedProxies = 0, forwardedProto } = this.#options;
     // Deno upgrades only the original request, which the application's own WebSockets therefore keep.
-    if (!forwardedProto || trustedProxies === 0 || wantsSocket(request) && !this.#match(request)) {
+    if (
+      !forwardedProto || trustedProxies === 0 ||
+      wantsSocket(request) && !this.#match(request, this.#door.routeAt)
+    ) {
       return false;
     }
     // Most proxies replace this header, and some add to it.
@@ -143,28 +188,30 @@ export class Middleware {
     return /^\s*(?:https|wss)\s*$/i.test(schemes.at(-trustedProxies) ?? schemes[0] ?? "");
   }
 
-  #passageOf(request: Request): Passage | Promise<Passage> {
-    const match = this.#match(request);
-    const imitated = imitation(request, {
-      ...this.#options,
-      door: this.#door,
-      hasRoute: match !== undefined,
-    });
+  /** @param whole The body of the request, if it has arrived with the headers. */
+  #passageOf(
+    request: Request,
+    routeAt: RouteFinder,
+    whole: Uint8Array | undefined,
+  ): Passage | Promise<Passage> {
+    const match = this.#match(request, routeAt);
+    const imitated = imitation(request, match !== undefined, this.#imitating);
     if (imitated !== undefined) return imitated;
     if (match !== undefined && wantsSocket(request)) {
       return socketPassage(request, match.target.route?.method ?? "POST");
     }
-    return this.#plainPassage(request, match);
+    return this.#plainPassage(request, match, whole);
   }
 
-  #plainPassage(request: Request, match: RouteMatch<ExposedMethod> | undefined): Passage {
+  #plainPassage(request: Request, match: RouteMatch<ExposedMethod> | undefined, whole?: Uint8Array): Passage {
     const isForMethod = (match ?? this.#door.namedAt(pathOf(request))) !== undefined;
-    return isForMethod ? methodPassage(request) : { shown: request, forDoor: (passed) => passed };
+    if (!isForMethod) return { shown: request, forDoor: (passed) => passed };
+    return whole?.length && !onlyReads(request) ? arrivedPassage(request, whole) : methodPassage(request);
   }
 
-  #match(request: Request): RouteMatch<ExposedMethod> | undefined {
+  #match(request: BareRequest, routeAt: RouteFinder): RouteMatch<ExposedMethod> | undefined {
     const method = routeMethod(request.method, (name) => request.headers.get(name));
-    return this.#door.match(method, pathOf(request), request);
+    return this.#door.match(method, pathOf(request), request, routeAt);
   }
 
   /**
@@ -176,14 +223,20 @@ export class Middleware {
     if (request === shown || await isCopy?.(request)) return this.#dispatchOf(request, outer);
     const isSocket = arrival.isUpgrade === true && request.headers.has("upgrade") &&
       this.#door.streamAt(pathOf(request)) !== undefined;
+    const routeAt = this.#door.routeFinder();
     const isAstray = this.#door.isAstray(request);
     const passage = isSocket
       ? socketPassage(request, request.method)
       : isAstray
       ? untypedPassage(request)
-      : this.#plainPassage(request, this.#match(request));
+      : this.#plainPassage(request, this.#match(request, routeAt));
     const anySpelling = this.#hasSameGuards(pathOf(request));
-    const exchange: Exchange = { passage, arrival: { ...arrival, anySpelling }, streams: new OpenStreams() };
+    const exchange: Exchange = {
+      passage,
+      arrival: { ...arrival, anySpelling },
+      routeAt,
+      streams: new OpenStreams(),
+    };
     const finish = async (pending: Promise<Response | undefined>): Promise<Response | undefined> => {
       const response = await ending(exchange, pending).finally(() => {
         if (isSocket || !isAstray && isFromTypedClient(request) && isFromTypedClient(shown)) {
@@ -204,21 +257,26 @@ export class Middleware {
   }
 
   #dispatchOf(request: Request, exchange: Exchange): Dispatch {
-    return { route: this.#routeOf(request), respond: (context) => this.#lastRoute(context, exchange) };
+    return {
+      route: this.#routeOf(request, exchange),
+      respond: (context) => this.#lastRoute(context, exchange),
+    };
   }
 
   async #lastRoute(context: Context, exchange: Exchange): Promise<Response> {
-    const { passage, arrival, streams } = exchange;
+    const { passage, arrival, routeAt, streams } = exchange;
     const passed = context.req.raw;
     let isUnserved = false;
     let called: ExposedMethod | undefined;
-    let answer = await this.#door.front.answer(await passage.forDoor(passed), {
+    const forDoor = passage.forDoor(passed);
+    let answer = await this.#door.front.answer(isPromise(forDoor) ? await forDoor : forDoor, {
       ...arrival,
+      routeAt,
       cors: corsOf(context),
       metadata: this.#metadataOf(context),
       hasPassed: (method) => {
         called = method;
-        return this.#isFor(method, passed);
+        return this.#isFor(method, passed, routeAt);
       },
       unserved: () => isUnserved = true,
     });
@@ -232,15 +290,20 @@ export class Middleware {
     const isDownload = called?.download !== undefined;
     // A `Response` cannot have the status 101.
     const shown = answer.status === 101 ? { ...answer, status: 204, body: null } : answer;
-    return isUnserved && await ownNotFound(context) || respondWith(context, shown, { isDownload });
+    const own = isUnserved ? await ownNotFound(context) : undefined;
+    if (own !== undefined) return own;
+    const response = respondWith(context, shown, { isDownload });
+    const { body } = shown;
+    if (body !== null && !(body instanceof ReadableStream)) exchange.plain = { response, whole: body };
+    return response;
   }
 
   /** Returns the route of a request's method, or the path of its name if it has no route. */
-  #routeOf(request: Request): MatchedRoute | undefined {
+  #routeOf(request: Request, { routeAt }: Exchange): MatchedRoute | undefined {
     const { prefix } = this.#door;
     const path = pathOf(request);
     const method = request.method === "HEAD" ? "GET" : request.method;
-    const match = isTagged(request) ? undefined : this.#door.routeAt(method, path);
+    const match = isTagged(request) ? undefined : routeAt(method, path);
     if (match !== undefined) {
       return { path: withPrefix(prefix, match.target.route!.path), parameters: match.parameters };
     }
@@ -249,12 +312,12 @@ export class Middleware {
   }
 
   /** Whether a request is for the route of a method, or for its name if it has no route. */
-  #isFor(method: ExposedMethod, request: Request): boolean {
+  #isFor(method: ExposedMethod, request: Request, routeAt: RouteFinder): boolean {
     const path = pathOf(request);
     if (method.route === undefined) return path === this.#door.prefix + namePathOf(method);
     // Hono reads `/users/%6De` as `/users/me`, which may have other guards than `/users/:id`.
     const seen = path.includes("%") ? path.replace(ESCAPED_ASCII, asHonoReads) : path;
-    const found = this.#door.routeAt(request.method === "HEAD" ? "GET" : request.method, seen)?.target;
+    const found = routeAt(request.method === "HEAD" ? "GET" : request.method, seen)?.target;
     return found?.service === method.service && found.endpoint === method.endpoint;
   }
 
@@ -276,6 +339,11 @@ export class Middleware {
       this.#options.log.error("a route failed after its response", { error })
     );
   }
+}
+
+/** Not `instanceof`: a server may have a class `Request` of its own. */
+function isWebRequest(request: BareRequest): request is Request {
+  return "clone" in request;
 }
 
 function asHonoReads(escape: string): string {

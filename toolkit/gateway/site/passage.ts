@@ -6,14 +6,14 @@
 
 import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
 import { onlyReads } from "../../../runtime/rest/body.ts";
-import type { ProxyAnswer } from "../../serving/rest.ts";
+import type { BareRequest, ProxyAnswer } from "../../serving/rest.ts";
 
 /** The way of one request through the middleware. */
-export interface Passage {
+export interface Passage<R = BareRequest | Promise<BareRequest>> {
   /** The request that the middleware gets. */
   readonly shown: Request;
   /** Returns the request for the door, from the request that the middleware passes on. */
-  forDoor(passed: Request): Request | Promise<Request>;
+  forDoor(passed: Request): R;
   /** A copy of the request, for the case that the middleware reads the body. */
   readonly spare?: Request | undefined;
   /** Returns the response for the middleware, from that of the door. @default {it is the same} */
@@ -23,7 +23,7 @@ export interface Passage {
 }
 
 /** Returns the passage of a request to a method. The method gets the original bytes, even if the middleware has read them. */
-export function methodPassage(request: Request): Passage {
+export function methodPassage(request: Request): Passage<Request> {
   // Not `hasBody`: after a look at `request.body`, Bun's `clone` locks that stream.
   const mayHaveBody = !onlyReads(request) && request.headers.get("content-length") !== "0";
   // Hono remembers a body as a text or a form, but a signature is made over the bytes.
@@ -36,13 +36,56 @@ export function methodPassage(request: Request): Passage {
   return { shown: request, forDoor, spare };
 }
 
+/** As {@link methodPassage}, for a body that has arrived with the headers. The method reads those bytes, and no stream. */
+export function arrivedPassage(request: Request, whole: Uint8Array): Passage {
+  const forDoor = (passed: Request): BareRequest =>
+    passed === request || passed.bodyUsed ? new ArrivedRequest(passed, whole) : passed;
+  return { shown: request, forDoor };
+}
+
+/** The request that a middleware has passed on, with the body that the client has sent. */
+class ArrivedRequest implements BareRequest {
+  readonly method: string;
+  readonly url: string;
+  readonly headers: Headers;
+  readonly #passed: Request;
+  readonly #whole: Uint8Array;
+  #body: BareRequest["body"] = null;
+
+  constructor(passed: Request, whole: Uint8Array) {
+    this.method = passed.method;
+    this.url = passed.url;
+    this.headers = passed.headers;
+    this.#passed = passed;
+    this.#whole = whole;
+  }
+
+  get signal(): AbortSignal {
+    return this.#passed.signal;
+  }
+
+  get whole(): Uint8Array {
+    // A middleware learns from `bodyUsed` that the method has taken the body, however that has arrived.
+    if (!this.#passed.bodyUsed) this.#passed.body?.cancel().catch(() => {});
+    return this.#whole;
+  }
+
+  get body(): BareRequest["body"] {
+    return this.#body ??= new Response(this.whole as BodyInit).body;
+  }
+
+  bytes(): Promise<Uint8Array> {
+    return Promise.resolve(this.whole);
+  }
+}
+
 /** Returns the passage of a middleware's own request to another method, into which it has copied the headers of a typed call. */
 export function untypedPassage(request: Request): Passage {
   const passage = methodPassage(request);
-  const forDoor = async (passed: Request): Promise<Request> => {
+  const forDoor = (passed: Request): Request => {
     const headers = new Headers(passed.headers);
     headers.delete(TYPED_CALL_HEADER);
-    return rebuilt(await passage.forDoor(passed), { headers });
+    return rebuilt(passage.forDoor(passed), { headers });
   };
   return { ...passage, forDoor };
 }

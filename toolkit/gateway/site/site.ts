@@ -8,6 +8,7 @@ import { HTTP_METHODS } from "../../../runtime/model/http_route.ts";
 import { headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { type AppRoute, pathsOf } from "../../../runtime/rest/hono_app.ts";
 import type { CorsOptions } from "../../../runtime/system/cors.ts";
+import { answerOf } from "../../../runtime/system/web_messages.ts";
 import {
   type Answer,
   type BareAnswer,
@@ -17,8 +18,6 @@ import {
   MuonError,
   pageHeaders,
   pathOf,
-  pathOfUrl,
-  type ProxyAnswer,
   refuse,
   responseOf,
   routeMethod,
@@ -49,7 +48,7 @@ export interface SiteOptions
 
 /** Calls `respond` when the thread has time for a request, or resolves to the reason why the request is refused. */
 export type InTurn = (
-  request: Request,
+  request: BareRequest,
   target: ExposedMethod | undefined,
   respond: () => Promise<SiteResponse>,
 ) => Promise<SiteResponse | MuonError>;
@@ -64,8 +63,8 @@ const HEALTHY: BareAnswer = {
 /** Serves a site: its application, the methods of a backend, and its handlers. */
 export class Site {
   readonly door: ApiDoor;
-  /** Responds to a web `Request`. */
-  readonly respond: (request: Request, arrival: SiteArrival) => Promise<SiteResponse>;
+  /** Responds with a web `Response`. */
+  readonly respond: (request: BareRequest, arrival: SiteArrival) => Promise<SiteResponse>;
   readonly #answerWithoutApp: (request: BareRequest, arrival: SiteArrival) => Answer;
   readonly #options: SiteOptions;
   readonly #cors: Cors;
@@ -112,7 +111,7 @@ export class Site {
     this.#ownPaths = pathsOf(this.#ownRoutes);
     this.respond = recording(
       options.requests,
-      (request: Request, arrival: SiteArrival) => this.#respond(request, arrival),
+      (request: BareRequest, arrival: SiteArrival) => this.#respond(request, arrival),
       ({ response, upgrade }) => (upgrade ?? response).status,
     );
     this.#answerWithoutApp = recording(
@@ -148,10 +147,15 @@ export class Site {
   /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
   answer(request: BareRequest, arrival: SiteArrival): Answer {
     if (this.#middleware === undefined) return this.#answerWithoutApp(request, arrival);
-    return this.respond(webRequestOf(request), arrival).then(answerOf);
+    return this.respond(request, arrival).then(({ response, upgrade, whole }) => {
+      const answer = answerOf(response, whole);
+      return upgrade === undefined
+        ? answer
+        : { ...upgrade, headers: answer.headers, cookies: answer.cookies! };
+    });
   }
 
-  async #respond(request: Request, arrival: SiteArrival): Promise<SiteResponse> {
+  async #respond(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
     const { front } = this.door;
     const answer = this.#health(request) ??
       (this.#middleware === undefined ? await front.answer(request, arrival) : front.refuseHost(request));
@@ -168,24 +172,23 @@ export class Site {
       // A preflight has no credentials, so it would not pass a guard.
       return { response: responseOf(await front.answer(request, arrival)) };
     }
-    const { response, upgrade } = await this.#throughMiddleware(request, arrival);
-    return { response: cors === undefined ? response : withCors(response, cors), upgrade };
+    const result = await this.#throughMiddleware(request, arrival);
+    return cors === undefined ? result : { ...result, response: withCors(result.response, cors) };
   }
 
-  async #throughMiddleware(request: Request, arrival: SiteArrival): Promise<SiteResponse> {
+  #throughMiddleware(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
     const { inTurn } = this.#options;
-    const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, arrival);
-    if (inTurn === undefined) return await respond();
+    const routeAt = this.door.routeFinder();
+    const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, arrival, routeAt);
+    if (inTurn === undefined) return respond();
     const path = pathOf(request);
     const method = routeMethod(request.method, (name) => request.headers.get(name));
-    const result = await inTurn(
-      request,
-      this.door.match(method, path, request)?.target ?? this.door.namedAt(path),
-      respond,
-    );
-    if (!(result instanceof MuonError)) return result;
-    const answer = refuse(request, result);
-    return { response: responseOf(this.#errorAnswer?.(answer, request) ?? answer) };
+    const target = this.door.match(method, path, request, routeAt)?.target ?? this.door.namedAt(path);
+    return inTurn(request, target, respond).then((result) => {
+      if (!(result instanceof MuonError)) return result;
+      const answer = refuse(request, result);
+      return { response: responseOf(this.#errorAnswer?.(answer, request) ?? answer) };
+    });
   }
 
   /** A load balancer has no password, and may ask by any name. */
@@ -202,24 +205,4 @@ function withCors(response: Response, cors: BareAnswer["headers"]): Response {
   const vary = joinVary(response.headers.get("vary") ?? undefined, "origin");
   for (const [name, value] of Object.entries({ ...cors, vary })) copy.headers.set(name, value);
   return copy;
-}
-
-function webRequestOf(request: BareRequest): Request {
-  if (request instanceof Request) return request;
-  const { method, url, path = pathOfUrl(url) } = request;
-  const headers = new Headers();
-  request.headers.forEach((value, name) => headers.append(name, value));
-  const left = new AbortController();
-  request.signal.addEventListener("abort", () => left.abort(), { once: true });
-  const origin = URL.parse(`http://${headers.get("host") ?? ""}`)?.origin ?? "http://localhost";
-  const body = method === "GET" || method === "HEAD" ? null : request.body;
-  return new Request(
-    origin + path,
-    { method, headers, signal: left.signal, body, duplex: "half" } as RequestInit,
-  );
-}
-
-function answerOf({ response: { status, headers, body }, upgrade }: SiteResponse): ProxyAnswer {
-  const { "set-cookie": _, ...others } = Object.fromEntries(headers);
-  return { status, body, ...upgrade, headers: others, cookies: headers.getSetCookie() };
 }

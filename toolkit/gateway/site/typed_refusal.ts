@@ -7,7 +7,7 @@
 import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
 import { STATUSES, statusOf } from "../../../runtime/model/status.ts";
 import { ROUTES_PATH } from "../../browser/route_form.ts";
-import { MuonError } from "../../serving/rest.ts";
+import { type BareRequest, MuonError } from "../../serving/rest.ts";
 import { withoutBodyHeaders } from "./passage.ts";
 
 /**
@@ -46,7 +46,7 @@ function errorIn(text: string): object | undefined {
 }
 
 /** Lets the page of a typed call read a refusal that has not passed the middleware. Its preflight has allowed the page. */
-export function corsFor({ headers }: Request): Readonly<Record<string, string>> | undefined {
+export function corsFor({ headers }: BareRequest): Readonly<Record<string, string>> | undefined {
   const origin = headers.get("origin");
   return origin === null
     ? undefined

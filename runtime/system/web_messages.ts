@@ -1,0 +1,91 @@
+/**
+ * Joins the hosts that read HTTP themselves with code that needs the web's `Request` and `Response`. Such a host knows only
+ * bare requests and answers.
+ *
+ * @module
+ */
+
+import type { BareAnswer, BareRequest, Peer } from "./host.ts";
+import type { FetchProtocol } from "./protocol_router.ts";
+import { pathOfUrl } from "./request_path.ts";
+
+/** A request, with what its host knows about the URL that the client has used. */
+export interface HostRequest extends BareRequest {
+  /** Whether it has come over TLS. @default {false} */
+  readonly secure?: boolean;
+  /** The URL in its request line, as clients send it to a proxy. @default {that line has only a path} */
+  readonly absoluteUrl?: string | undefined;
+}
+
+/** An answer that may have been a `Response`. */
+export interface WebAnswer extends BareAnswer {
+  /** The reason phrase. @default {the usual phrase of the status, also for `""`} */
+  readonly statusText?: string;
+}
+
+/** Most requests have the host of the previous request, which saves parsing it. */
+let last = { base: "", origin: "" };
+
+/** Returns the answer of a protocol. Only a protocol without `answer` needs a `Request`. */
+export function answerBy(
+  protocol: FetchProtocol,
+  request: HostRequest,
+  peer: Peer,
+): WebAnswer | Promise<WebAnswer> {
+  if (protocol.answer !== undefined) return protocol.answer(request, peer);
+  return Promise.resolve(protocol.fetch(webRequestOf(request, sentUrlOf(request)), peer))
+    .then((response) => answerOf(response));
+}
+
+/** Returns the URL that the client has used. The `url` of a bare request may have another host. */
+export function sentUrlOf(request: HostRequest): string {
+  if (request.absoluteUrl !== undefined) return request.absoluteUrl;
+  const scheme = request.secure ? "https://" : "http://";
+  const host = request.headers.get("host") ?? "";
+  // Two joined hosts are no valid host, and must not become "localhost".
+  const base = scheme + (host.includes(", ") ? host.slice(0, host.indexOf(", ")) : host);
+  // Only the origin: a host such as "a/b?" must not change the path.
+  if (base !== last.base) last = { base, origin: URL.parse(base)?.origin ?? `${scheme}localhost` };
+  return last.origin + (request.path ?? pathOfUrl(request.url));
+}
+
+/**
+ * Converts a request to the web's `Request`.
+ *
+ * @throws {TypeError} If a `Request` cannot have this method or URL.
+ */
+export function webRequestOf(request: BareRequest, url: string): Request {
+  const { method, signal } = request;
+  // A stream even for a body that has arrived. Once Bun has read a body of bytes, a copy of the request gets an empty one.
+  const body = method === "GET" || method === "HEAD" ? null : request.body;
+  // Not created at its first use: `fetch(request)` and `clone` follow the signal without reading the property.
+  const left = new AbortController();
+  const web = new Request(url, { method, signal: left.signal, body, duplex: "half" } as RequestInit);
+  // As an option, the headers would be converted and copied first.
+  const { headers } = web;
+  request.headers.forEach((value, name) => headers.append(name, value));
+  const leave = (): void => {
+    // This also keeps the `Request` alive. Node stops passing an abort on once it has collected the object.
+    if (!web.signal.aborted) left.abort(new DOMException("The client has disconnected", "AbortError"));
+  };
+  if (signal.aborted) leave();
+  else signal.addEventListener("abort", leave, { once: true });
+  return web;
+}
+
+/**
+ * Converts a web `Response` to an answer.
+ *
+ * @param whole What the response was created with, if that is known. It saves creating and reading a stream.
+ */
+export function answerOf(response: Response, whole?: Uint8Array | string): WebAnswer {
+  const headers: Record<string, string> = {};
+  const cookies: string[] = [];
+  // Not `for`, at each step of which Deno sorts all headers.
+  response.headers.forEach((value, name) => {
+    if (name === "set-cookie") cookies.push(value);
+    else headers[name] = value;
+  });
+  const { status, statusText } = response;
+  return { status, statusText, headers, cookies, body: whole ?? response.body };
+}

@@ -1,0 +1,48 @@
+/**
+ * The results of the release that the current code has corrected. Any other difference fails.
+ *
+ * @module
+ */
+
+interface Correction {
+  /** Matches the steps of the client. @default {any steps} */
+  readonly sent?: RegExp;
+  /** Matches differing lines, each with its `- ` or `+ ` and its line break. The lines in the group `between` stay. */
+  readonly lines: RegExp;
+}
+
+const CORRECTIONS: readonly Correction[] = [
+  // A body that is whole stays whole, also a guard's refusal, and a request's body that a route sends back.
+  {
+    lines: /^- transfer-encoding: chunked\n(?<between>(?:.*\n)*?)\+ content-length: \d+\n/m,
+  },
+  // A method's whole body has its length in HTTP/1.0, too.
+  { lines: /^- body without an end: (.*)\n\+ content-length: \d+\n\+ body: \1\n(?<between>)/m },
+  // The fast path knew only some reason phrases.
+  { lines: /^- HTTP\/1\.1 (?:205|299|431) \n(?<between>(?:.*\n)*?)\+ HTTP\/1\.1 (?:205|299|431) \w.*\n/m },
+  // The port's own 404 has its length for `HEAD`, too.
+  { sent: /"HEAD /, lines: /^\+ content-length: 96\n(?<between>)$/ },
+  // The 500 for a response that cannot be sent has none of that response's headers.
+  { sent: /consumeResponse/, lines: /^- vary: .*\n(?<between>)$/ },
+  // A host with a user's name is a foreign name. On Node, it made the port fail.
+  {
+    sent: /Host: ada@/,
+    lines: /^- HTTP\/1\.1 500 .*\n(?:- .*\n){2}\+ HTTP\/1\.1 403 .*\n(?:\+ .*\n){2}(?<between>)$/,
+  },
+  { lines: /^- logged protocol "\w+" failed at POST \/orders\n(?<between>)/m },
+  // `node:http` drops a header of this name. The fast path and the servers of Deno and Bun do not.
+  {
+    sent: /__proto__: a/,
+    lines: /^- (.*)\["constructor"(.*)\n(?<between>(?:.*\n)*?)\+ \1\["__proto__","a"\],\["constructor"\2\n/m,
+  },
+];
+
+/** Returns the differences of a conversation without those of a correction. */
+export function withoutCorrections(differences: readonly string[], steps: readonly string[]): string[] {
+  let text = differences.map((line) => `${line}\n`).join("");
+  for (const { sent, lines } of CORRECTIONS) {
+    if (sent !== undefined && !steps.some((step) => sent.test(step))) continue;
+    while (lines.test(text)) text = text.replace(lines, "$<between>");
+  }
+  return text.split("\n").slice(0, -1);
+}
