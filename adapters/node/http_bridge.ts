@@ -147,7 +147,7 @@ export function sendAnswer(
     // Unlike `writeHead`, this lets `node:http` add the length of a body that ends at once.
     to.statusCode = status;
     for (const name in headers) to.setHeader(name, headers[name]!);
-    if (body !== null) return sendBody(body, to).then(() => discardRest(to.req));
+    if (body instanceof ReadableStream) return sendBody(body, to).then(() => discardRest(to.req));
     if (to.req.method === "HEAD" || status === 204 || status === 304) to.end();
     else endWith(undefined, to);
   } else {
@@ -183,7 +183,7 @@ export function latin1(bytes: Uint8Array): string {
 }
 
 async function sendBody(body: ReadableStream<Uint8Array>, to: ServerResponse): Promise<void> {
-  if (to.req.method === "HEAD") return await body.cancel().then(() => void to.end());
+  if (to.req.method === "HEAD") return await body.cancel().then((): void => void to.end());
   const reader = body.getReader();
   const gone = (): void => void reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
   to.once("close", gone);

@@ -233,7 +233,7 @@ class ShortRequestReader implements FastPath {
     const isChunked = head.isChunked(undefined);
     let room: () => void = () => {};
     // In the next turn: a stream whose chunks are always ready would otherwise keep the thread.
-    const hasRoom = () => void setImmediate(room);
+    const hasRoom = (): void => void setImmediate(room);
     const gone = () => {
       reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
       room();
