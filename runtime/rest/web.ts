@@ -56,12 +56,16 @@ export type Upgrade = (
 export interface LocalDoor extends ServedProtocol {
   /** All that the door serves, as `GET /orders/:id`. */
   readonly paths: readonly string[];
-  /** Whether requests pass an application, whose middleware then needs a scope. */
-  readonly hasApp: boolean;
   /** Whether a route of a method or of the application has a path. */
   declares(path: string): boolean;
   /** Responds to a request on the edge. */
   respond(request: Request, arrival: EdgeArrival): Promise<Response>;
+}
+
+/** A door as `defineWeb` opens it. */
+export interface SiteDoor extends LocalDoor {
+  /** Whether requests pass an application, whose middleware then needs a scope. @default {false} */
+  readonly hasApp?: boolean;
 }
 
 /** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */

@@ -21,7 +21,7 @@ import { servePublic } from "./public_port.ts";
 import type { DeclaredRoutes } from "../rest/service_routes.ts";
 import { createRoutes, routesFirst, routesOr, type RoutesProtocol } from "./routes.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import { type LocalDoor, type LocalDoorOptions, OPEN_DOOR } from "../rest/web.ts";
+import { type LocalDoor, type LocalDoorOptions, OPEN_DOOR, type SiteDoor } from "../rest/web.ts";
 import { scoped } from "../system/scopes.ts";
 
 import { RequestRecorder } from "../tracing/requests.ts";
@@ -248,7 +248,7 @@ export class Ports {
         "with web, only the service's own port serves service.app: move public routes to the app of web",
       );
     }
-    const door = this.#web = web[OPEN_DOOR](this.#services, { ...this.#doorOptions, stopping });
+    const door: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, { ...this.#doorOptions, stopping });
     this.#doors.push(door);
     this.#publicPaths = door.paths;
     const answer = door.hasApp ? { answer: scoped(inScope, door.answer!) } : {};

@@ -9,9 +9,9 @@ import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
 import { applies, commonEdition, type LeavesRows } from "../../../runtime/model/edition.ts";
 import {
   checkWeb,
-  type LocalDoor,
   type LocalDoorOptions,
   OPEN_DOOR,
+  type SiteDoor,
   type Web,
 } from "../../../runtime/rest/web.ts";
 import { DESTINATIONS } from "../../../runtime/server/shortcuts.ts";
@@ -79,7 +79,7 @@ function openDoor(
   web: WebOptions,
   services: readonly ServiceDefinition[],
   options: LocalDoorOptions,
-): LocalDoor {
+): SiteDoor {
   const { app, expose, rate, trustedProxies = 0, timeout = WEB_TIMEOUT } = web;
   const { forwardedProto = applies("forwardedProto", commonEdition(services)) } = web;
   const limits = limitsOf(options.limits);
