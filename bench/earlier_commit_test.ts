@@ -1,5 +1,6 @@
 // test: once
 // test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,6 +1,7 @@
 /** The conformance suites of event, log, monitor, router and trace: embedded, through their services, and on real servers. */
 // test: slow, on deno
 // test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
 import type { MeshOptions, Resource } from "../mod.ts";

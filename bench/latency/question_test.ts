@@ -1,4 +1,4 @@
-// test: heavy
+// test: very heavy
 import { smoke } from "../smoke.ts";
 import question from "./question.ts";
 

@@ -1,6 +1,7 @@
 /** `--db registry:NAME`. */
 // test: slow, on deno
 // test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

@@ -1,5 +1,4 @@
 /** An outbox in SQLite shares its connection with the program, and its file with other processes. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { firstTests } from "../../tests/support/outbox/first_suite.ts";

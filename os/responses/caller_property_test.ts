@@ -1,5 +1,5 @@
 /** Pairs of calls that differ in one thing: no caller gets a response that the handler would not have given it. */
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { valueKey } from "../../mod.ts";

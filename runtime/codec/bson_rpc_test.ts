@@ -1,5 +1,4 @@
 /** The codec `bsonrpc`. `tests/interop/bson_rpc_long_test.ts` has Go Micro call and serve it. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { deserialize, Double, serialize } from "bson";

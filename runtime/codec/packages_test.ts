@@ -1,5 +1,4 @@
 /** The codecs over packages: msgpack and bson. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";

@@ -1,5 +1,4 @@
 // test: posix
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { currentRuntime } from "../../tools/runtimes.ts";

@@ -1,4 +1,3 @@
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { currentRuntime } from "../../tools/runtimes.ts";

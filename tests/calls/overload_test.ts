@@ -1,5 +1,5 @@
 /** Calls that wait for the thread of a real service. `overload_long_test.ts` has the peaks. */
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";

@@ -1,5 +1,5 @@
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -1,5 +1,4 @@
 /** A guard and the door read a path in the same way. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";

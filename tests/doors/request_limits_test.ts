@@ -1,5 +1,5 @@
 /** One request cannot stall or end a process. */
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";

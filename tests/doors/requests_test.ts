@@ -1,5 +1,4 @@
 /** One table of requests for the public port and `muon api`: every part arrives, or a 4xx names it. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { after, before, describe, test } from "node:test";

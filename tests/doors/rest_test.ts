@@ -1,5 +1,4 @@
 /** Methods at routes of their own, over plain HTTP. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";

@@ -1,5 +1,4 @@
 /** Statuses, redirects, conditions, ranges and `Vary`, wherever routes are served. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { z } from "zod";

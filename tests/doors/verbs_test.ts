@@ -1,5 +1,4 @@
 /** What the doors respond to `HEAD`, to verbs that a path does not take, and while the node is busy. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { connect } from "node:http2";

@@ -1,6 +1,6 @@
 /** A service on the edge beside servers: processes call it, and it publishes and stores through `muon os`. */
 // test: slow, on node
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";

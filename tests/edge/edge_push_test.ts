@@ -1,6 +1,6 @@
 /** `@Subscribe` on the edge, by pushes of `muon os`, and the traces that pass through it. */
 // test: slow, on deno
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { edge, leanEdge, Method, Service, Subscribe, withEvents } from "../../edge.ts";

@@ -1,6 +1,6 @@
 /** Each heading of docs/guides/troubleshooting.md has the words of a message that its mistake really causes. */
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

@@ -1,5 +1,4 @@
 /** The options `onError` and `withScope` of a process. platforms/sentry_long_test.ts uses them with Sentry. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";

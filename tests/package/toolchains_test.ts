@@ -1,6 +1,6 @@
 /** Imitates what other people's tools do to muon. The long tests in platforms/ use the tools themselves. */
 // test: once
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";

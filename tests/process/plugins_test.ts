@@ -2,7 +2,6 @@
  * Plugins that are named by path or package, in a folder of a program's own, as its user has it: the plugins import
  * nothing of muon, and are found from the working directory or beside the program.
  */
-// test: every runtime
 import assert from "node:assert/strict";
 import { mkdir, rm, writeFile } from "node:fs/promises";
 import { dirname, join } from "node:path";

@@ -1,5 +1,4 @@
 /** How a process ends: what flags and signals do to a real one, on this runtime. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";

@@ -1,5 +1,4 @@
 /** A program that never disposes its mesh ends when it has nothing more to do, and not before. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";

@@ -1,5 +1,4 @@
 /** The name that a call by address sends and verifies. The certificate is for `localhost` and 127.0.0.1. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:http";

@@ -1,5 +1,4 @@
 /** A service from a `.proto` file over Connect, gRPC-Web and gRPC: with connect-node as the peer, and with raw requests. */
-// test: every runtime
 import { Code, createClient, type Transport } from "@connectrpc/connect";
 import {
   compressionGzip,

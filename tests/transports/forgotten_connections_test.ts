@@ -1,5 +1,4 @@
 /** Calls over `http` and gRPC after a NAT has forgotten their connections. Each runtime's `fetch` has its own pool. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, SILENT } from "../../mod.ts";

@@ -1,5 +1,4 @@
 /** The requests of one method take all connections that `fetch` has on Node and Bun, and other methods go on. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";

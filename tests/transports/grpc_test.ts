@@ -1,5 +1,4 @@
 /** When a service serves gRPC, and what muon's own client can rely on. */
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -1,5 +1,4 @@
 // Go Micro's HTTP transport over this runtime's own server and its own fetch; what it says is tested beside it.
-// test: every runtime
 // test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";

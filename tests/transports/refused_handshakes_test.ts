@@ -1,6 +1,5 @@
 /** With TLS 1.3, a server refuses a client after the handshake, when that client has begun to write. */
 // test: programs
-// test: every runtime
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { Socket } from "node:net";

@@ -1,6 +1,5 @@
 /** TLS to servers that are found by IP address. The certificate is for `localhost` and 127.0.0.1, not for 127.0.0.2. */
 // test: programs
-// test: every runtime
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { writeFileSync } from "node:fs";

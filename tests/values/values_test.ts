@@ -1,4 +1,3 @@
-// test: every runtime
 /** A value does not depend on its encoding. */
 import assert from "node:assert/strict";
 import { test } from "node:test";

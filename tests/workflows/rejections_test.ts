@@ -1,6 +1,7 @@
 /** Unhandled rejections need a process without a test runner. */
 // test: installs
 // test: once
+// test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RUNTIMES } from "../../tools/runtimes.ts";

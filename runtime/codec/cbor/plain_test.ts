@@ -1,4 +1,3 @@
-// test: every runtime
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { Encoder } from "cbor-x/encode";

@@ -1,4 +1,3 @@
-// test: every runtime
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import process from "node:process";

@@ -1,4 +1,3 @@
-// test: every runtime
 import assert from "node:assert/strict";
 import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

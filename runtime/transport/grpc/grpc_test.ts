@@ -1,4 +1,3 @@
-// test: every runtime
 import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { createGrpcTransport } from "./grpc.ts";

@@ -1,4 +1,3 @@
-// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { testTransport } from "../../../testing/conformance/transport.ts";

@@ -1,7 +1,7 @@
 /** `muon dev` with real files and processes. */
 // test: slow, on bun
 // test: posix
-// test: heavy
+// test: very heavy
 import assert from "node:assert/strict";
 import { mkdtemp, realpath, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

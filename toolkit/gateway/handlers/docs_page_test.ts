@@ -1,6 +1,7 @@
 /** The page `/docs` of `muon api` in a real browser. */
 // test: once
 // test: programs
+// test: very heavy
 import assert from "node:assert/strict";
 import { Buffer } from "node:buffer";
 import { once } from "node:events";

@@ -1,5 +1,4 @@
 /** `--api_static`. */
-// test: every runtime
 import assert from "node:assert/strict";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, truncateSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
