@@ -16,8 +16,15 @@ const CORRECTIONS: readonly Correction[] = [
   {
     lines: /^- transfer-encoding: chunked\n(?<between>(?:.*\n)*?)\+ content-length: \d+\n/m,
   },
-  // A method's whole body has its length in HTTP/1.0, too.
+  // A method's whole body has its length in HTTP/1.0, too. A client that asks for it then keeps its connection.
+  {
+    sent: /HTTP\/1\.0.*Connection: keep-alive/,
+    lines:
+      /^- connection: close\n- body without an end: (.*)\n- the connection is closed\n(?:\+ .*\n){3}\+ body: \1\n\+ the connection goes on .*\n(?<between>)$/,
+  },
   { lines: /^- body without an end: (.*)\n\+ content-length: \d+\n\+ body: \1\n(?<between>)/m },
+  // Behind @hono/node-server, a header that is not ASCII was sometimes written as UTF-8.
+  { sent: /editResponse/, lines: /^- x-late: caf\u00c3\u00a9\n\+ x-late: caf\u00e9\n(?<between>)$/ },
   // The fast path knew only some reason phrases.
   { lines: /^- HTTP\/1\.1 (?:205|299|431) \n(?<between>(?:.*\n)*?)\+ HTTP\/1\.1 (?:205|299|431) \w.*\n/m },
   // The port's own 404 has its length for `HEAD`, too.
