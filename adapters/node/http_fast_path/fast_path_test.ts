@@ -677,3 +677,13 @@ test("a response can close its connection, which does not abort the signal of it
   await wire.host.drain(new AbortController().signal);
   assert.equal(signal.aborted, false);
 });
+
+test("a status or a phrase that HTTP cannot carry gets the client an error", async () => {
+  for (const wrong of [{ status: 0 }, { status: 1_000 }, { status: 200, statusText: "OK\r\nx-secret: 1" }]) {
+    await using wire = await Wire.to(() => ({ ...wrong, headers: {}, body: "{}" }));
+    wire.write(post("input"));
+    const received = await wire.until((received) => received.endsWith("}"));
+    assert.match(received, /^HTTP\/1\.1 500 /);
+    assert.ok(!received.includes("secret"), received);
+  }
+});
