@@ -38,7 +38,9 @@ export interface FetchDoorOptions {
 export class FetchDoor {
   readonly #options: FetchDoorOptions;
   readonly #router: ProtocolRouter;
-  readonly #responses = new Set<Promise<Response>>();
+  /** How many requests have no response yet. */
+  #pending = 0;
+  #idle: PromiseWithResolvers<void> | undefined;
   #hasWarned = false;
 
   constructor(options: FetchDoorOptions) {
@@ -55,26 +57,25 @@ export class FetchDoor {
     const peer = { address: this.#addressIn(options) };
     // A middleware of the other server may tell tenants apart by the host, so a cache must know it.
     DESTINATIONS.set(peer, { url: request.url, host: request.headers.get("host") });
-    const response = this.#respond(request, peer);
-    this.#responses.add(response);
-    return await response.finally(() => this.#responses.delete(response));
-  }
-
-  /** Resolves when each request has its response, or at the signal. */
-  async drain(signal: AbortSignal): Promise<void> {
-    await until(signal, Promise.all(this.#responses)).catch(() => {});
-  }
-
-  async #respond(request: Request, peer: Peer): Promise<Response> {
     const { method, url, headers } = request;
     const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
     const protocol = this.#router.http(head);
     if (protocol === undefined) return toResponse(this.#router.notFound(head));
+    this.#pending++;
     try {
       return await protocol.fetch(request, peer);
     } catch (error) {
       this.#options.log.error("protocol failed", { protocol: protocol.name, error });
       return toResponse(failed(head, protocol));
+    } finally {
+      if (--this.#pending === 0) this.#idle?.resolve();
+    }
+  }
+
+  /** Resolves when each request has its response, or at the signal. The door takes no request after `stopping`. */
+  async drain(signal: AbortSignal): Promise<void> {
+    if (this.#pending > 0) {
+      await until(signal, (this.#idle ??= Promise.withResolvers()).promise).catch(() => {});
     }
   }
 

@@ -24,7 +24,7 @@ export interface WebAnswer extends BareAnswer {
 }
 
 /** Most requests have the host of the previous request, which saves parsing it. */
-let last = { base: "", origin: "" };
+let last: { readonly host: string; readonly secure: boolean; readonly origin: string } | undefined;
 
 /** Returns the answer of a protocol. Only a protocol without `answer` needs a `Request`. */
 export function answerBy(
@@ -39,14 +39,18 @@ export function answerBy(
 
 /** Returns the URL that the client has used. The `url` of a bare request may have another host. */
 export function sentUrlOf(request: HostRequest): string {
-  if (request.absoluteUrl !== undefined) return request.absoluteUrl;
-  const scheme = request.secure ? "https://" : "http://";
-  const host = request.headers.get("host") ?? "";
+  return request.absoluteUrl ?? originOf(request) + (request.path ?? pathOfUrl(request.url));
+}
+
+/** Returns the origin that the header `Host` names. A host such as `a/b?` must not change the path. */
+function originOf({ secure = false, headers }: HostRequest): string {
+  const host = headers.get("host") ?? "";
+  if (host === last?.host && secure === last.secure) return last.origin;
+  const scheme = secure ? "https://" : "http://";
   // Two joined hosts are no valid host, and must not become "localhost".
-  const base = scheme + (host.includes(", ") ? host.slice(0, host.indexOf(", ")) : host);
-  // Only the origin: a host such as "a/b?" must not change the path.
-  if (base !== last.base) last = { base, origin: URL.parse(base)?.origin ?? `${scheme}localhost` };
-  return last.origin + (request.path ?? pathOfUrl(request.url));
+  const origin = URL.parse(scheme + host.split(", ", 1)[0])?.origin ?? `${scheme}localhost`;
+  last = { host, secure, origin };
+  return origin;
 }
 
 /**
@@ -79,6 +83,13 @@ export function webRequestOf(request: BareRequest, url: string): Request {
  * @param whole What the response was created with, if that is known. It saves creating and reading a stream.
  */
 export function answerOf(response: Response, whole?: Uint8Array | string): WebAnswer {
+  const { headers, cookies } = headersOf(response);
+  const { status, statusText } = response;
+  return { status, statusText, headers, cookies, body: whole ?? response.body };
+}
+
+/** Returns a copy of the headers of a `Response`, with its cookies apart. */
+export function headersOf(response: Response): { headers: Record<string, string>; cookies: string[] } {
   const headers: Record<string, string> = {};
   const cookies: string[] = [];
   // Not `for`, at each step of which Deno sorts all headers.
@@ -86,6 +97,5 @@ export function answerOf(response: Response, whole?: Uint8Array | string): WebAn
     if (name === "set-cookie") cookies.push(value);
     else headers[name] = value;
   });
-  const { status, statusText } = response;
-  return { status, statusText, headers, cookies, body: whole ?? response.body };
+  return { headers, cookies };
 }

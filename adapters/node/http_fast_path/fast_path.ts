@@ -2,9 +2,9 @@
  * The HTTP fast path of the net host. It reads small requests directly from the socket and answers them without
  * `node:http`, which costs more than the rest of such a call.
  *
- * It accepts only requests that cannot be read in two ways: one chunk that is exactly one `POST` with a content length,
- * or one `GET` without, and has no repeated headers. For anything else, the connection moves to `node:http`, with the bytes that were read,
- * and stays there.
+ * It accepts only requests that cannot be read in two ways: one chunk that is exactly one request, with a content
+ * length if it has a body, and without repeated headers. For anything else, also for `HEAD` and `OPTIONS`, the connection
+ * moves to `node:http`, with the bytes that were read, and stays there.
  * Source: {@link https://www.rfc-editor.org/rfc/rfc9112 | RFC 9112}, HTTP/1.1.
  *
  * @module

@@ -289,7 +289,7 @@ for (
     ["a header without a name", `${HEAD}${LENGTH}: 1\r\n\r\ninput`, /^HTTP\/1\.1 400 /],
     ["no HTTP", "POST / HTTQ/1.1\r\n\r\n", /^HTTP\/1\.1 400 /],
     ["an older HTTP", `POST / HTTP/1.0\r\nhost: x\r\n${LENGTH}\r\ninput`, /^HTTP\/1\.1 200 .*input!$/s],
-    ["another method", `PUT / HTTP/1.1\r\nhost: x\r\n${LENGTH}\r\ninput`, /^HTTP\/1\.1 200 .*input!$/s],
+    ["another method", `REPORT / HTTP/1.1\r\nhost: x\r\n${LENGTH}\r\ninput`, /^HTTP\/1\.1 200 .*input!$/s],
     [
       "a long body",
       `${HEAD}content-length: 70000\r\n\r\n${"x".repeat(70_000)}`,

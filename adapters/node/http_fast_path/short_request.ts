@@ -12,7 +12,7 @@ import { Departure } from "../../../runtime/system/abort_event.ts";
 
 /** Number of bytes in which the end of the head is searched first. */
 const MOST_HEADS = 1_024;
-const FIRST_LINE = /^(POST|GET) (\/[\x21-\x7e]*) HTTP\/1\.1\r\n/;
+const FIRST_LINE = /^(POST|GET|PUT|PATCH|DELETE) (\/[\x21-\x7e]*) HTTP\/1\.1\r\n/;
 /** Matches a header. Folded lines, and lines that do not end with CR LF, do not match. */
 const HEADER = /([!#$%&'*+\-.^_`|~\dA-Za-z]+):([\t\x20-\x7e\x80-\xff]*)\r\n/y;
 const NO_BODY = new Uint8Array(0);
@@ -66,7 +66,7 @@ export function shortHead(chunk: Buffer, last: ShortHead | undefined): ShortHead
   if (headers === undefined) return undefined;
   const method = first[1]!;
   if (method === "GET" && headers.has("content-length")) return undefined;
-  const length = method === "GET" ? "0" : headers.get("content-length");
+  const length = headers.get("content-length") ?? (method === "GET" || method === "DELETE" ? "0" : undefined);
   if (length === undefined || !LENGTH.test(length) || !headers.has("host")) return undefined;
   if (end + 4 + Number(length) !== chunk.length) return undefined;
   return {

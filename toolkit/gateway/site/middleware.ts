@@ -10,7 +10,6 @@ import { applies, editionIn } from "../../../runtime/model/edition.ts";
 import { onlyReads } from "../../../runtime/rest/body.ts";
 import { middlewareFor } from "../../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { sentUrlOf, webRequestOf } from "../../../runtime/system/web_messages.ts";
 import {
   type BareRequest,
   isPromise,
@@ -42,14 +41,8 @@ import { imitation, type ImitationOptions } from "./imitation.ts";
 import { type Dispatch, type MatchedRoute, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
-import {
-  arrivedPassage,
-  methodPassage,
-  type Passage,
-  rebuilt,
-  socketPassage,
-  untypedPassage,
-} from "./passage.ts";
+import { arrivedPassage, methodPassage, type Passage, socketPassage, untypedPassage } from "./passage.ts";
+import { createdRequest, isForwardedHttps, isWebRequest, normalizedRequest } from "./shown_request.ts";
 import { corsFor, forTypedClient } from "./typed_refusal.ts";
 
 /** Options of {@link Middleware}. */
@@ -121,11 +114,13 @@ export class Middleware {
         ),
       };
     }
+    const isHttps = this.#isForwardedHttps(sent);
     // The port responds itself to a method that no `Request` can have.
-    const own = isWebRequest(sent) ? undefined : webRequestOf(sent, this.#usualUrl(sent, sentUrlOf(sent)));
+    const own = isWebRequest(sent) ? undefined : createdRequest(sent, isHttps);
     let passage: Passage;
     try {
-      const pending = this.#passageOf(own ?? this.#normalized(sent as Request), routeAt, own && sent.whole);
+      const shown = own ?? normalizedRequest(sent as Request, isHttps);
+      const pending = this.#passageOf(shown, routeAt, own && sent.whole);
       passage = isPromise(pending) ? await pending : pending;
     } catch (error) {
       return { response: responseOf(refuse(sent, error)) };
@@ -160,32 +155,12 @@ export class Middleware {
     };
   }
 
-  #normalized(sent: Request): Request {
-    const url = this.#usualUrl(sent, sent.url);
-    return url === sent.url ? sent : rebuilt(sent, { url });
-  }
-
-  /** Returns the URL of a request with the client's scheme, and so that Hono and the door read it in the same way. */
-  #usualUrl(sent: BareRequest, sentUrl: string): string {
-    // Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the dots, and the door would go on after `#`.
-    const url = new URL(sentUrl);
-    if (sentUrl.includes("#")) url.hash = "";
-    if (this.#isForwardedHttps(sent)) url.protocol = "https:";
-    return url.href;
-  }
-
   #isForwardedHttps(request: BareRequest): boolean {
     const { trustedProxies = 0, forwardedProto } = this.#options;
+    if (!forwardedProto || trustedProxies === 0) return false;
     // Deno upgrades only the original request, which the application's own WebSockets therefore keep.
-    if (
-      !forwardedProto || trustedProxies === 0 ||
-      wantsSocket(request) && !this.#match(request, this.#door.routeAt)
-    ) {
-      return false;
-    }
-    // Most proxies replace this header, and some add to it.
-    const schemes = request.headers.get("x-forwarded-proto")?.split(",") ?? [];
-    return /^\s*(?:https|wss)\s*$/i.test(schemes.at(-trustedProxies) ?? schemes[0] ?? "");
+    if (wantsSocket(request) && !this.#match(request, this.#door.routeAt)) return false;
+    return isForwardedHttps(request, trustedProxies);
   }
 
   /** @param whole The body of the request, if it has arrived with the headers. */
@@ -339,11 +314,6 @@ export class Middleware {
       this.#options.log.error("a route failed after its response", { error })
     );
   }
-}
-
-/** Not `instanceof`: a server may have a class `Request` of its own. */
-function isWebRequest(request: BareRequest): request is Request {
-  return "clone" in request;
 }
 
 function asHonoReads(escape: string): string {

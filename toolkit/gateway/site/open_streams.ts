@@ -8,15 +8,19 @@ type Bytes = ReadableStream<Uint8Array>;
 
 /** The streams that a door has responded with during one request. */
 export class OpenStreams {
-  readonly #readers = new Set<ReadableStreamDefaultReader<Uint8Array>>();
-  /** The streams of the application's own requests, by the body that their responses have. */
-  readonly #inner = new Map<Bytes, OpenStreams>();
+  readonly #readers: ReadableStreamDefaultReader<Uint8Array>[] = [];
+  /** The streams of the application's own requests, with the bodies of their responses. */
+  readonly #inner: [Bytes, OpenStreams][] = [];
   #isOver = false;
+
+  get #isEmpty(): boolean {
+    return this.#readers.length + this.#inner.length === 0;
+  }
 
   /** Returns a stream with the same bytes, which can be ended even while a middleware has locked it. */
   add(body: Bytes): Bytes {
     const reader = body.getReader();
-    this.#readers.add(reader);
+    this.#readers.push(reader);
     if (this.#isOver) this.end();
     return relay(reader, (isComplete) => {
       // A cache must not take a stream that was cut off for a complete body.
@@ -26,12 +30,12 @@ export class OpenStreams {
 
   /** Ends the streams of the application's own request together with these, unless somebody reads its response by then. */
   endIfUnread(inner: OpenStreams, response: Response | undefined): void {
-    if (inner.#readers.size + inner.#inner.size > 0 && response?.body) this.#inner.set(response.body, inner);
+    if (!inner.#isEmpty && response?.body) this.#inner.push([response.body, inner]);
   }
 
   /** Returns the application's response, at whose end all streams end. */
   until(response: Response): Response {
-    if (this.#readers.size + this.#inner.size === 0) {
+    if (this.#isEmpty) {
       // After a timeout, a slow middleware may still pass the request on.
       this.#isOver = response.status >= 400;
       return response;
