@@ -4,6 +4,7 @@
  * @module
  */
 
+import { parseJson, type Reviver } from "./parse_json.ts";
 import { MAX_BIGINT_BITS, MOST, serializable } from "./serializable.ts";
 
 const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
@@ -116,9 +117,9 @@ function isLeaf(value: unknown): boolean {
  */
 export function readJson(json: string): unknown {
   const text = withoutLoneSurrogates(json);
-  if (!hasLongInteger(text)) return JSON.parse(text);
+  if (!hasLongInteger(text)) return parseJson(text);
   longReads++;
-  return JSON.parse(text, exact(BigInt));
+  return parseJson(text, exact(BigInt));
 }
 
 let longReads = 0;
@@ -134,10 +135,8 @@ export function readsWithBigints(): number {
  * @throws {SyntaxError} As {@link readJson}.
  */
 export function readRawJson(text: string): unknown {
-  return hasLongInteger(text) ? JSON.parse(text, exact(rawJSON)) : JSON.parse(text);
+  return hasLongInteger(text) ? parseJson(text, exact(rawJSON)) : parseJson(text);
 }
-
-type Reviver = (key: string, value: unknown) => unknown;
 
 /** Returns a reviver for `JSON.parse` that converts long integers from their original text. */
 function exact(convert: (digits: string) => unknown): Reviver {

@@ -6,6 +6,7 @@
 
 import { MuonError } from "../../model/errors.ts";
 import { withoutLoneSurrogates } from "../../util/json.ts";
+import { parseJson } from "../../util/parse_json.ts";
 import {
   decodePlain,
   type MarkReader,
@@ -64,7 +65,7 @@ function jsonItemsOf(bytes: Uint8Array): readonly unknown[] {
 
 function parsed(json: string): unknown {
   try {
-    return JSON.parse(json);
+    return parseJson(json);
   } catch {
     // The parser's error may quote a text, which may be a secret.
     return undefined;
