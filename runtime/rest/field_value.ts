@@ -122,9 +122,29 @@ function fromText(text: string, shape: Shape): unknown {
   }
   for (const member of shape.members) {
     const value = converted(text, member, shape);
-    if (value !== text) return value;
+    if (value !== text && !losesText(text, value, shape)) return value;
   }
   return text;
+}
+
+/** Whether a number would replace a text that the schema takes, and is not written so: `007` may be a postcode. */
+function losesText(text: string, value: unknown, { members, types }: Shape): boolean {
+  if (typeof value !== "number" && (typeof value !== "bigint" || types.has("bigint"))) return false;
+  return members.length > 1 && String(Number(value)) !== text && members.some((one) => takes(one, text));
+}
+
+function takes(member: Schema, text: string): boolean {
+  const { minLength = 0, maxLength = Infinity, pattern, format, contentEncoding } = member;
+  if (!isText(member) || valuesOf(member)?.includes(text) === false) return false;
+  if (text.length < Number(minLength) || text.length > Number(maxLength)) return false;
+  try {
+    return typeof pattern === "string"
+      ? new RegExp(pattern, "u").test(text)
+      : (format ?? contentEncoding) === undefined;
+  } catch {
+    // The pattern is written for another engine.
+    return false;
+  }
 }
 
 function converted(text: string, member: Schema, { isProtobuf }: Shape): unknown {

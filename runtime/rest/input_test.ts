@@ -68,3 +68,22 @@ test("JSON for a workflow's message with bytes is the message, unless it has oth
   assert.deepEqual(started(`{"name":"a"}`), { name: "a" });
   assert.equal(atob(started(`{"name":"a","rows":[]}`).data), `{"name":"a","rows":[]}`);
 });
+
+test("a text that the schema takes becomes a number only if the number is written so", () => {
+  const read = (other, text) =>
+    ofQuery(
+      jsonSchema(z.object({ a: z.union([z.number(), other]) }), "input").schema,
+      `a=${encodeURIComponent(text)}`,
+    ).a;
+  for (const text of ["007", "1.50", "1e3", "0x10", " 1", "+1", "-0", "12345678901234567890"]) {
+    assert.equal(read(z.string().min(1), text), text);
+  }
+  assert.deepEqual(["7", "-1.5", "1e+21"].map((text) => read(z.string().min(1), text)), [7, -1.5, 1e21]);
+  for (const other of [z.literal("007"), z.string().length(3), z.string().regex(/^\d+$/)]) {
+    assert.equal(read(other, "007"), "007");
+  }
+  for (const other of [z.literal("all"), z.string().min(4), z.string().max(2), z.uuid(), z.url(), z.null()]) {
+    assert.equal(read(other, "007"), 7);
+  }
+  assert.equal(read(z.union([z.string().min(1), z.bigint()]), "12345678901234567890"), 12345678901234567890n);
+});
