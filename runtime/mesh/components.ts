@@ -14,7 +14,8 @@ import type { Credentials } from "../model/call.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Isolate } from "../model/resource.ts";
 import type { Logger } from "../system/log.ts";
-import type { RunInContext, System } from "../system/platform.ts";
+import type { System } from "../system/platform.ts";
+import type { InScope } from "../system/scopes.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { ProbeResults } from "../selector/readiness_probes.ts";
 import type { Selector } from "../selector/selector.ts";
@@ -35,7 +36,7 @@ export interface Components {
   /** Records calls, events and log lines for `Debug.Recent`. @default {nothing is recorded} */
   readonly recorder?: Recorder;
   /** Runs a handler in a new scope of the option `withScope`. @default {there are no scopes} */
-  readonly inScope?: RunInContext | undefined;
+  readonly inScope?: InScope | undefined;
   /** Finds services. */
   readonly registry: Registry;
   /** Chooses the node for a call. */

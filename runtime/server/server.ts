@@ -71,7 +71,10 @@ export function createServerWith(options: ServerOptions, loadProtobuf: LoadProto
     accept: Object.assign(
       inScope === undefined
         ? (call: IncomingCall) => call.ownContext === true ? accept(call) : inOwnContext(accept, call)
-        : (call: IncomingCall) => asksForOptions(call) ? admission.tellOptions(call) : inScope(accept, call),
+        : (call: IncomingCall) =>
+          asksForOptions(call)
+            ? admission.tellOptions(call)
+            : (call.ownContext === true ? inScope.here : inScope)(accept, call),
       {
         serves: (service: string, handler?: string) => endpoints.serves(service, handler),
         takesStream: (service: string, endpoint: string) => endpoints.takesStream(service, endpoint),

@@ -12,7 +12,8 @@ import type { SpanRecorder } from "../model/span.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Entropy } from "../system/entropy.ts";
 import type { Logger } from "../system/log.ts";
-import type { Platform, RunInContext } from "../system/platform.ts";
+import type { Platform } from "../system/platform.ts";
+import type { InScope } from "../system/scopes.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { DebugInfo } from "./debug.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
@@ -34,7 +35,7 @@ export interface ServerOptions {
   /** Run around every handler, outermost first. @default {[]} */
   readonly interceptors?: readonly Interceptor[];
   /** Runs each call, with the logging of its error, in a new async context. @default {none} */
-  readonly inScope?: RunInContext | undefined;
+  readonly inScope?: InScope | undefined;
   /** Maximum number of concurrent calls over all transports. Further calls are refused. @default {Infinity} */
   readonly maxConcurrentCalls?: number;
   /** Returns why a call may reach no endpoint of its service, not even one of `Debug`. @default {all calls may} */

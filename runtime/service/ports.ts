@@ -150,7 +150,7 @@ export class Ports {
         stopping,
         before: [mounted, declared ?? []].flat(),
         uncovered: routesOf(this.#services),
-        inScope: this.#options.how.components.inScope,
+        inScope: this.#options.how.components.inScope?.here,
       });
       this.appRoutes = app?.paths ?? [];
       if (app !== undefined) mounted.push(app);
@@ -229,7 +229,13 @@ export class Ports {
       ? this.#publicProtocols(await this.#declaredRoutes(false), app)
       : [];
     const waitUntil = (work: Promise<unknown>): void => mesh.waitUntil(work);
-    return new FetchDoor({ served: this.#web ?? protocols, log, stopping, waitUntil, inScope });
+    return new FetchDoor({
+      served: this.#web ?? protocols,
+      log,
+      stopping,
+      waitUntil,
+      inScope: inScope?.here,
+    });
   }
 
   #publicProtocols(

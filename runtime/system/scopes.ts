@@ -12,6 +12,12 @@ import type { Platform, RunInContext } from "./platform.ts";
 /** The option `withScope`. */
 export type WithScope = (begin: () => void) => unknown;
 
+/** Runs work in a new scope. */
+export interface InScope extends RunInContext {
+  /** Opens the scope in the current async context. That of a request is its own, and has what a middleware has put there. */
+  readonly here: RunInContext;
+}
+
 /**
  * Returns a function that runs work in a new scope. Each scope is opened in the async context that is current now,
  * because a tracker copies the enclosing scope, and one user's call may begin the work of another user.
@@ -21,7 +27,7 @@ export type WithScope = (begin: () => void) => unknown;
 export function scopeRunner(
   withScope: WithScope,
   { platform, log }: { readonly platform: Pick<Platform, "captureContext">; readonly log: Logger },
-): RunInContext {
+): InScope {
   const inOwnContext = captureContext(platform);
   let hasFailed = false;
   const failed = (error: unknown): void => {
@@ -46,7 +52,9 @@ export function scopeRunner(
     if ("error" in outcome) throw outcome.error;
     return outcome.value;
   };
-  return (work, ...args) => inOwnContext(() => run(() => work(...args)));
+  const here: RunInContext = (work, ...args) => run(() => work(...args));
+  const atStart: RunInContext = (work, ...args) => inOwnContext(() => here(work, ...args));
+  return Object.assign(atStart, { here });
 }
 
 /** Returns a function that runs `work` in a new scope each time. Without scopes, that is `work` itself. */

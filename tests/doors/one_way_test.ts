@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { Hono } from "hono";
-import { createService, Method, Service, SILENT } from "../../mod.ts";
+import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { ApiDoor } from "../../toolkit/gateway/api_door.ts";
 import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
@@ -34,6 +34,45 @@ test("at the public port, each request passes the middleware in a scope of its o
   }
   assert.deepEqual(seen, [{}, {}]);
   assert.notEqual(seen[0], seen[1]);
+});
+
+test("with withScope, a method has the async context of its request, and a scope of its own", async () => {
+  const [scopes, tenant, user] = [1, 2, 3].map(() => new AsyncLocalStorage());
+  const seen = [];
+  @Service("who")
+  class Who {
+    @Method({ http: "GET /who" })
+    who() {
+      seen.push(scopes.getStore());
+      return `${tenant.getStore()} ${user.getStore()}`;
+    }
+  }
+  const app = new Hono().use((_, next) => (seen.push(scopes.getStore()), user.run("ada", next)));
+  const options = {
+    registry: "memory",
+    broker: "memory",
+    log: SILENT,
+    withScope: (begin) => scopes.run({}, begin),
+  };
+  await using site = createService({ ...options, publicAddress: "127.0.0.1:0", web: defineWeb({ app }) })
+    .handle(Who);
+  await using plain = createService(options).handle(Who).app((own) =>
+    own.get("/own", (c) => c.json(tenant.getStore()))
+  );
+  const [withWeb, withoutWeb] = [site, plain].map(fetchHandler);
+  await Promise.all([site.start(), plain.start()]);
+  const ask = async (handler, path) =>
+    await (await tenant.run(
+      "acme",
+      () => handler(new Request(`http://localhost${path}`), { clientAddress: "::1" }),
+    )).json();
+  assert.equal(await ask(withWeb, "/who"), "acme ada");
+  assert.equal(await (await fetch(`http://${site.publicAddress}/who`)).json(), "undefined ada");
+  assert.deepEqual([await ask(withoutWeb, "/who"), await ask(withoutWeb, "/own")], [
+    "acme undefined",
+    "acme",
+  ]);
+  assert.equal(new Set(seen.filter(Boolean)).size, 5);
 });
 
 test("a route is searched again only if the method, the path or the routes have changed", () => {
