@@ -20,6 +20,14 @@ test("the start warns once about each input that requests cannot reach as its sc
     reset() {}
     @Method({ input: z.object({ at: z.date(), data: z.instanceof(Uint8Array) }), http: "POST /typed" })
     typed(_) {}
+    @Method({ input: z.string(), http: "GET /text" })
+    text(_) {}
+    @Method({ input: z.string(), http: "POST /text" })
+    inBody(_) {}
+    @Method({ input: z.void(), http: "GET /nothing" })
+    nothing() {}
+    @Method({ input: z.object({ q: z.string() }).optional(), http: "GET /optional" })
+    optional(_) {}
   }
   const warnings: string[] = [];
   const log = {
@@ -29,7 +37,8 @@ test("the start warns once about each input that requests cannot reach as its sc
   };
   await using service = createService({ ...inMemory(), log }).handle(Shop);
   await service.start();
-  assert.equal(warnings.length, 2, warnings.join("\n"));
+  assert.equal(warnings.length, 3, warnings.join("\n"));
   assert.match(warnings[0], /^upload: .*z\.instanceof\(Uint8Array\)/);
   assert.match(warnings[1], /^untyped: .*no JSON Schema/);
+  assert.match(warnings[2], /^text: .*make the input an object/);
 });
