@@ -14,12 +14,22 @@ import { emptyAnswer } from "./empty_answer.ts";
 const ENTITY_TAG = /(?:W\/)?"[^"]*"|[^\s,]+/g;
 const WEAK = /^W\//;
 
-/** Compares the conditions of a `GET` or `HEAD` with the `etag` and `last-modified` of its successful response. */
-export function withConditions(request: Pick<BareRequest, "headers">, answer: BareAnswer): BareAnswer {
+/**
+ * Compares the conditions of a `GET` or `HEAD` with the `etag` and `last-modified` of its successful response.
+ *
+ * @param sameVersion The `etag` of this version in another form, which also satisfies `If-Match`.
+ */
+export function withConditions(
+  request: Pick<BareRequest, "headers">,
+  answer: BareAnswer,
+  sameVersion?: string,
+): BareAnswer {
   const { etag, "last-modified": modified } = answer.headers;
   if (etag === undefined && modified === undefined) return answer;
   const tagsOf = (name: string) => request.headers.get(name)?.match(ENTITY_TAG);
-  const isOtherVersion = tagsOf("if-match")?.every((tag) => tag !== "*" && !isStrongMatch(tag, etag)) ??
+  const isCurrent = (tag: string): boolean =>
+    tag === "*" || isStrongMatch(tag, etag) || isStrongMatch(tag, sameVersion);
+  const isOtherVersion = tagsOf("if-match")?.every((tag) => !isCurrent(tag)) ??
     timeOf(modified) > timeOf(request.headers.get("if-unmodified-since"));
   if (isOtherVersion) return emptyAnswer(answer, 412);
   const isKnown = tagsOf("if-none-match")?.some((tag) => tag === "*" || isWeakMatch(tag, etag)) ??

@@ -54,7 +54,8 @@ function retryEvent(error: MuonError, seconds: number = 1): Uint8Array {
   return utf8(`event: error\nretry: ${seconds * 1_000}\ndata: ${errorText(error)}\n\n`);
 }
 
-function isInterruption(error: MuonError): boolean {
+/** Whether an error ends a stream that its reader should open again. The handler has not ended such a stream. */
+export function isInterruption(error: MuonError): boolean {
   // The browser may have a renewed cookie by now. If not, its next request gets 401, which is final.
   if (error.id === "muon.permission" || errorReason(error) === "dependency_unavailable") return true;
   // An error whose text was replaced for the caller has muon's error as its cause.

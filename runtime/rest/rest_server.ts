@@ -30,6 +30,8 @@ import { type OutputTarget, routeAnswer } from "./route_answer.ts";
 import type { RouteMatch } from "./route_table.ts";
 import { RECONNECTING_EVENTS } from "./reconnect.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE } from "../model/http_route.ts";
+import { markingItems } from "./typed_mark.ts";
+import { isWrittenFor } from "./written_request.ts";
 import { WORKFLOW } from "../model/workflow.ts";
 
 /**
@@ -92,6 +94,8 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly refusesConflicts?: boolean | undefined;
   /** Whether the routes also serve the typed client, which gets a value in another form. @default {false} */
   readonly servesTypedCalls?: boolean | undefined;
+  /** The path below which the routes are served. @default {none} */
+  readonly prefix?: string | undefined;
 }
 
 /** What is known about a request, beside its own headers. */
@@ -190,7 +194,7 @@ export class RestServer<T extends RestTarget> {
         readonly match: RouteMatch<T>;
       },
   ): Promise<BareAnswer> | BareAnswer {
-    const { clock, refusesConflicts, servesTypedCalls } = this.#options;
+    const { clock, refusesConflicts, servesTypedCalls, prefix = "" } = this.#options;
     const limits = this.#limits;
     const { maxMessage, maxMetadata, window } = limits;
     const given = new CallHeaders(request.headers);
@@ -199,8 +203,9 @@ export class RestServer<T extends RestTarget> {
     const query = mark < 0 ? "" : path.slice(mark + 1);
     const timeout = timeoutOf(given.timeout) ?? target.timeout;
     const metadata = given.metadata(maxMetadata);
+    const note = servesTypedCalls ? undefined : metadata.get(TYPED_CALL_HEADER);
     // Read as plain REST, the input could arrive changed.
-    if (target.readInput === undefined && metadata.has(TYPED_CALL_HEADER)) {
+    if (note !== undefined && isWrittenFor(note, request, prefix)) {
       throw refusal("unimplemented", "the typed client needs the option web with the handler typedCalls");
     }
     const head = {
@@ -229,6 +234,7 @@ export class RestServer<T extends RestTarget> {
     const reconnects = (this.#options.reconnectStreams || target.endless) &&
       form.stream === SERVER_SENT_EVENTS &&
       request.method === "GET";
+    const sent = reconnects ? { ...form, stream: RECONNECTING_EVENTS } : form;
     this.#calls++;
     const options: HttpCallOptions = {
       clock,
@@ -240,7 +246,7 @@ export class RestServer<T extends RestTarget> {
       type: TYPE,
       isPublic: true,
       hasOneForm: target.sharesResponses === true && !servesTypedCalls && form.plain !== undefined,
-      form: reconnects ? { ...form, stream: RECONNECTING_EVENTS } : form,
+      form: target.variant === undefined ? sent : markingItems(sent),
       maxMessage,
       maxMetadata,
       window,

@@ -13,6 +13,7 @@ import { withConditions } from "./conditional.ts";
 import { emptyAnswer, headAnswer } from "./empty_answer.ts";
 import type { Schema } from "./input.ts";
 import { withRange } from "./ranges.ts";
+import { withTypedMark } from "./typed_mark.ts";
 
 /** How a method responds. */
 export interface OutputTarget {
@@ -24,7 +25,7 @@ export interface OutputTarget {
    * @default {the caller wants only the output, and gets 200 or 204 whatever the method chooses}
    */
   readonly statuses?: readonly number[] | undefined;
-  /** Is added to the `etag` of a response that has another form than usual. @default {it has the usual form} */
+  /** Is added to the `etag` of a response for the typed client. @default {the response is for plain REST} */
   readonly variant?: string | undefined;
 }
 
@@ -35,9 +36,12 @@ export function routeAnswer(request: BareRequest, ofCall: BareAnswer, target: Ou
   if (status !== answer.status) {
     answer = isBodiless(status) ? emptyAnswer(answer, status) : { ...answer, status };
   }
+  if (target.variant !== undefined) answer = withTypedMark(answer);
   if (onlyReads(request)) {
     if (target.variant !== undefined) answer = withVariant(answer, target.variant);
-    if (answer.status === 200 || answer.status === 206) answer = withConditions(request, answer);
+    if (answer.status === 200 || answer.status === 206) {
+      answer = withConditions(request, answer, ofCall.headers.etag);
+    }
     if (answer.status === 200 && target.download !== undefined) answer = withRange(request, answer);
   }
   if (answer.headers !== ofCall.headers) {

@@ -22,6 +22,9 @@ import { isOfInnerCall } from "./reply_error.ts";
 import { ServerCall } from "./server_call.ts";
 import type { TableEntry } from "./table.ts";
 
+const NO_HTTP_EXCEPTION =
+  "Hono's HTTPException works only in middleware: in a method, throw a MuonError with the status";
+
 /**
  * A call counts as over this long before its deadline, in ms: the calls that its handler makes have the same deadline,
  * and may fail slightly earlier.
@@ -141,6 +144,7 @@ export class CallOutcomes {
           detail,
           errorId,
           error: isFault || isOfInnerCall(failure) ? error : undefined,
+          ...isFault && isError(error) && "getResponse" in error && { hint: NO_HTTP_EXCEPTION },
         }),
     );
   }

@@ -39,9 +39,9 @@ before(async () => {
 });
 after(() => rm(app, { recursive: true, force: true }));
 
-test("it has less than 6 kB, minified and gzipped", () => {
+test("it has less than 6.5 kB, minified and gzipped", () => {
   const { length } = gzipSync(script);
-  assert.ok(length < 6_000, `${length} bytes`);
+  assert.ok(length < 6_500, `${length} bytes`);
 });
 
 test("its types need only those of a browser", async () => {

@@ -8,9 +8,10 @@ import { RESERVED_MEMBERS, TYPED_CALL_HEADER } from "../../runtime/model/call.ts
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
 import { type Opened, reopening } from "./reopen.ts";
-import { CallError, IdempotentCallError, isStream, silenceError, valuesOf } from "./response.ts";
-import { type MethodRoute, ROUTES_PATH, STALE_ROUTE, TAGGED_OUTPUT } from "./route_form.ts";
-import { type Named, routeRequest, type Written } from "./route_request.ts";
+import { CallError, headerOf, isStream, sendable, silenceError, TOLD } from "./response.ts";
+import { atRoutes, type Open, openResponse, type RouteList, type Send } from "./route_calls.ts";
+import { ENDLESS_HEADER } from "./route_form.ts";
+import type { Named, Written } from "./route_request.ts";
 import { TIMEOUT_PATH, timeoutIn, unlessSilent } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
 import { type CallToken, tokensOf } from "./tokens.ts";
@@ -64,10 +65,20 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
   if (typeof service !== "string" || !options?.url) {
     throw new TypeError(`createClient needs a service and a URL, as createClient("shop", { url: "/api" })`);
   }
-  checkOptions(options, ["url", "token", "timeout", "metadata", "credentials", "fetch", "routes"]);
-  const base = `${options.url}`.replace(/\/$/, "");
-  const declared = (methods || options.routes) && { ...methods } as RouteList;
-  const client = { ...options, base, declared, tokenForCall: tokensOf(options) };
+  checkOptions(options, [
+    "url",
+    "token",
+    "timeout",
+    "metadata",
+    "credentials",
+    "fetch",
+    "routes",
+    "reconnect",
+  ]);
+  const url = `${options.url}`.replace(/\/$/, "");
+  const routes = (methods || options.routes) && atRoutes({ ...methods } as RouteList, url);
+  const { credentials = "same-origin" } = options;
+  const client = { ...options, url, credentials, methods, routes, token: tokensOf(options) } as Caller;
   return new Proxy({} as Record<PropertyKey, unknown>, {
     get: (plain, member) =>
       typeof member !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(member)
@@ -84,17 +95,15 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
   }) as Client<T>;
 }
 
-/** The routes of a service, by the names of its methods. */
-type RouteList = Record<string, MethodRoute | undefined>;
-
-interface Caller extends ClientOptions {
+interface Caller extends Omit<ClientOptions, "routes" | "token"> {
   /** The URL, without a slash at its end. */
-  readonly base: string;
-  /** The routes of the contract that are not known to be stale; none if the client calls by name. */
-  readonly declared: RouteList | false | undefined;
-  /** The routes that the site has listed. */
-  listed?: Promise<RouteList> | undefined;
-  readonly tokenForCall: (stopped: Promise<never>) => CallToken;
+  readonly url: string;
+  /** The methods of the contract, if the client has one. */
+  readonly methods: Readonly<Record<string, { readonly endless?: boolean }>> | undefined;
+  /** Makes a call at its route, unless the client calls by name. */
+  readonly routes: Open | false | undefined;
+  /** Returns the token of a call. */
+  readonly token: (stopped: Promise<never>) => CallToken;
 }
 
 interface Call extends CallOptions {
@@ -116,7 +125,7 @@ function checkOptions(options: unknown, names: readonly string[]): void {
 /** Only the response says whether a method streams, so the result is both a promise and a stream. */
 function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
   const { path, signal, timeout = client.timeout ?? Infinity } = asked;
-  const url = client.base + (client.declared ? "/" : path);
+  const url = client.url + (client.routes ? "/" : path);
   const control = new AbortController();
   const stopped = new Promise<never>((_, reject) => {
     control.signal.addEventListener("abort", () => reject(control.signal.reason));
@@ -189,17 +198,33 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
 async function open(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
   sendable("the call", () => checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey"]));
   const input = sendable("the input", () => tag(asked.input));
-  return await reopening(() => openOnce(client, { ...asked, input }, stopped), stopped);
+  let isLive = false;
+  const attempt = async (token: string | undefined): Promise<Opened> => {
+    const sendOwn: Send = async (written, isShared) => {
+      const response = await send(
+        client,
+        { ...asked, token, ...isShared && { signal: undefined } },
+        written,
+      );
+      if (client.reconnect && isStream(response)) {
+        isLive = !!(client.methods?.[asked.named.method]?.endless || headerOf(response, ENDLESS_HEADER));
+      }
+      return response;
+    };
+    return client.routes ? client.routes({ ...asked, input }, sendOwn) : openResponse(
+      await sendOwn({ method: "POST", path: asked.path, body: JSON.stringify(input), type: TAGGED_JSON }),
+    );
+  };
+  return await reopening(() => withToken(client, attempt, stopped), stopped, () => isLive);
 }
 
-/** Makes the call, and repeats it once if a new token may help. Its input is tagged. */
-async function openOnce(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
-  const attempt = async (token: string | undefined) => {
-    const response = await responseTo(client, { ...asked, token });
-    const rest = valuesOf(response);
-    return { first: await rest.next(), rest, streams: isStream(response) };
-  };
-  const { current, renew } = client.tokenForCall(stopped);
+/** Makes an attempt, and repeats it once if a new token may help. */
+async function withToken(
+  client: Caller,
+  attempt: (token: string | undefined) => Promise<Opened>,
+  stopped: Promise<never>,
+): Promise<Opened> {
+  const { current, renew } = client.token(stopped);
   const token = await current;
   try {
     return await attempt(token);
@@ -207,7 +232,7 @@ async function openOnce(client: Caller, asked: Call, stopped: Promise<never>): P
     const { status, notProcessed } = error as CallError;
     // A declared error is a result of the method, which has run.
     if (status !== "unauthenticated" || declaredOf(error)) throw error;
-    if (notProcessed === false && !(error instanceof IdempotentCallError)) {
+    if (notProcessed === false && !TOLD.get(error as object)?.idempotent) {
       // The handler may have refused the token, so the next call needs a new one.
       renew().catch(() => {});
       throw error;
@@ -218,46 +243,9 @@ async function openOnce(client: Caller, asked: Call, stopped: Promise<never>): P
   }
 }
 
-/** One try of a call. Its input is tagged. */
+/** One try of a call. */
 interface Attempt extends Call {
   readonly token: string | undefined;
-}
-
-/** Sends a call by its name, or at its route. If the route turns out to be stale, the site is asked for it, once. */
-async function responseTo(client: Caller, asked: Attempt, isRepeat?: boolean): Promise<Response> {
-  const { named: { method }, path, input } = asked;
-  if (!client.declared) {
-    return send(client, asked, { method: "POST", path, body: JSON.stringify(input), type: TAGGED_JSON });
-  }
-  const route = client.declared[method] ?? (await (client.listed ??= askRoutes(client, asked)))[method] ?? {};
-  const response = await send(client, asked, sendable("the input", () => routeRequest(asked, route)));
-  const mark = response.headers.get(TYPED_CALL_HEADER);
-  if (mark === TAGGED_OUTPUT) return response;
-  // Also without the mark: a proxy may have refused a path that the method has no longer.
-  client.listed = undefined;
-  if (mark === STALE_ROUTE && !isRepeat) {
-    await response.text();
-    client.declared[method] = undefined;
-    return responseTo(client, asked, true);
-  }
-  // The dates of a plain response would be texts.
-  if (response.ok) throw new CallError("internal", "the response is not from typedCalls");
-  return response;
-}
-
-/** Other calls wait for this request, too, so its call cannot cancel it. */
-async function askRoutes(client: Caller, asked: Attempt): Promise<RouteList> {
-  try {
-    const path = `${ROUTES_PATH}?${new URLSearchParams(asked.named)}`;
-    const response = await unlessSilent(
-      send(client, { ...asked, signal: undefined }, { path }),
-      silenceError,
-    );
-    return (await valuesOf(response).next()).value as RouteList;
-  } catch (error) {
-    client.listed = undefined;
-    throw error;
-  }
 }
 
 /** Sends a request. If its call has no timeout, the gateway is asked whether a late response may still come. */
@@ -268,25 +256,18 @@ function send(client: Caller, asked: Attempt, written: Written): Promise<Respons
   const response = fetchResponse(request);
   if ((asked.own?.timeout ?? client.timeout) !== undefined) return response;
   return unlessSilent(response, silenceError, async (waited) => {
-    const { credentials = "same-origin" } = client;
-    const url = `${client.base}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
-    const told = await fetchResponse(new Request(url, { signal: asked.signal!, credentials }));
+    const url = `${client.url}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
+    const told = await fetchResponse(
+      new Request(url, { signal: asked.signal!, credentials: client.credentials }),
+    );
     return waited < await timeoutIn(told) + (written.body?.length ?? 0) / SLOWEST_UPLOAD;
   });
-}
-
-function sendable<T>(what: string, make: () => T): T {
-  try {
-    return make();
-  } catch (cause) {
-    throw new CallError("invalid_argument", `cannot send ${what}: ${(cause as Error)?.message}`, { cause });
-  }
 }
 
 function requestOf(
   client: Caller,
   asked: Attempt,
-  { method, path, body, type, note }: Written,
+  { method, path, body, type, note, cache }: Written,
 ): Request {
   const { token, signal, timeout = Infinity, idempotencyKey } = asked;
   // A response to plain REST varies by `Accept`, so a cache does not give it to a call at a route.
@@ -311,10 +292,9 @@ function requestOf(
   }
   if (!(timeout > 0)) throw new TypeError("timeout must be more than 0");
   if (timeout <= MAX_TIMER) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
-  const { credentials = "same-origin" } = client;
   const request = new Request(
-    client.base + path,
-    { method, headers, body, signal, credentials } as RequestInit,
+    client.url + path,
+    { method, headers, body, signal, credentials: client.credentials, cache } as RequestInit,
   );
   // Browsers drop some headers without an error, such as `cookie`.
   const lost = metadata.find(([key]) => NO_METADATA.test(key.toLowerCase()) || !request.headers.has(key));

@@ -5,8 +5,9 @@
  */
 
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { ENDLESS_ID } from "../../runtime/model/call.ts";
+import { TYPED_OUTPUT_MARK } from "../../runtime/model/call.ts";
 import { type Status, STATUSES, statusOf } from "../../runtime/model/status.ts";
+import type { Repeat } from "./route_form.ts";
 import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
 import { untag } from "./tagged_json.ts";
 
@@ -47,15 +48,39 @@ export class CallError extends Error {
   }
 }
 
-/** The error of a call whose method may run twice. */
-export class IdempotentCallError extends CallError {}
+/** What a site has said about an error, beside what the caller gets to see. */
+export interface Told {
+  /** The id of the error. */
+  readonly id?: string;
+  /** Whether its method may run twice. */
+  readonly idempotent?: boolean;
+  readonly repeat?: Repeat;
+}
 
-/** The error with which a stop ends the stream of an endless method. */
-export class EndOfEndless extends CallError {}
+/** The errors that a site has sent. The others come from a proxy, the network or the client itself. */
+export const TOLD: WeakMap<object, Told> = new WeakMap();
 
 /** Creates the error for a connection on which nothing arrives. */
 export function silenceError(): CallError {
   return new CallError("unavailable", `the connection was silent for ${LONGEST_SILENCE} ms`);
+}
+
+/** Returns what a function makes, or throws the error of a call that cannot be sent. */
+export function sendable<T>(what: string, make: () => T): T {
+  try {
+    return make();
+  } catch (cause) {
+    throw new CallError("invalid_argument", `cannot send ${what}: ${(cause as Error)?.message}`, { cause });
+  }
+}
+
+/** Returns a header of a response. SvelteKit's server throws for a header that its page would not get. */
+export function headerOf({ headers }: Response, name: string): string | null {
+  try {
+    return headers.get(name);
+  } catch {
+    return null;
+  }
 }
 
 /** Whether a response is a stream. */
@@ -66,14 +91,17 @@ export function isStream(response: Response): boolean {
 /**
  * Yields the output of a response, or each item of its stream.
  *
+ * @param needsMark Whether only the body can show that it is for the typed client.
  * @throws {CallError} The error that it has, or that says why it cannot be read. Errors of the network pass unchanged.
  */
-export async function* valuesOf(response: Response): AsyncGenerator<unknown, void> {
+export async function* valuesOf(response: Response, needsMark?: boolean): AsyncGenerator<unknown, void> {
   if (!isStream(response)) {
-    const type = typeOf(response);
-    const text = type === "application/json" ? await wholeText(response) : "";
-    if (response.ok && text !== "") return yield valueOf(text);
     const { status } = response;
+    const type = typeOf(response);
+    const isJson = type === "application/json";
+    // A framework that replays a response in the browser may leave out its headers.
+    const text = await wholeText(response, isJson);
+    if (response.ok && (needsMark || isJson && text !== "")) return yield valueOf(text, needsMark);
     throw errorOf(text) ?? new CallError(
       statusOf(ALIKE[status] ?? status),
       `the response is not from a muon gateway: HTTP ${status}, ${type || "no content type"}`,
@@ -97,17 +125,21 @@ export async function* valuesOf(response: Response): AsyncGenerator<unknown, voi
       if (!line.startsWith("data: ")) continue;
       if (event === "end") return;
       if (event === "error") throw errorOf(line.slice(6)) ?? unreadable();
-      yield valueOf(line.slice(6));
+      yield valueOf(line.slice(6), needsMark);
     }
   }
   throw new CallError("unavailable", "the stream was cut off before its end");
 }
 
-async function wholeText(response: Response): Promise<string> {
+/** A body of an unknown type may never end, so it is read on only if it begins as an output or an error does. */
+async function wholeText(response: Response, isJson: boolean): Promise<string> {
   // React Native's `fetch` has no stream for a body.
   if (!response.body?.getReader) return await unlessSilent(response.text(), silenceError);
   let text = "";
-  for await (const piece of piecesOf(response.body)) text += piece;
+  for await (const piece of piecesOf(response.body)) {
+    text += piece;
+    if (!isJson && /^[^\t{]/.test(text)) break;
+  }
   return text;
 }
 
@@ -122,11 +154,20 @@ async function* piecesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<strin
   }
 }
 
-function typeOf({ headers }: Response): string | undefined {
-  return headers.get("content-type")?.split(";")[0];
+function typeOf(response: Response): string {
+  return headerOf(response, "content-type")?.split(";")[0] ?? "";
 }
 
-function valueOf(text: string): unknown {
+function told(error: CallError, facts: Told): CallError {
+  TOLD.set(error, facts);
+  return error;
+}
+
+function valueOf(text: string, needsMark?: boolean): unknown {
+  // The dates of a plain response would be texts.
+  if (needsMark && text[0] !== TYPED_OUTPUT_MARK) {
+    throw told(new CallError("internal", "the response is not from typedCalls"), { repeat: "reload" });
+  }
   try {
     return untag(JSON.parse(text));
   } catch (cause) {
@@ -141,13 +182,10 @@ function unreadable(cause?: unknown): CallError {
 /** Returns `undefined` if the text is not an error of the gateway. */
 function errorOf(text: string): CallError | undefined {
   try {
-    const { status, detail, details, notProcessed, idempotent, id } = JSON.parse(text);
+    const sent = JSON.parse(text);
+    const { status, detail, details, notProcessed } = sent;
     if (!STATUSES.includes(status) || typeof detail !== "string") return undefined;
-    const Kind = id === ENDLESS_ID ? EndOfEndless : idempotent ? IdempotentCallError : CallError;
-    return new Kind(status, detail, {
-      details,
-      notProcessed,
-    });
+    return told(new CallError(status, detail, { details, notProcessed }), sent);
   } catch {
     return undefined;
   }

@@ -3,7 +3,8 @@
  *
  * The request is the one that any REST client sends. A URL has only texts, and JSON has no dates, bigints and bytes, so
  * the header `muon-call` says what they stand for. The header has the form of a query, with the names of {@link CallNote}.
- * The response has the same header, with {@link TAGGED_OUTPUT} or {@link STALE_ROUTE}.
+ * The response has the same header, with {@link TAGGED_OUTPUT} or {@link STALE_ROUTE}. A cache may drop a header, so the body
+ * says the same: an output begins with `TYPED_OUTPUT_MARK`, and an error has the member `repeat`, a {@link Repeat}.
  *
  * @module
  */
@@ -16,6 +17,18 @@ export const TAGGED_OUTPUT = "tagged";
 export const STALE_ROUTE = "stale";
 /** The `tags` of a body that has too many for a header, and is sent as tagged JSON. */
 export const TAGS_IN_BODY = "*";
+/** The header of a response whose method is endless. */
+export const ENDLESS_HEADER = "muon-endless";
+
+/**
+ * How a call may succeed if it is repeated.
+ *
+ * - `route`: at the route that the method has at this node.
+ * - `prefix`: without the slash after the client's URL. That URL is the site's prefix, and the route `/` is the prefix itself.
+ * - `reload`: past the browser's cache, which has given it the response to plain REST.
+ * - `later`: unchanged. Something else than the handler has interrupted its endless stream.
+ */
+export type Repeat = "route" | "prefix" | "reload" | "later";
 
 /** How a method is called over HTTP, in the names of its options. */
 export interface MethodRoute {
@@ -31,7 +44,11 @@ export type CallNote = {
   readonly service: string;
   /** The method that the client means to call. */
   readonly method: string;
-  /** The method's option `http`, as the client knows it; empty if there is none. */
+  /**
+   * The method's option `http`, as the client knows it; empty if there is none. After a further space, a query may name the
+   * lists that are too long for `fields`, each with the tag or else the `typeof` of its items. A site that does not know this form takes the
+   * route for stale, and the client then sends the lists in `fields`.
+   */
   readonly http: string;
   /** The method's option `body`, likewise. */
   readonly body: string;

@@ -29,6 +29,8 @@ export interface Written extends Content {
   readonly path: string;
   /** The value of the header `muon-call`. @default {the call is sent by its name} */
   readonly note?: string | undefined;
+  /** @default {the browser may use its cache} */
+  readonly cache?: "reload" | undefined;
 }
 
 /** A method of a service. */
@@ -45,17 +47,22 @@ export interface Asked {
 
 type Fields = Record<string, unknown>;
 
-/** Most characters that the header says about a body. Proxies limit a header to 8 kB. */
+/** Most characters that the header says about a body or a list. Proxies limit a header to 8 kB. */
 const LONGEST_NOTE = 2_000;
+const MEDIA_TYPE = /^\w+\/[ -~]*(?<! )$/;
 
 /**
  * Returns the request of a route for an input.
  *
+ * @param isPrefix Whether the client's URL is the site's prefix.
+ * @param needsItems Whether the header must have all items of a long list.
  * @throws {TypeError | URIError} If the route cannot carry the input.
  */
 export function routeRequest(
   { named, path: byName, input }: Asked,
   { http = "", body = "" }: MethodRoute,
+  isPrefix?: boolean,
+  needsItems?: boolean,
 ): Written {
   const [method, pattern] = (http || `POST ${byName}`).split(" ") as [string, string];
   const rest: Fields = { ...isObject(input) && input };
@@ -86,13 +93,11 @@ export function routeRequest(
     const data = Object.keys(file).find((key) => tagOf(file[key]) === "b");
     const content = data ? file[data] : value;
     const empty = data ? { ...file, [data]: "~b" } : tagOf(content) ? "~b" : "";
-    const isRaw = isText(content) && (tagOf(content) ?? "b") === "b";
+    const type = file.contentType || file.type || "application/octet-stream";
+    const isRaw = isText(content) && (tagOf(content) ?? "b") === "b" && isText(type) && MEDIA_TYPE.test(type);
     if (!isRaw || JSON.stringify(empty).length > LONGEST_NOTE) return asJson(value);
     noted.push([body, empty]);
-    return {
-      body: untag(content) as string | Uint8Array,
-      type: (file.contentType || file.type || "application/octet-stream") as string,
-    };
+    return { body: untag(content) as string | Uint8Array, type };
   };
 
   const path = pattern.replace(/\/:(\w+)/g, (_, name: string) => {
@@ -110,12 +115,16 @@ export function routeRequest(
   if (isValue && (body || method === "GET")) throw new TypeError(`${http} needs an object`);
   const content = isValue ? asJson(input) : body ? asField(take(body)) : hasQuery ? {} : asJson(rest);
   for (const [name, value] of Object.entries(hasQuery ? rest : {})) {
-    if (!isText(value) || tagOf(value)) noted.push([name, value]);
+    const isLong = !needsItems && Array.isArray(value) && JSON.stringify(value).length > LONGEST_NOTE;
+    const [kind = "object", other] = new Set(isLong ? value.map((item) => tagOf(item) ?? typeof item) : []);
+    if (kind !== "object" && !other) http += ` ${encodeURIComponent(name)}=${kind}`;
+    else if (!isText(value) || tagOf(value)) noted.push([name, value]);
     for (const text of textsOf(value)) query += `&${encodeURIComponent(name)}=${encodeURIComponent(text)}`;
   }
   const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(noted));
   const note = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;
-  return { ...content, method, path: path + query.replace("&", "?"), note };
+  const below = isPrefix && path === "/" ? "" : path;
+  return { ...content, method, path: below + query.replace("&", "?"), note };
 }
 
 function isObject(value: unknown): value is Fields {

@@ -51,6 +51,14 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
    * @default {false: each call is `POST /SERVICE/METHOD`}
    */
   readonly routes?: boolean | undefined;
+  /**
+   * Whether the stream of an endless method is opened again after a crash, a lost connection, or the end of its token. The
+   * method then starts from the beginning. The loop still ends if the handler ends or refuses the stream, or if no new token
+   * is accepted.
+   *
+   * @default {false: only after a graceful stop}
+   */
+  readonly reconnect?: boolean | undefined;
   /** `include` sends cookies to a gateway of another origin. @default {"same-origin"} */
   readonly credentials?: "omit" | "same-origin" | "include";
   /** Sends the requests. @default {the global `fetch`} */

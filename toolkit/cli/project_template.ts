@@ -246,6 +246,10 @@ function siteOf(name: string, isForEdge: boolean): string {
     'import { defineWeb, openApiDocument, typedCalls } from "@muon/muon/web";',
     "",
     "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
+    "// A page calls a method with createClient of @muon/muon/browser. Give that client a contract, which tells it the routes:",
+    `// createClient(contract("${name}", { hello: {${
+      isForEdge ? ' http: "GET /hello/:name" ' : ""
+    }} }), { url: "/" })`,
     "export default defineWeb({",
     ...isForEdge ? [] : [
       '  // Your domains, such as "shop.example". localhost needs no entry.',

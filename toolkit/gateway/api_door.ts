@@ -8,7 +8,8 @@ import { headAnswer } from "../../runtime/rest/empty_answer.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import type { CallNote } from "../browser/route_form.ts";
+import { ROUTES_PATH } from "../browser/route_form.ts";
+import { TIMEOUT_PATH } from "../browser/silence.ts";
 import { pagePolicyOf } from "../serving/page_policy.ts";
 import {
   type Answer,
@@ -39,17 +40,12 @@ import { type GatewayHandler, pathsOfHandler, type Unrouted } from "./handler.ts
 import { browserCalls, methodsWithoutRoutes } from "./handlers/exposed_methods.ts";
 import { typedCalls } from "./handlers/typed_calls.ts";
 import { collectingLastResorts, type LastResort, lastResortFor } from "./last_resort.ts";
-import {
-  MethodCalls,
-  type MethodCallsOptions,
-  type NamedCall,
-  queryOf,
-  type Sender,
-} from "./method_calls.ts";
+import { MethodCalls, type MethodCallsOptions, type NamedCall, type Sender } from "./method_calls.ts";
 import { withoutPrefix, withPrefix } from "./prefix.ts";
 import { recordedAdmission } from "./recorded_requests.ts";
 import { type ExposedMethod, namePathOf, type Routes } from "./routes.ts";
-import { isFor, noteOf, refuseAstray } from "./typed_call.ts";
+import { isFor, noteOf, queryOf, refuseAstray } from "./typed_call.ts";
+import type { ReadNote } from "./typed_input.ts";
 
 /** Options of {@link ApiDoor}. */
 export interface ApiDoorOptions
@@ -58,8 +54,6 @@ export interface ApiDoorOptions
   readonly handlers: readonly GatewayHandler[];
   /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
   readonly isWeb?: boolean;
-  /** The path below which methods are served. @default {none} */
-  readonly prefix?: string | undefined;
   /** Learns who calls what, under `muon dev`. @default {nothing is recorded} */
   readonly requests?: RequestRecorder | undefined;
   /** Gets the errors of handlers whose text the client does not get. @default {none} */
@@ -97,18 +91,19 @@ export class ApiDoor {
   readonly calls: MethodCalls;
   /** The path below which methods are served, or `""`. */
   readonly prefix: string;
+  /** Whether it has the handler `typedCalls`. */
+  readonly servesTypedCalls: boolean;
   readonly #options: ApiDoorOptions;
-  readonly #servesTypedCalls: boolean;
 
   constructor(options: ApiDoorOptions) {
     this.#options = options;
     this.prefix = options.prefix ?? "";
-    this.#servesTypedCalls = options.handlers.includes(typedCalls);
+    this.servesTypedCalls = options.handlers.includes(typedCalls);
     const { admission, requests } = options;
     this.calls = new MethodCalls({
       ...options,
       admission: requests === undefined ? admission : recordedAdmission(admission, requests),
-      servesTypedCalls: this.#servesTypedCalls,
+      servesTypedCalls: this.servesTypedCalls,
     });
     this.front = new FrontDoor<ExposedMethod, ApiArrival>({
       routes: {
@@ -117,7 +112,9 @@ export class ApiDoor {
       },
       // A typed call that has missed its method must not reach a handler that serves any path.
       otherwise: (visit) =>
-        this.isAstray(visit.request) ? refuseAstray(visit, options.backend) : this.#withoutRoute(visit),
+        this.#isAstray(visit.request)
+          ? refuseAstray(visit, { backend: options.backend, prefix: this.prefix })
+          : this.#withoutRoute(visit),
     }, { ...options, id: ID });
   }
 
@@ -143,7 +140,7 @@ export class ApiDoor {
     const { isWeb } = this.#options;
     // The browser's client calls by name, and `/orders/cancel` must not be taken for the route `/orders/:id`.
     if (isTagged(request)) return undefined;
-    const note = this.#noteOf(request);
+    const note = this.noteOf(request);
     if (note !== undefined) {
       const match = note.http === "" ? undefined : routeAt(method, path);
       return isFor(note, match?.target) ? match : undefined;
@@ -154,7 +151,12 @@ export class ApiDoor {
   /** Finds the method whose route has the path of a request. */
   readonly routeAt: RouteFinder = (method, path) => {
     const below = withoutPrefix(this.prefix, path);
-    return below === undefined ? undefined : this.#options.backend.routes.match(method, below);
+    if (below === undefined) return undefined;
+    const match = this.#options.backend.routes.match(method, below);
+    // A route such as `/:owner/:repository/:file` must not take the requests that the typed client makes by itself.
+    const isReserved = this.servesTypedCalls && method === "GET" &&
+      (below === ROUTES_PATH || below === TIMEOUT_PATH);
+    return isReserved && match?.target.route?.path !== below ? undefined : match;
   };
 
   /** Returns `routeAt` for one request. It searches once, unless the request's path or the routes change on its way. */
@@ -191,13 +193,14 @@ export class ApiDoor {
     return found.find((match) => match.target.method.metadata.stream === "true");
   }
 
-  #noteOf(request: BareRequest): CallNote | undefined {
-    return this.#servesTypedCalls ? noteOf(request) : undefined;
+  /** Returns what a request says about itself, if this door takes it for a typed call. */
+  noteOf(request: BareRequest): ReadNote | undefined {
+    return this.servesTypedCalls ? noteOf(request, this.prefix) : undefined;
   }
 
   /** Whether a request is a typed call that does not lead to the method that it names. */
-  isAstray(request: BareRequest): boolean {
-    const note = this.#noteOf(request);
+  #isAstray(request: BareRequest): boolean {
+    const note = this.noteOf(request);
     if (note === undefined) return false;
     const path = pathOf(request);
     return note.http === ""
@@ -206,7 +209,7 @@ export class ApiDoor {
   }
 
   #call(visit: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>, asked?: NamedCall): Answer {
-    const note = asked?.input === undefined ? this.#noteOf(visit.request) : undefined;
+    const note = asked?.input === undefined ? this.noteOf(visit.request) : undefined;
     const named = note !== undefined && isFor(note, match.target)
       ? { caller: "browser", note } as const
       : asked;
@@ -351,7 +354,7 @@ export class ApiDoor {
 
   #hintForTypedClient(request: BareRequest, path: string): string {
     const byName = isTagged(request) && this.#options.handlers.includes(browserCalls);
-    if (!byName && !this.#servesTypedCalls) {
+    if (!byName && !this.servesTypedCalls) {
       const forNames = isTagged(request) ? "browserCalls, or for a client that knows the routes " : "";
       return `web needs the handler ${forNames}typedCalls`;
     }

@@ -8,7 +8,9 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { LARGEST_MESSAGE } from "../../runtime/model/policy.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
+import { isInterruption } from "../../runtime/rest/reconnect.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
+import type { Repeat } from "../browser/route_form.ts";
 import { TIMEOUT_PATH } from "../browser/silence.ts";
 import { jsonForOutputs, jsonWithin, type Limits, refusal } from "../serving/rest.ts";
 import { type GatewayHandler, servingGet } from "./handler.ts";
@@ -16,13 +18,30 @@ import type { ExposedMethod } from "./routes.ts";
 import { tag, untag } from "../browser/tagged_json.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
 
-/** An error whose JSON has `notProcessed`. A header would not do: a stream may have sent its headers already. */
-class ErrorWithProgress extends MuonError {
+/** What the typed client reads in an error, beside its usual members. */
+interface Facts {
+  readonly notProcessed?: boolean;
   /** Whether the call may be repeated even if its handler has run. */
-  idempotent = false;
+  readonly idempotent?: true;
+  readonly repeat?: Repeat;
+}
 
-  override toJSON(): ReturnType<MuonError["toJSON"]> & { notProcessed: boolean; idempotent?: true } {
-    return { ...super.toJSON(), notProcessed: this.notProcessed, ...this.idempotent && { idempotent: true } };
+/** An error whose JSON has further members. A header would not do: a stream may have sent its headers already. */
+export class ErrorWithFacts extends MuonError {
+  readonly #facts: Facts;
+
+  constructor({ status, detail, id, code, details, notProcessed }: MuonError, facts: Facts) {
+    super(status, detail, {
+      id,
+      code,
+      notProcessed: facts.notProcessed ?? notProcessed,
+      ...details && { details },
+    });
+    this.#facts = facts;
+  }
+
+  override toJSON(): ReturnType<MuonError["toJSON"]> & Facts {
+    return { ...super.toJSON(), ...this.#facts };
   }
 }
 
@@ -37,6 +56,7 @@ interface BrowserCall {
 
 /**
  * Adds to an `unauthenticated` error whether the handler certainly did not run, and whether the method is idempotent.
+ * Tells the reader of an endless stream that an error is not the handler's own.
  *
  * @param error The error that the client may see.
  * @param original The error of the gateway's call. @default {the gateway itself ends a running call}
@@ -46,21 +66,16 @@ export function withProgress(
   { target, metadata }: BrowserCall,
   original?: Progress,
 ): MuonError {
-  const { status, detail, id, code, details } = error;
-  if (status !== "unauthenticated") return error;
+  if (error.status !== "unauthenticated") {
+    return target.endless && isInterruption(error) ? new ErrorWithFacts(error, { repeat: "later" }) : error;
+  }
   const notProcessed = original !== undefined && isRefusedBeforeHandler(original);
-  const refused = new ErrorWithProgress(status, detail, {
-    id,
-    code,
-    notProcessed,
-    ...details && { details },
-  });
   // The call and its repeat may each reach any version. `once` has stored the refusal under the browser's key.
-  refused.idempotent = (target.versions ?? [target]).every(({ method }) =>
+  const idempotent = (target.versions ?? [target]).every(({ method }) =>
     method.metadata.idempotent === "true" &&
     !(IDEMPOTENCY_KEY in method.metadata && metadata.has(IDEMPOTENCY_KEY))
   );
-  return refused;
+  return new ErrorWithFacts(error, { notProcessed, ...idempotent && { idempotent } });
 }
 
 function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: Progress): boolean {

@@ -7,6 +7,7 @@
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import type { Reading } from "../../runtime/rest/body.ts";
+import { isWrittenFor } from "../../runtime/rest/written_request.ts";
 import { ROUTES_PATH } from "../browser/route_form.ts";
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
 import { type BareRequest, isJson, jsonIn, pathOf, type RequestBody } from "../serving/rest.ts";
@@ -37,7 +38,9 @@ export function isTagged({ method, headers }: BareRequest): boolean {
 
 /** Whether a request comes from the typed client: as a call by name, as a call at a route, or for the routes. */
 export function isFromTypedClient(request: BareRequest): boolean {
-  return request.headers.get(TYPED_CALL_HEADER) !== null || isTagged(request) ||
+  const note = request.headers.get(TYPED_CALL_HEADER);
+  // With any prefix: the client's URL may be wrong, or a middleware may move the request.
+  return note !== null && isWrittenFor(note, request) || isTagged(request) ||
     pathOf(request).endsWith(ROUTES_PATH);
 }
 

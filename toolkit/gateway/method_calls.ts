@@ -7,7 +7,7 @@
 import type { Clock } from "../../plugin.ts";
 import { withRetryIfEndless } from "../../runtime/rest/reconnect.ts";
 import type { Page } from "../../runtime/system/cors.ts";
-import type { CallNote } from "../browser/route_form.ts";
+import { ENDLESS_HEADER } from "../browser/route_form.ts";
 import {
   type Answer,
   type Arrival,
@@ -36,7 +36,8 @@ import type { Passed } from "./handler.ts";
 import { headWithToken, requestWithToken } from "./query_token.ts";
 import type { ExposedMethod } from "./routes.ts";
 import { serveSocket } from "./sockets.ts";
-import { readTyped, typedHeaders } from "./typed_call.ts";
+import { ownVersions, queryOf, readTyped, typedHeaders } from "./typed_call.ts";
+import type { ReadNote } from "./typed_input.ts";
 
 /** Options of {@link MethodCalls}. */
 export interface MethodCallsOptions {
@@ -52,6 +53,8 @@ export interface MethodCallsOptions {
   readonly refusesConflicts?: boolean | undefined;
   /** Whether the routes also serve the typed client. @default {false} */
   readonly servesTypedCalls?: boolean | undefined;
+  /** The path below which methods are served. @default {none} */
+  readonly prefix?: string | undefined;
 }
 
 /** Who has sent a request. */
@@ -66,7 +69,7 @@ export interface NamedCall {
   /** The input. @default {what the query and the body of the request have} */
   readonly input?: unknown;
   /** What the request says about itself, if it is a typed call of this method. */
-  readonly note?: CallNote | undefined;
+  readonly note?: ReadNote | undefined;
 }
 
 /** A call that waits for its WebSocket. */
@@ -89,7 +92,7 @@ export class MethodCalls {
   constructor(options: MethodCallsOptions) {
     const { clock, limits, backend: { accept }, reconnectStreams, refusesConflicts } = this.#options =
       options;
-    const shared = { clock, accept, servesTypedCalls: options.servesTypedCalls };
+    const shared = { clock, accept, servesTypedCalls: options.servesTypedCalls, prefix: options.prefix };
     this.#server = new RestServer({ ...shared, limits, reconnectStreams, refusesConflicts });
     this.#browserServer = new RestServer({ ...shared, limits: withRoomForBase64(limits) });
   }
@@ -106,10 +109,14 @@ export class MethodCalls {
   ): Answer {
     const { arrival } = visit;
     const note = named?.note;
-    const headers = note === undefined ? visit.headers : typedHeaders(visit.headers);
+    const usual = note === undefined ? visit.headers : typedHeaders(visit.headers);
+    const headers = method.endless && named?.caller === "browser"
+      ? { ...usual, [ENDLESS_HEADER]: "true" }
+      : usual;
+    const versions = note && ownVersions(visit.request);
     const request = this.withToken(visit, method.streams && isEventSource(visit.request), method);
     const refused = (error: unknown): Answer => refuse(request, error, { headers });
-    const answer = ({ added: metadata, without, recheck }: Passed): Answer => {
+    const answer = ({ added, without, recheck }: Passed): Answer => {
       const call = (chosen: ExposedMethod): Answer => {
         const called = named === undefined ? chosen : calledByName(chosen, named.caller);
         const target = note === undefined ? called : readTyped(called, note);
@@ -118,7 +125,7 @@ export class MethodCalls {
           match: { target: recheck === undefined ? target : { ...target, recheck }, parameters },
           contentType: target.tagged && note === undefined ? "application/json" : undefined,
           headers,
-          metadata,
+          metadata: versions === undefined ? added : { "if-match": versions, ...added },
           without,
           input: named?.input,
         });
@@ -192,9 +199,4 @@ export class MethodCalls {
   async drain(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#server.drain(signal), this.#browserServer.drain(signal)]);
   }
-}
-
-/** Returns the text after the `?` of a path. */
-export function queryOf(path: string): string {
-  return path.includes("?") ? path.slice(path.indexOf("?") + 1) : "";
 }

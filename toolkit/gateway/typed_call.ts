@@ -6,28 +6,81 @@
  */
 
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
-import { type CallNote, STALE_ROUTE, TAGGED_OUTPUT } from "../browser/route_form.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
+import { onlyReads } from "../../runtime/rest/body.ts";
+import { isWrittenFor } from "../../runtime/rest/written_request.ts";
+import { type CallNote, type Repeat, STALE_ROUTE, TAGGED_OUTPUT, textsOf } from "../browser/route_form.ts";
 import {
   type BareAnswer,
   type BareRequest,
   joinVary,
   MuonError,
+  pathOf,
+  pathOfUrl,
   refuse,
   type Visit,
 } from "../serving/rest.ts";
 import { notAvailable } from "./absences.ts";
 import type { Backend } from "./backend.ts";
+import { ErrorWithFacts } from "./browser_calls.ts";
 import type { ExposedMethod } from "./routes.ts";
-import { typedInput } from "./typed_input.ts";
+import { type ReadNote, typedInput } from "./typed_input.ts";
 
-/** Returns what a request says about itself as a typed call; `undefined` if it is none. */
-export function noteOf({ headers }: Pick<BareRequest, "headers">): CallNote | undefined {
-  const header = headers.get(TYPED_CALL_HEADER);
-  if (header === null) return undefined;
+/** Where a door serves its methods. */
+export interface Place {
+  readonly backend: Backend;
+  /** The path below which it serves them, or `""`. */
+  readonly prefix: string;
+}
+
+/** What the response to a typed `GET` has at the end of an `ETag`. */
+const VARIANT = new RegExp(`-${TAGGED_OUTPUT}(?="?\\s*(?:,|$))`, "g");
+
+/**
+ * Returns what a request says about itself as a typed call; `undefined` if it is none. The header of another request, which a
+ * proxy or a middleware has copied, does not count.
+ *
+ * @param prefix The path below which methods are served.
+ */
+export function noteOf(request: BareRequest, prefix: string): ReadNote | undefined {
+  const header = request.headers.get(TYPED_CALL_HEADER);
+  if (header === null || !isWrittenFor(header, request, prefix)) return undefined;
   const { service = "", method = "", http = "", body = "", fields = "{}", tags = "" } = Object.fromEntries(
     new URLSearchParams(header),
   );
-  return { service, method, http, body, fields, tags };
+  const parts = http.split(" ");
+  const note = {
+    service,
+    method,
+    http: parts.slice(0, 2).join(" "),
+    body,
+    fields,
+    tags,
+    lists: parts.slice(2).join("&"),
+  };
+  return onlyReads(request) && hasOtherQuery(request, note) ? undefined : note;
+}
+
+/** Whether a query lacks a value that a note has, as that for the next page of a list does. */
+function hasOtherQuery({ url, path = pathOfUrl(url) }: BareRequest, { http, fields }: ReadNote): boolean {
+  const query = Map.groupBy(new URLSearchParams(queryOf(path)), ([name]) => name);
+  const textsAt = (name: string): unknown => query.get(name)?.map(([, text]) => text);
+  const inPath = new Set(http.split("/"));
+  try {
+    const noted: unknown = JSON.parse(fields);
+    return isObject(noted) &&
+      Object.entries(noted).some(([name, value]) =>
+        !inPath.has(`:${name}`) && JSON.stringify(textsAt(name)) !== JSON.stringify(textsOf(value))
+      );
+  } catch {
+    // The method refuses a note that cannot be read.
+    return false;
+  }
+}
+
+/** Returns the text after the `?` of a path. */
+export function queryOf(path: string): string {
+  return path.includes("?") ? path.slice(path.indexOf("?") + 1) : "";
 }
 
 /** Whether a call is meant for a method, and was written for the route that the method has. */
@@ -45,7 +98,7 @@ export function httpOf({ route }: ExposedMethod): string | undefined {
 }
 
 /** Returns a method that reads its input as a typed call declares it. */
-export function readTyped(method: ExposedMethod, note: CallNote): ExposedMethod {
+export function readTyped(method: ExposedMethod, note: ReadNote): ExposedMethod {
   return {
     ...method,
     readInput: (parts, how) => typedInput(note, parts, { ...how, hasOneSpelling: method.hasOneSpelling }),
@@ -61,20 +114,31 @@ export function typedHeaders(
   return { ...headers, [TYPED_CALL_HEADER]: mark, vary: joinVary(headers?.vary, TYPED_CALL_HEADER) };
 }
 
-/** Whether a request is a typed call that was written for a route which its method has no longer, in any version. */
-export function isStale(request: BareRequest, { routes }: Backend): boolean {
-  const note = noteOf(request);
+/**
+ * Returns the `If-Match` of a typed call with the tags as the method has set them, or `undefined`. The method compares
+ * them itself.
+ */
+export function ownVersions({ headers }: BareRequest): string | undefined {
+  return headers.get("if-match")?.replace(VARIANT, "");
+}
+
+/** Returns how a typed call must change if the client has written it for another route than the method has in any version. */
+export function repeatOf(request: BareRequest, { backend: { routes }, prefix }: Place): Repeat | undefined {
+  const note = noteOf(request, prefix);
   const meant = note && routes.find(note.service, note.method);
-  return meant !== undefined && !meant.away && !(meant.versions ?? [meant]).some((one) => isFor(note!, one));
+  if (meant === undefined || meant.away) return undefined;
+  if (!(meant.versions ?? [meant]).some((one) => isFor(note!, one))) return "route";
+  return prefix !== "" && note!.http.endsWith(" /") && pathOf(request) === `${prefix}/`
+    ? "prefix"
+    : undefined;
 }
 
 /** Refuses a typed call whose request does not lead to its method. If its route is stale, the client asks for the new one. */
 export function refuseAstray(
   { request, path, headers }: Pick<Visit, "request" | "path" | "headers">,
-  backend: Backend,
+  { backend, prefix }: Place,
 ): BareAnswer {
-  const note = noteOf(request)!;
-  const { service, method: member } = note;
+  const { service, method: member } = noteOf(request, prefix)!;
   const meant = backend.routes.find(service, member);
   if (meant?.away || backend.absences?.awaited.has(service)) {
     return refuse(request, notAvailable(service), { headers });
@@ -89,7 +153,8 @@ export function refuseAstray(
       `${sent} is no path of ${name}: it may be the route of another method`,
       options,
     );
-  return refuse(request, error, {
-    headers: typedHeaders(headers, isStale(request, backend) ? STALE_ROUTE : TAGGED_OUTPUT),
+  const repeat = repeatOf(request, { backend, prefix });
+  return refuse(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
+    headers: typedHeaders(headers, repeat === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
   });
 }

@@ -26,6 +26,12 @@ import {
 } from "../serving/rest.ts";
 import { untagged } from "./browser_calls.ts";
 
+/** A note whose `http` is only the route. */
+export interface ReadNote extends CallNote {
+  /** The query that names the long lists, with the kinds of their items. */
+  readonly lists: string;
+}
+
 type Field = readonly [name: string, value: unknown];
 
 /**
@@ -34,19 +40,23 @@ type Field = readonly [name: string, value: unknown];
  * @throws {MuonError} `invalid_argument` if the request does not fit its note, or has a field twice.
  */
 export function typedInput(
-  note: CallNote,
+  note: ReadNote,
   { path = {}, query = "", body }: RequestParts,
   how: Reading & Pick<InputTarget, "hasOneSpelling">,
 ): unknown {
   const declared = untagged(decoded(utf8(note.fields), how));
   const noted = new Map(isObject(declared) ? Object.entries(declared) : []);
   const pairs = readFields(query, { ...how.limits, charset: "utf-8" });
+  const inQuery = new Map(Array.from(
+    Map.groupBy(pairs, ([name]) => name),
+    ([name, all]) => [name, all.map(([, value]) => textOf(value, name))],
+  ));
+  for (const [name, kind] of new Map(new URLSearchParams(note.lists))) {
+    noted.set(name, inQuery.get(name)?.map((text) => itemOf(text, kind, how)));
+  }
   let fields = [
     ...Object.entries(path).map(([name, text]) => pathField(name, text, noted)),
-    ...Array.from(
-      Map.groupBy(pairs, ([name]) => name),
-      ([name, all]) => urlField(name, all.map(([, value]) => textOf(value, name)), noted),
-    ),
+    ...Array.from(inQuery, ([name, texts]) => urlField(name, texts, noted)),
   ];
   if (body !== undefined && note.body !== "" && noted.has(note.body)) {
     fields.push([note.body, rawValue(body, noted.get(note.body), how.shape.field(note.body)?.file?.type)]);
@@ -72,6 +82,13 @@ function pathField(name: string, text: string, noted: Map<string, unknown>): Fie
   return field;
 }
 
+/** Reads an item of a long list, whose kind the client has named. */
+function itemOf(text: string, kind: string, how: Reading): unknown {
+  if (kind === "string") return text;
+  if (kind === "number" || kind === "boolean") return decoded(utf8(text), how);
+  return kind === "u" ? undefined : untagged(`~${kind}${text}`);
+}
+
 /** Removes the field from `noted`. */
 function urlField(name: string, texts: readonly string[], noted: Map<string, unknown>): Field {
   const value = noted.has(name) ? noted.get(name) : texts[0];
@@ -81,10 +98,15 @@ function urlField(name: string, texts: readonly string[], noted: Map<string, unk
 }
 
 /** @param empty The value without its content. */
-function rawValue({ bytes, contentType }: RequestBody, empty: unknown, typeField: string = "type"): unknown {
+function rawValue(
+  { bytes, contentType }: RequestBody,
+  empty: unknown,
+  declared: string | undefined,
+): unknown {
   if (typeof empty === "string") return textOf({ bytes }, "the body");
   if (!isPlain(empty)) return bytes;
   const data = Object.keys(empty).find((key) => ArrayBuffer.isView(empty[key]));
+  const typeField = declared ?? (empty.contentType ? "contentType" : "type");
   // A guard reads the type of a file in the header.
   if (data !== undefined && (empty[typeField] || contentType) === contentType) {
     return { ...empty, [data]: bytes };

@@ -61,6 +61,28 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "time that an unchanged schedule had missed.",
   },
   {
+    file: "tests/doors/browser_client_test.ts",
+    test: "it has less than 6 kB, minified and gzipped",
+    kind: "private detail",
+    reason: "The client has up to 6.5 kB, since it reconnects and repeats refused calls.",
+  },
+  {
+    file: "tests/doors/typed_calls_test.ts",
+    test: "a list that stays stale fails the call after one repeat",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects that the client gives up after two requests. A quarter of the calls then failed while two " +
+      "versions ran.",
+  },
+  {
+    file: "tests/doors/typed_calls_test.ts",
+    test: "the method gets no value that a guard has not seen",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects 400 for a request with the header of another path or query. That refused each login check " +
+      "to which a proxy had copied the header. Such a request is plain REST, and the method gets what its URL has.",
+  },
+  {
     file: "tests/transports/error_details_test.ts",
     test: "Connect: what does not fit the protobuf type that it names arrives whole in a Struct",
     kind: "corrected wrong result",

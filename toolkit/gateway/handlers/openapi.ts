@@ -217,12 +217,26 @@ export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   checkOptions(options);
   return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
     // Relative to the document, as a proxy may serve the gateway below a path.
+    const described = await openApi({ routes, catalog, hasOwnErrors }, {
+      ...options,
+      auth: options.auth ?? apiAuth,
+    });
     const document = {
-      ...await openApi({ routes, catalog, hasOwnErrors }, { ...options, auth: options.auth ?? apiAuth }),
+      ...described,
+      paths: withRootAt(prefix, described.paths as Paths["all"]),
       servers: [{ url: `.${prefix}` }],
     };
     return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };
   });
+}
+
+/** The route `/` is served at the prefix itself, but a client would append its slash to the document's server. */
+function withRootAt(prefix: string, paths: Paths["all"]): Paths["all"] {
+  const { "/": root, ...others } = paths;
+  if (prefix === "" || root === undefined) return paths;
+  const operations = Object.entries(root).map(([verb, one]) => [verb, { ...one, servers: [{ url: "." }] }]);
+  // A route may be named as the prefix is. Clients resolve a dot, and the document must not have a path twice.
+  return { [prefix in others ? `/.${prefix}` : prefix]: Object.fromEntries(operations), ...others };
 }
 
 function checkOptions(options: OpenApiOptions): void {

@@ -6,6 +6,7 @@
  */
 
 import type { Context } from "hono";
+import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
 import { applies, editionIn } from "../../../runtime/model/edition.ts";
 import { onlyReads } from "../../../runtime/rest/body.ts";
 import { middlewareFor } from "../../../runtime/rest/hono_app.ts";
@@ -30,20 +31,19 @@ import {
 } from "../api_door.ts";
 import { isFromTypedClient, isTagged } from "../by_name.ts";
 import { forwardedAddress } from "../client_address.ts";
-import { typedCalls } from "../handlers/typed_calls.ts";
 import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
 import { spellingOf } from "../static/spelling.ts";
-import { isStale, refuseAstray } from "../typed_call.ts";
+import { refuseAstray, repeatOf } from "../typed_call.ts";
 import { connectionBindings } from "./conn_info.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
 import { imitation, type ImitationOptions } from "./imitation.ts";
 import { type Dispatch, type MatchedRoute, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
-import { arrivedPassage, methodPassage, type Passage, socketPassage, untypedPassage } from "./passage.ts";
+import { arrivedPassage, methodPassage, type Passage, socketPassage } from "./passage.ts";
 import { createdRequest, isForwardedHttps, isWebRequest, normalizedRequest } from "./shown_request.ts";
-import { corsFor, forTypedClient } from "./typed_refusal.ts";
+import { type CallProgress, corsFor, forTypedClient } from "./typed_refusal.ts";
 
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
@@ -76,6 +76,8 @@ interface Exchange {
   readonly arrival: SiteArrival;
   readonly routeAt: RouteFinder;
   readonly streams: OpenStreams;
+  /** How far the client's call has come, unless this is a request of the application's own. */
+  readonly call: CallProgress | undefined;
   /** The response of the door, once the request has reached it. */
   answer?: ProxyAnswer | undefined;
   /** That response as the middleware has got it, if its body is whole. */
@@ -103,14 +105,14 @@ export class Middleware {
    * @param routeAt Finds the route of this request.
    */
   async respond(sent: BareRequest, arrival: SiteArrival, routeAt: RouteFinder): Promise<SiteResponse> {
-    const { app, backend, handlers, log, trustedProxies = 0, stopping = new AbortController().signal } =
-      this.#options;
+    const { app, backend, log, trustedProxies = 0, stopping = new AbortController().signal } = this.#options;
     const tagged = isFromTypedClient(sent);
+    const place = { backend, prefix: this.#door.prefix };
     // The application may serve the old path itself by now, and the client would never learn of the new one.
-    if (tagged && handlers.includes(typedCalls) && isStale(sent, backend)) {
+    if (tagged && this.#door.servesTypedCalls && repeatOf(sent, place) !== undefined) {
       return {
         response: responseOf(
-          refuseAstray({ request: sent, path: pathOf(sent), headers: corsFor(sent) }, backend),
+          refuseAstray({ request: sent, path: pathOf(sent), headers: corsFor(sent) }, place),
         ),
       };
     }
@@ -125,7 +127,8 @@ export class Middleware {
     } catch (error) {
       return { response: responseOf(refuse(sent, error)) };
     }
-    const exchange: Exchange = { passage, arrival, routeAt, streams: new OpenStreams() };
+    const call: CallProgress = { stage: "in middleware" };
+    const exchange: Exchange = { passage, arrival, routeAt, streams: new OpenStreams(), call };
     const { environment, peer, waitUntil = (work) => this.#logFailure(work) } = arrival;
     const connection = connectionBindings(peer, forwardedAddress(sent.headers, trustedProxies));
     const response = await ending(
@@ -140,12 +143,7 @@ export class Middleware {
     );
     const { answer, plain } = exchange;
     if (tagged && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
-      return {
-        response: await forTypedClient(response, {
-          path: pathOf(passage.shown),
-          notProcessed: answer === undefined,
-        }),
-      };
+      return { response: await forTypedClient(response, pathOf(passage.shown), call) };
     }
     const upgrade = answer?.status === 101 && response.status === 204 ? answer : undefined;
     return {
@@ -199,11 +197,9 @@ export class Middleware {
     const isSocket = arrival.isUpgrade === true && request.headers.has("upgrade") &&
       this.#door.streamAt(pathOf(request)) !== undefined;
     const routeAt = this.#door.routeFinder();
-    const isAstray = this.#door.isAstray(request);
+    const isHandedOn = isSocket || isFromTypedClient(shown) && this.#isTypedCall(request);
     const passage = isSocket
       ? socketPassage(request, request.method)
-      : isAstray
-      ? untypedPassage(request)
       : this.#plainPassage(request, this.#match(request, routeAt));
     const anySpelling = this.#hasSameGuards(pathOf(request));
     const exchange: Exchange = {
@@ -211,17 +207,23 @@ export class Middleware {
       arrival: { ...arrival, anySpelling },
       routeAt,
       streams: new OpenStreams(),
+      call: isHandedOn ? outer.call : undefined,
     };
     const finish = async (pending: Promise<Response | undefined>): Promise<Response | undefined> => {
       const response = await ending(exchange, pending).finally(() => {
-        if (isSocket || !isAstray && isFromTypedClient(request) && isFromTypedClient(shown)) {
-          outer.answer = exchange.answer ?? outer.answer;
-        }
+        if (isHandedOn) outer.answer = exchange.answer ?? outer.answer;
       });
       outer.streams.endIfUnread(exchange.streams, response);
       return response;
     };
     return { ...this.#dispatchOf(request, exchange), finish };
+  }
+
+  /** Whether the door takes a request for the typed client's, and not for plain REST with copied headers. */
+  #isTypedCall(request: Request): boolean {
+    return request.headers.has(TYPED_CALL_HEADER)
+      ? this.#door.noteOf(request) !== undefined
+      : isFromTypedClient(request);
   }
 
   /** Whether the patterns of the middleware treat a path as they treat its usual spelling. */
@@ -239,7 +241,10 @@ export class Middleware {
   }
 
   async #lastRoute(context: Context, exchange: Exchange): Promise<Response> {
-    const { passage, arrival, routeAt, streams } = exchange;
+    const { passage, arrival, routeAt, streams, call } = exchange;
+    // A slow middleware may pass a call on after another has told the client that the method will not run.
+    if (call?.stage === "refused") return context.body(null, 408);
+    if (call !== undefined) call.stage = "at the door";
     const passed = context.req.raw;
     let isUnserved = false;
     let called: ExposedMethod | undefined;

@@ -4,7 +4,6 @@
  * @module
  */
 
-import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
 import { onlyReads } from "../../../runtime/rest/body.ts";
 import type { BareRequest, ProxyAnswer } from "../../serving/rest.ts";
 
@@ -77,17 +76,6 @@ class ArrivedRequest implements BareRequest {
   bytes(): Promise<Uint8Array> {
     return Promise.resolve(this.whole);
   }
-}
-
-/** Returns the passage of a middleware's own request to another method, into which it has copied the headers of a typed call. */
-export function untypedPassage(request: Request): Passage {
-  const passage = methodPassage(request);
-  const forDoor = (passed: Request): Request => {
-    const headers = new Headers(passed.headers);
-    headers.delete(TYPED_CALL_HEADER);
-    return rebuilt(passage.forDoor(passed), { headers });
-  };
-  return { ...passage, forDoor };
 }
 
 /** Returns the passage of a WebSocket, which the middleware sees with the HTTP method of its route. */

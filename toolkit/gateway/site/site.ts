@@ -126,7 +126,7 @@ export class Site {
   checkRoutes(): void {
     const { backend, log } = this.#options;
     const app = { routes: this.#ownRoutes, basePath: this.#basePath };
-    for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, this.door.prefix)) {
+    for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, this.door)) {
       if (!this.#warned.has(key)) log.warn(message, { route, pattern });
       this.#warned.add(key);
     }

@@ -1,10 +1,11 @@
 /**
- * Finds the patterns of a site's application that hide a method, or only seem to guard it.
+ * Finds the patterns of a site's application that hide a method, only seem to guard it, or keep the typed client from it.
  *
  * @module
  */
 
 import { type AppRoute, isMiddleware, middlewareFor, patternsFor } from "../../../runtime/rest/hono_app.ts";
+import { ROUTES_PATH } from "../../browser/route_form.ts";
 import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
 import type { HonoApp } from "./options.ts";
@@ -23,18 +24,23 @@ const HIDDEN =
 const UNGUARDED = "a middleware on this method's name does not run; put the middleware on the method's route";
 const OUTSIDE =
   "methods are not below the basePath of the app, so its middleware does not cover them; set the option prefix of defineWeb";
+const MOVED =
+  "the option prefix has moved this method's route past a middleware; if that guards the method, add the prefix to its pattern";
+const LIST_TAKEN =
+  "a route of the app takes the request in which a typed client asks for the routes; give the client a contract, or let this route pass";
+const LIST_WITHOUT_CORS =
+  "a middleware for CORS covers a method, but not the request in which a typed client asks for the routes; " +
+  "give the client a contract, or let the middleware cover this route, too";
 
 /** Returns the warnings for an application's routes in front of methods. */
 export function surprises(
   { routes: own, basePath }: { readonly routes: readonly AppRoute[]; readonly basePath: string },
   methods: readonly ExposedMethod[],
-  prefix: string,
+  { prefix, servesTypedCalls }: { readonly prefix: string; readonly servesTypedCalls: boolean },
 ): readonly Surprise[] {
   const nameOf = (method: ExposedMethod): string => `POST ${prefix}${namePathOf(method)}`;
-  const routeOf = (method: ExposedMethod): string =>
-    method.route === undefined
-      ? nameOf(method)
-      : `${method.route.method} ${withPrefix(prefix, method.route.path)}`;
+  const routeOf = (method: ExposedMethod, below: string = prefix): string =>
+    `${method.route?.method ?? "POST"} ${withPrefix(below, method.route?.path ?? namePathOf(method))}`;
   const routed = methods.filter(({ route }) => route !== undefined).map((method) => ({
     route: routeOf(method),
     name: nameOf(method),
@@ -44,15 +50,56 @@ export function surprises(
   const used = new Set(routed.flatMap(({ route }) => middlewareFor(route, own)));
   const unused = own.filter(({ path }) => !used.has(path));
   const outside = basePath !== "/" && own.some(isMiddleware)
-    ? methods.map(routeOf).find((route) => !isBelow(route, basePath))
+    ? methods.map((method) => routeOf(method)).find((route) => !isBelow(route, basePath))
     : undefined;
+  const moved = prefix === "" ? [] : methods.flatMap((method) => {
+    const route = routeOf(method);
+    return leftBehind(own, { declared: routeOf(method, ""), route, prefix })
+      .map((pattern) => ({ message: MOVED, route, pattern, key: MOVED + route + pattern }));
+  });
   return [
+    ...moved,
+    ...servesTypedCalls ? aroundList(own, methods.map((method) => routeOf(method)), prefix) : [],
     ...outside === undefined ? [] : [{ message: OUTSIDE, route: outside, pattern: basePath, key: OUTSIDE }],
     ...routed.flatMap(({ route, name }) => [
       ...patternsFor(route, wildcards).map((pattern) => ({ message: HIDDEN, route, pattern })),
       ...middlewareFor(name, unused).map((pattern) => ({ message: UNGUARDED, route, pattern })),
     ]).map((surprise) => ({ ...surprise, key: surprise.route + surprise.pattern })),
   ];
+}
+
+/** Returns the patterns of the middleware that covers a route as it is declared, and has no counterpart where it is served. */
+function leftBehind(
+  own: readonly AppRoute[],
+  { declared, route, prefix }: { readonly declared: string; readonly route: string; readonly prefix: string },
+): readonly string[] {
+  const covering = middlewareFor(route, own);
+  const handlers = own.filter(({ path }) => covering.includes(path)).map(({ handler }) => handler);
+  const others = own.filter(({ path, handler }) =>
+    !handlers.includes(handler) && !covering.includes(withPrefix(prefix, path))
+  );
+  return middlewareFor(declared, others);
+}
+
+/** Returns the warnings about the request for the routes, which a client makes with the option `routes`. */
+function aroundList(
+  own: readonly AppRoute[],
+  served: readonly string[],
+  prefix: string,
+): readonly Surprise[] {
+  const route = `GET ${prefix}${ROUTES_PATH}`;
+  // To call a middleware would be the only other way to learn what it does.
+  const forCors = own.filter(({ handler }) => /access-control-allow-origin/i.test(`${handler}`));
+  const uncovered = middlewareFor(route, forCors).length > 0
+    ? []
+    : served.flatMap((one) => middlewareFor(one, forCors));
+  return [
+    ...patternsFor(route, own.filter((one) => !isMiddleware(one))).map((pattern) => ({
+      message: LIST_TAKEN,
+      pattern,
+    })),
+    ...uncovered.map((pattern) => ({ message: LIST_WITHOUT_CORS, pattern })),
+  ].map(({ message, pattern }) => ({ message, route, pattern, key: message + pattern }));
 }
 
 /** Returns what `basePath` has given to an application, or `/`. Hono has no public way to ask, and only a warning needs it. */

@@ -10,16 +10,29 @@ import { ROUTES_PATH } from "../../browser/route_form.ts";
 import { type BareRequest, MuonError } from "../../serving/rest.ts";
 import { withoutBodyHeaders } from "./passage.ts";
 
+/** How far the call of a typed client has come. Once it is `refused`, the door takes it no more. */
+export interface CallProgress {
+  stage: "in middleware" | "at the door" | "refused";
+}
+
 /**
  * Returns a response as an error of muon. A redirect usually leads to a login page.
  *
- * @param request Its path, and whether it has not reached its method.
+ * @param path The path of the request.
  */
 export async function forTypedClient(
   response: Response,
-  { path, notProcessed }: { readonly path: string; readonly notProcessed: boolean },
+  path: string,
+  call: CallProgress,
 ): Promise<Response> {
+  // A route of the application has passed the call on, and another door has responded.
+  if (call.stage === "in middleware" && response.status >= 400 && response.headers.has(TYPED_CALL_HEADER)) {
+    return response;
+  }
   const code = response.status < 400 ? 401 : response.status;
+  // Only these statuses are refusals. After a failure, as of a timeout or a proxy, the call may still run somewhere.
+  if (call.stage === "in middleware" && code < 500) call.stage = "refused";
+  const notProcessed = call.stage === "in middleware" ? undefined : call.stage === "refused";
   const isText = /^(?:text\/plain|application\/json|$)/.test(response.headers.get("content-type") ?? "") &&
     !response.headers.has("content-encoding");
   const text = isText ? await response.text() : await response.body?.cancel() ?? "";

@@ -1,0 +1,84 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { tag } from "../../toolkit/browser/tagged_json.ts";
+import { routeRequest } from "../../toolkit/browser/route_request.ts";
+import { seeded } from "../system/random.ts";
+import { isWrittenFor } from "./written_request.ts";
+
+function written(id, http = "GET /users/:id/notes") {
+  const named = { service: "users", method: "get" };
+  return routeRequest({ named, path: "/users/get", input: tag({ id }) }, { http });
+}
+
+const isFor = ({ note }, line, prefix) => {
+  const [method, url] = line.split(" ");
+  return isWrittenFor(note, { method, url }, prefix);
+};
+
+test("a header is written for one HTTP method and one path, in any spelling", () => {
+  const call = written("ü");
+  for (
+    const line of ["GET /users/%C3%BC/notes?a=1", "HEAD /users/%c3%bc/n%6Ftes", "GET /users/\xc3\xbc/notes"]
+  ) {
+    assert.ok(isFor(call, line, ""), line);
+  }
+  for (
+    const line of [
+      "POST /users/%C3%BC/notes",
+      "GET /users/u/notes",
+      "GET /users/notes",
+      "GET /a/users/%C3%BC/notes",
+    ]
+  ) {
+    assert.ok(!isFor(call, line, ""), line);
+  }
+  assert.ok(isFor(written(7, ""), "POST /users/get", ""));
+  assert.ok(!isFor(written(7, ""), "POST /users/put", ""));
+  for (const id of [7, 7n, true, new Date(0), "~a", 2 ** 70]) {
+    assert.ok(isFor(written(id), `GET ${written(id).path}`, ""), String(id));
+  }
+});
+
+test("the path must be below the prefix, or below any path if no prefix is given", () => {
+  const asked = ["/api", "/v2", undefined].map((prefix) =>
+    isFor(written(7), "GET /api/users/7/notes", prefix)
+  );
+  assert.deepEqual(asked, [true, false, true]);
+  assert.ok(!isFor(written(7), "GET /api/users/8/notes"));
+  assert.ok(!isFor(written(7), "GET /notes"));
+  assert.ok(isFor(written("a/b"), "GET /api/users/a/b/notes"));
+});
+
+test("a header that lacks the values of the path counts, so that its call is refused", () => {
+  for (const fields of ["{", "{}", "null"]) {
+    const note = `${new URLSearchParams({ http: "GET /users/:id", fields })}`;
+    assert.ok(isFor({ note }, "GET /other", ""), fields);
+  }
+});
+
+test("however a proxy decodes and resolves a value, the header counts, and never for a login check", () => {
+  const random = seeded(6);
+  const pick = (...all) => all[Math.floor(random.next() * all.length)];
+  const resolved = (path) => new URL(`http://localhost${path}`).pathname;
+  const decoded = (path) =>
+    path.replace(/%([2-7][\dA-F])/gi, (_, byte) => String.fromCharCode(parseInt(byte, 16)));
+  const steps = [
+    decoded,
+    decoded,
+    resolved,
+    (path) => path.replace(/\/+/g, "/"),
+    (path) => path.replace(/;[^/]*/g, ""),
+  ];
+  for (let round = 0; round < 3_000; round++) {
+    const parts = Array.from(
+      { length: pick(1, 3, 6) },
+      () => pick("admin", "/", "/", "..", "\\", "?", "#", ";", "%2F", "%2e%2e"),
+    );
+    if (parts.join("") === "..") continue;
+    const call = written(parts.join(""));
+    let path = `/api${call.path}`;
+    for (let count = pick(1, 2, 4); count > 0; count--) path = pick(...steps)(path);
+    assert.ok(isFor(call, `GET ${path}`, "/api"), `${call.path} as ${path}`);
+    assert.ok(!isFor(call, "GET /api/login/check", "/api"), call.path);
+  }
+});
