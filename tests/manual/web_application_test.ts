@@ -40,7 +40,7 @@ test("a user logs in and out, and no other page can use the cookie", {
 }, async () => {
   await using project = await Project.of("greeter");
   await project.link(["jose", "zod", "vite"]);
-  for (const file of ["notes.ts", "page.js", "web.ts", "server.ts"]) {
+  for (const file of ["contract.ts", "notes.ts", "page.js", "web.ts", "server.ts"]) {
     await project.write(file, await block(`// ${file}`));
   }
   await project.write("index.html", await block("<title>"));
