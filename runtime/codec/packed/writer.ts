@@ -84,8 +84,11 @@ export class PackedWriter implements ContainerWriter {
     this.#expected = undefined;
     if (shape !== undefined && hasKeys(value, shape.keys)) return this.#writeRow(value, shape, levels);
     const keys = Object.keys(value);
-    return (this.#count += keys.length) < WORTH_PACKING || suitsMap(keys)
-      ? this.#writeMap(value, keys, levels)
+    if ((this.#count += keys.length) < WORTH_PACKING || suitsMap(keys)) {
+      return this.#writeMap(value, keys, levels);
+    }
+    return isIndex(keys[0])
+      ? this.#writeSparseAsJson(value, keys, levels)
       : this.#writeObjectAsJson(value, levels);
   }
 
@@ -156,6 +159,22 @@ export class PackedWriter implements ContainerWriter {
       }
     }
     this.#jsonLength += length;
+    return true;
+  }
+
+  /** The same for an object with scattered indexes, which V8 walks slowly with `for … in`. */
+  #writeSparseAsJson(value: Fields, keys: readonly string[], levels: number): boolean {
+    const copy: Record<string, unknown> = {};
+    if (levels === 1 || !this.#addToJson(copy, COPY_SIZE)) return false;
+    for (const key of keys) {
+      if (key === "__proto__") return false;
+      const item = value[key];
+      const staysInJson = isShortText(item) || isIntegerOrBoolean(item);
+      copy[key] = staysInJson ? item : null;
+      this.#jsonLength += key.length + (isShortText(item) ? item.length : 0);
+      this.#key = key;
+      if (!staysInJson && !write(item, levels - 1)) return false;
+    }
     return true;
   }
 
