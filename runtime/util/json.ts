@@ -4,7 +4,6 @@
  * @module
  */
 
-import { parseJson, type Reviver } from "./parse_json.ts";
 import { MAX_BIGINT_BITS, MOST, serializable } from "./serializable.ts";
 
 const { rawJSON } = JSON as unknown as { rawJSON(text: string): unknown };
@@ -136,6 +135,44 @@ export function readsWithBigints(): number {
  */
 export function readRawJson(text: string): unknown {
   return hasLongInteger(text) ? parseJson(text, exact(rawJSON)) : parseJson(text);
+}
+
+type Reviver = (key: string, value: unknown) => unknown;
+
+/** The last escape of a key, and the end of that key. */
+const ESCAPE_IN_KEY = /\\.[^"\\]*"\s*:/;
+
+/**
+ * `JSON.parse` without a fault of V8. Once a process has had an object with a backslash in a key, V8 may read a key with an
+ * escape, such as `"\n"`, as that other key.
+ *
+ * @param reviver Must change only numbers.
+ */
+export function parseJson(text: string, reviver?: Reviver): unknown {
+  const value: unknown = JSON.parse(text, reviver);
+  if (!text.includes("\\") || !ESCAPE_IN_KEY.test(text) || !hasBackslashInKey(value)) return value;
+  // The text is valid. Parse it again with `%b` for each backslash and `%q` for each escaped quote.
+  const hidden = text.replaceAll("%", "%p").replaceAll("\\\\", "%b%b").replaceAll('\\"', "%q").replaceAll(
+    "\\",
+    "%b",
+  );
+  return unhidden(JSON.parse(hidden, reviver));
+}
+
+function hasBackslashInKey(value: unknown): boolean {
+  if (Array.isArray(value)) return value.some(hasBackslashInKey);
+  return typeof value === "object" && value !== null &&
+    Object.entries(value).some(([key, item]) => key.includes("\\") || hasBackslashInKey(item));
+}
+
+function unhidden(value: unknown): unknown {
+  if (typeof value === "string" && value.includes("%")) {
+    return JSON.parse(`"${value.replaceAll("%b", "\\").replaceAll("%q", '\\"').replaceAll("%p", "%")}"`);
+  }
+  if (Array.isArray(value)) return value.map(unhidden);
+  // The result of `JSON.rawJSON` has no prototype.
+  if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) === null) return value;
+  return Object.fromEntries(Object.entries(value).map(unhidden) as [string, unknown][]);
 }
 
 /** Returns a reviver for `JSON.parse` that converts long integers from their original text. */

@@ -5,8 +5,7 @@
  */
 
 import { MuonError } from "../../model/errors.ts";
-import { withoutLoneSurrogates } from "../../util/json.ts";
-import { parseJson } from "../../util/parse_json.ts";
+import { parseJson, withoutLoneSurrogates } from "../../util/json.ts";
 import {
   decodePlain,
   type MarkReader,

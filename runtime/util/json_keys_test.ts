@@ -2,8 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { packed } from "../../tests/support/suites/packed_properties.ts";
 import { seeded } from "../system/random.ts";
-import { readJson, readRawJson } from "./json.ts";
-import { parseJson } from "./parse_json.ts";
+import { parseJson, readJson, readRawJson } from "./json.ts";
 
 test("a key with an escape is not taken for a backslash, in JSON and in packed CBOR", () => {
   const marshal = packed();
@@ -26,7 +25,9 @@ test("random keys and texts arrive as they were written", () => {
   const pick = (...all) => all[Math.floor(random.next() * all.length)];
   const some = (next) => Array.from({ length: pick(0, 1, 2, 3) }, next);
   const text = () =>
-    some(() => pick("\\", '"', "\n", "%", "%10;", "u0041", ":", "7", "🍵", "__proto__")).join("");
+    some(() => pick("\\", '"', "\n", "%", "%b", "%q", "p", "q", "u0041", ":", "7", "🍵", "__proto__")).join(
+      "",
+    );
   const value = (depth) =>
     pick(
       text,
