@@ -8,6 +8,7 @@
 import { hasToken, TOKEN_COOKIE } from "../model/authorization.ts";
 import type { Page } from "../system/cors.ts";
 import type { BareHeaders, BareRequest } from "../system/host.ts";
+import { bytesOf } from "../util/body.ts";
 
 const PREFIX = `${TOKEN_COOKIE}=`;
 
@@ -54,7 +55,7 @@ export function requestWithCookieToken(request: BareRequest, page: Page): BareRe
     get signal() {
       return request.signal;
     },
-    bytes: () => request.bytes(),
+    bytes: () => bytesOf(request),
   };
 }
 

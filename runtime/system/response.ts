@@ -16,6 +16,6 @@ export function headerList({ headers, cookies = [] }: BareAnswer): [string, stri
 /** Converts an answer to a web `Response`. */
 export function responseOf(answer: BareAnswer): Response {
   const { status, body } = answer;
-  const headers = answer.cookies?.length ? headerList(answer) : answer.headers;
+  const headers = answer.cookies === undefined ? answer.headers : headerList(answer);
   return new Response(body as BodyInit | null, { status, headers });
 }

@@ -83,13 +83,6 @@ export function webRequestOf(request: BareRequest, url: string): Request {
  * @param whole What the response was created with, if that is known. It saves creating and reading a stream.
  */
 export function answerOf(response: Response, whole?: Uint8Array | string): WebAnswer {
-  const { headers, cookies } = headersOf(response);
-  const { status, statusText } = response;
-  return { status, statusText, headers, cookies, body: whole ?? response.body };
-}
-
-/** Returns a copy of the headers of a `Response`, with its cookies apart. */
-export function headersOf(response: Response): { headers: Record<string, string>; cookies: string[] } {
   const headers: Record<string, string> = {};
   const cookies: string[] = [];
   // Not `for`, at each step of which Deno sorts all headers.
@@ -97,5 +90,6 @@ export function headersOf(response: Response): { headers: Record<string, string>
     if (name === "set-cookie") cookies.push(value);
     else headers[name] = value;
   });
-  return { headers, cookies };
+  const { status, statusText } = response;
+  return { status, statusText, headers, cookies, body: whole ?? response.body };
 }

@@ -10,6 +10,7 @@ import { MuonError, withReason } from "../model/errors.ts";
 interface Body {
   readonly body: ReadableStream<Uint8Array> | null;
   bytes(): Promise<Uint8Array>;
+  arrayBuffer?(): Promise<ArrayBuffer>;
 }
 
 /** A request or a response. */
@@ -55,7 +56,12 @@ export function lengthOf(length: string | null, encoding: string | null): string
 export function readSized(message: Body, length: string | null, reading: Reading): Promise<Uint8Array> {
   if (length === null) return readParts(message.body, reading);
   if (Number(length) > reading.limit) return refuse(message, length, reading);
-  return message.bytes();
+  return bytesOf(message);
+}
+
+/** Reads a body without a limit. The `Request` of @hono/node-server 1 throws in `bytes`. */
+export function bytesOf(message: Body): Promise<Uint8Array> {
+  return message.arrayBuffer?.().then((buffer) => new Uint8Array(buffer)) ?? message.bytes();
 }
 
 async function refuse(message: Body, length: string, reading: Reading): Promise<never> {

@@ -186,6 +186,45 @@ for (
   });
 }
 
+/** The server's own `Request` and `Response` imitate only a part of the real classes. */
+const BEHIND_NODE_SERVER = `
+import { serve } from "@hono/node-server";
+import { createService, fetchHandler, Method, Service, SILENT } from "@muon/muon";
+import { defineWeb } from "@muon/muon/web";
+import { Hono } from "hono";
+
+@Service("shop")
+class Shop {
+  @Method({ http: "PUT /notes" })
+  put(note, ctx) {
+    ctx.setHeader({ "set-cookie": "method=1" });
+    return note;
+  }
+}
+
+const app = new Hono().use(async (c, next) => {
+  await next();
+  c.res.headers.append("set-cookie", "middleware=1");
+});
+const service = createService({ registry: "memory", broker: "memory", log: SILENT, web: defineWeb({ app }) }).handle(Shop);
+const handler = fetchHandler(service);
+await service.start();
+serve({ fetch: (request) => handler(request), hostname: "127.0.0.1", port: 0 }, async ({ port }) => {
+  for (const cookie of ["theme=dark", "__Host-muon-token=a"]) {
+    const response = await fetch("http://127.0.0.1:" + port + "/notes", { method: "PUT", headers: { cookie }, body: Buffer.from("[7]") });
+    console.log(await response.text(), response.headers.getSetCookie().join());
+  }
+  process.exit();
+});
+`;
+
+test("behind version 1 of @hono/node-server, a method gets its body, and no cookie is lost", async () => {
+  await using project = await Project.of("greeter");
+  await project.sh(`npm install ${(await builtPackage()).tarball} hono@4 @hono/node-server@1 tsx`);
+  await project.write("server.ts", BEHIND_NODE_SERVER);
+  assert.equal(await project.sh("node --import tsx server.ts"), "[7] method=1,middleware=1\n".repeat(2));
+});
+
 test("a Deno project that links a clone gives it its own Hono", async () => {
   await using project = await Project.of("greeter", "{}");
   await copySources(join(project.parent, "muon"));

@@ -5,8 +5,7 @@
  */
 
 import type { Context } from "hono";
-import { headerList, responseOf } from "../../../runtime/system/response.ts";
-import { headersOf } from "../../../runtime/system/web_messages.ts";
+import { headerList } from "../../../runtime/system/response.ts";
 import { type BareAnswer, Cors, joinVary } from "../../serving/rest.ts";
 import { isDefault } from "../default_headers.ts";
 
@@ -21,23 +20,19 @@ export interface RespondOptions {
  * route, the other headers of the answer replace those of the middleware.
  */
 export function respondWith(context: Context, answer: BareAnswer, { isDownload }: RespondOptions): Response {
-  // Not the `Headers` of the context: a record costs less, and the `Response` of @hono/node-server would share that object.
-  const { headers, cookies } = headersOf(context.res);
-  for (const [given, value] of headerList(answer)) {
-    const name = given.toLowerCase();
-    const before = Object.hasOwn(headers, name) ? headers[name] : undefined;
-    if (name === "set-cookie") cookies.push(value);
-    else if (name === "vary") headers[name] = joinVary(before, value);
-    else if (before === undefined) headers[name] = value;
-    else if (name === "access-control-expose-headers") headers[name] = `${before}, ${value}`;
-    else if (!yields(answer, given)) headers[name] = value;
+  // The `Response` of @hono/node-server would share its headers with Hono's own. In version 1, it also forgets later changes
+  // unless it is given a `Headers`, which costs more than a record.
+  const headers = new Headers(context.res.headers);
+  for (const [name, value] of headerList(answer)) {
+    if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
+    else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
+    else if (!yields(answer, name) || !headers.has(name)) headers.set(name, value);
     // A policy for the site's own pages must not let an upload run scripts. Browsers enforce all policies of a response.
-    else if (isDownload && name === "content-security-policy") headers[name] = `${before}, ${value}`;
+    else if (isDownload && name === "content-security-policy") headers.append(name, value);
   }
-  const { status, body } = answer;
   // Hono would merge the two responses by replacing the cookies and `Vary` of the later response.
   context.res = undefined;
-  return context.res = responseOf({ status, headers, cookies, body });
+  return context.res = new Response(answer.body as BodyInit | null, { status: answer.status, headers });
 }
 
 function yields(answer: BareAnswer, name: string): boolean {
