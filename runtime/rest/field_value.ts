@@ -135,7 +135,7 @@ function losesText(text: string, value: unknown, { members, types }: Shape): boo
 
 function takes(member: Schema, text: string): boolean {
   const { minLength = 0, maxLength = Infinity, pattern, format, contentEncoding } = member;
-  if (!isText(member) || valuesOf(member)?.includes(text) === false) return false;
+  if (!isText(member) || member["x-checked"] || valuesOf(member)?.includes(text) === false) return false;
   if (text.length < Number(minLength) || text.length > Number(maxLength)) return false;
   try {
     return typeof pattern === "string"

@@ -78,11 +78,26 @@ test("a text that the schema takes becomes a number only if the number is writte
   for (const text of ["007", "1.50", "1e3", "0x10", " 1", "+1", "-0", "12345678901234567890"]) {
     assert.equal(read(z.string().min(1), text), text);
   }
+  const percent = z.string().min(1).refine((text) => text.endsWith("%"));
+  const piped = z.string().max(5).pipe(z.enum(["max"]));
+  const withDate = z.object({ a: z.union([z.number(), percent]), at: z.date() });
+  assert.equal(ofQuery(jsonSchema(withDate, "input").schema, "a=007").a, 7);
   assert.deepEqual(["7", "-1.5", "1e+21"].map((text) => read(z.string().min(1), text)), [7, -1.5, 1e21]);
   for (const other of [z.literal("007"), z.string().length(3), z.string().regex(/^\d+$/)]) {
     assert.equal(read(other, "007"), "007");
   }
-  for (const other of [z.literal("all"), z.string().min(4), z.string().max(2), z.uuid(), z.url(), z.null()]) {
+  for (
+    const other of [
+      z.literal("all"),
+      z.string().min(4),
+      z.string().max(2),
+      z.uuid(),
+      z.url(),
+      z.null(),
+      percent,
+      piped,
+    ]
+  ) {
     assert.equal(read(other, "007"), 7);
   }
   assert.equal(read(z.union([z.string().min(1), z.bigint()]), "12345678901234567890"), 12345678901234567890n);

@@ -57,7 +57,10 @@ export function mapSchema(schema: Schema, rewrite: (part: Schema) => Schema): Sc
 export function jsonForm(schema: Schema): Schema {
   return mapSchema(
     schema,
-    ({ $schema: _, "x-type": type, "x-coerce": _coerce, ...rest }) => ({ ...JSON_FORMS.get(type), ...rest }),
+    ({ $schema: _, "x-type": type, "x-coerce": _coerce, "x-checked": _checked, ...rest }) => ({
+      ...JSON_FORMS.get(type),
+      ...rest,
+    }),
   );
 }
 

@@ -212,6 +212,35 @@ export interface JsonSchema {
 /** TypeScript's names of the types of zod and valibot that get the annotation `x-type`. */
 const NATIVE_TYPES: Readonly<Record<string, string>> = { date: "Date", bigint: "bigint" };
 
+/** What {@link markChecks} reads of a schema of zod. */
+interface ZodPart {
+  readonly _zod: {
+    readonly def: {
+      readonly type?: string;
+      readonly check?: string;
+      readonly checks?: readonly ZodPart[];
+      readonly options?: readonly ZodPart[];
+    };
+  };
+}
+
+/**
+ * In a union with numbers, gives `x-checked` to each text that zod checks with a function. A door cannot know whether such a member
+ * takes the `1.50` of a query.
+ */
+function markChecks(
+  { zodSchema, jsonSchema: { anyOf } }: {
+    readonly zodSchema: ZodPart;
+    readonly jsonSchema: Record<string, unknown>;
+  },
+): void {
+  if (!Array.isArray(anyOf) || !anyOf.some(({ type }) => type === "number" || type === "integer")) return;
+  zodSchema._zod.def.options?.forEach(({ _zod: { def } }, at) => {
+    const isChecked = def.type === "pipe" || def.checks?.some((one) => one._zod.def.check === "custom");
+    if (isChecked && anyOf[at]?.type === "string") anyOf[at] = { ...anyOf[at], "x-checked": true };
+  });
+}
+
 /**
  * With these options, zod converts types that JSON Schema does not have to `{}`, and keeps the rest. Dates and bigints
  * get `x-type`, and `x-coerce` if they accept other types too. So do bytes.
@@ -232,7 +261,15 @@ export const LENIENT = {
   },
 };
 
-/** The same for valibot's converter. */
+const LENIENT_INPUT = {
+  ...LENIENT,
+  override(part: Parameters<typeof LENIENT.override>[0]): void {
+    LENIENT.override(part);
+    markChecks(part);
+  },
+};
+
+/** As {@link LENIENT}, for valibot's converter. */
 const LENIENT_VALIBOT = {
   errorMode: "ignore",
   overrideSchema({ valibotSchema, jsonSchema }: {
@@ -269,12 +306,14 @@ export function jsonSchema(
     return { schema: {}, note: `${standard.vendor} gives no Standard JSON Schema for it` };
   }
   const target = "draft-2020-12";
+  const marks = libraryOptions === undefined && side === "input" && standard.vendor === "zod";
   try {
-    return { schema: standard.jsonSchema[side]({ target, libraryOptions }) };
+    const options = marks ? { override: markChecks } : libraryOptions;
+    return { schema: standard.jsonSchema[side]({ target, libraryOptions: options }) };
   } catch (error) {
     const note = messageOf(error);
     try {
-      const lenient = standard.vendor === "valibot" ? LENIENT_VALIBOT : LENIENT;
+      const lenient = standard.vendor === "valibot" ? LENIENT_VALIBOT : marks ? LENIENT_INPUT : LENIENT;
       const schema = standard.jsonSchema[side]({ target, libraryOptions: lenient });
       return { schema: Object.keys(schema).some((name) => name !== "$schema") ? schema : {}, note };
     } catch {
