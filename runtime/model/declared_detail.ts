@@ -38,10 +38,16 @@ function restored(value: unknown, types: NativeTypes | undefined): unknown {
   if (types === undefined) return value;
   if (types === "Date") return new Date(value as string);
   if (types === "bigint") return BigInt(value as string);
-  if (types === "bytes") return Uint8Array.from(atob(value as string), (char) => char.charCodeAt(0));
+  if (types === "bytes") return bytesOfBase64(value as string);
   const part = (item: unknown, key: string | number): unknown =>
     restored(item, Object.hasOwn(types, key) ? types[key] : undefined);
   return Array.isArray(value)
     ? value.map(part)
     : Object.fromEntries(Object.entries(value as object).map(([key, item]) => [key, part(item, key)]));
+}
+
+/** Reads base64 in as little code as a page should load. */
+export function bytesOfBase64(text: string): Uint8Array {
+  const binary = atob(text);
+  return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
 }

@@ -30,6 +30,8 @@ export function isWrittenFor(
   const [method, pattern = ""] = (note.get("http") || `POST /${note.get("service")}/${note.get("method")}`)
     .split(" ");
   if (method !== (request.method === "HEAD" ? "GET" : request.method)) return false;
+  // Such a body is no plain JSON.
+  if (note.get("tags") === "*" && request.method !== "GET") return true;
   const route = (prefix ?? "") + pattern;
   const values = valuesIn(route, note.get("fields"));
   // The door refuses a typed call whose header cannot be read.
@@ -37,13 +39,16 @@ export function isWrittenFor(
   const isPlain = !values.some((value) => SEPARATOR.test(decoded(value)) || /^\.\.?$/.test(decoded(value)));
   const written = partsOf(route.replace(PARAMETER, () => values.shift() ?? ""));
   const sent = partsOf(withoutQuery(request.path ?? pathOfUrl(request.url)));
-  if (isPlain) {
-    return sent.slice(prefix === undefined ? sent.length - written.length : 0).join("/") ===
-      written.join("/");
+  if (!isPlain) {
+    // A proxy may resolve the slashes and dots of a value, which must not lead the call to another method. It adds no part.
+    const known = new Set(written);
+    return prefix === undefined || sent.every((part) => known.has(part));
   }
-  // A proxy may resolve the slashes and dots of a value, which must not lead the call to another method. It adds no part.
-  const known = new Set(written);
-  return prefix === undefined || sent.every((part) => known.has(part));
+  if (sent.join("/") === written.join("/")) return true;
+  // A client with a wrong URL must not change data at another route. A login check such as `/auth/me` only reads.
+  const own = written.slice(partsOf(prefix ?? "").length);
+  const mayBeMoved = prefix === undefined || method !== "GET" && own.length > 0;
+  return mayBeMoved && sent.slice(sent.length - own.length).join("/") === own.join("/");
 }
 
 /** Returns the values of a route's parameters as its path has them; `undefined` if the header lacks one. */

@@ -49,6 +49,15 @@ test("the path must be below the prefix, or below any path if no prefix is given
   assert.ok(isFor(written("a/b"), "GET /api/users/a/b/notes"));
 });
 
+test("a call that changes data counts below any path, and anywhere if its body has tags", () => {
+  const call = written(7, "DELETE /users/:id");
+  const paths = ["/api/v2/users/7", "/users/7", "/api/users/8", "/7"];
+  assert.deepEqual(paths.map((path) => isFor(call, `DELETE ${path}`, "/api")), [true, true, false, false]);
+  assert.ok(!isFor(written(7, "POST /"), "POST /api/audit", "/api"));
+  const note = `${new URLSearchParams({ http: "PUT /dates", tags: "*" })}`;
+  assert.deepEqual(["PUT /other", "GET /check"].map((line) => isFor({ note }, line, "")), [true, false]);
+});
+
 test("a header that lacks the values of the path counts, so that its call is refused", () => {
   for (const fields of ["{", "{}", "null"]) {
     const note = `${new URLSearchParams({ http: "GET /users/:id", fields })}`;

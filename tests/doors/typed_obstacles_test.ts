@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { Hono } from "hono";
 import { cors } from "hono/cors";
 import { HTTPException } from "hono/http-exception";
+import { methodOverride } from "hono/method-override";
 import { z } from "zod";
 import { contract } from "../../decorators/contract.ts";
 import { edge } from "../../edge.ts";
@@ -127,6 +128,18 @@ test("a value that a proxy or a middleware leads to another method reaches none"
   assert.deepEqual(await moved.item({ id: 1 }), { id: 1, at: WHEN });
   await assert.rejects(moved.item({ id: "mine" }), { status: "invalid_argument" });
   assert.deepEqual(ran, []);
+});
+
+test("a call whose HTTP method is overridden still learns that a middleware wants a login", async () => {
+  const app = new Hono();
+  app.use(methodOverride({ app, header: "x-method" })).put("/items/:id", (c) => c.redirect("/login"));
+  const site = siteOf({ app });
+  const asPost = (request) =>
+    site.fetch(new Request(request, { method: "POST", headers: [...request.headers, ["x-method", "PUT"]] }));
+  await assert.rejects(site.client({ fetch: asPost }, Routes).put({ id: 1 }), {
+    status: "unauthenticated",
+    notProcessed: true,
+  });
 });
 
 test("a response needs no header of muon, and a plain response is never taken for a typed one", async () => {
@@ -291,6 +304,10 @@ test("the start warns if a prefix moves a method past a middleware", async () =>
   assert.deepEqual(await guarded(["/times", pass], ["/v1/*", pass]), []);
   assert.deepEqual(await guarded(["/times", pass], ["/v1/times", (_, next) => next()]), []);
   assert.deepEqual(await guarded(["*", pass]), []);
+  assert.deepEqual(await guarded(["/times", (c) => c.text("no", 403)]), ["/times: GET /v1/times"]);
+  for (const pattern of ["/items/root", "/items/:id{[0-9]+}"]) {
+    assert.ok((await guarded([pattern, pass])).includes(`${pattern}: PUT /v1/items/:id`), pattern);
+  }
 });
 
 test("the client and the OpenAPI document reach the route / at the prefix itself", async () => {
@@ -298,7 +315,12 @@ test("the client and the OpenAPI document reach the route / at the prefix itself
     const site = siteOf({ prefix: "/api", app, handlers: [typedCalls, openApiDocument] });
     const shop = site.client({ url: `${SITE}/api` }, Routes);
     assert.deepEqual([await shop.home({ a: 1 }), await shop.home({})], [{ a: 1 }, {}]);
-    assert.deepEqual(site.sent.map(({ url }) => url.slice(SITE.length)), ["/api/?a=1", "/api?a=1", "/api"]);
+    assert.deepEqual(site.sent.map(({ url }) => url.slice(SITE.length)), [
+      "/api/?a=1",
+      `/api${ROUTES}?service=shop&method=home`,
+      "/api?a=1",
+      "/api",
+    ]);
 
     const { servers, paths } = await (await site.get("/openapi.json")).json();
     const pathOf = (id) => {

@@ -198,33 +198,30 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
 async function open(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
   sendable("the call", () => checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey"]));
   const input = sendable("the input", () => tag(asked.input));
-  let isLive = false;
+  let callToken: CallToken;
+  let liveToken: CallToken | undefined;
+  const responded = (response: Response): Response => {
+    const isEndless = client.methods?.[asked.named.method]?.endless || headerOf(response, ENDLESS_HEADER);
+    if (client.reconnect && isEndless && isStream(response)) liveToken = callToken;
+    return response;
+  };
   const attempt = async (token: string | undefined): Promise<Opened> => {
-    const sendOwn: Send = async (written, isShared) => {
-      const response = await send(
-        client,
-        { ...asked, token, ...isShared && { signal: undefined } },
-        written,
-      );
-      if (client.reconnect && isStream(response)) {
-        isLive = !!(client.methods?.[asked.named.method]?.endless || headerOf(response, ENDLESS_HEADER));
-      }
-      return response;
-    };
+    // Not `async`: wrong options must fail before a request is shared.
+    const sendOwn: Send = (written, isShared) =>
+      send(client, { ...asked, token, signal: isShared ? undefined : asked.signal }, written).then(responded);
     return client.routes ? client.routes({ ...asked, input }, sendOwn) : openResponse(
       await sendOwn({ method: "POST", path: asked.path, body: JSON.stringify(input), type: TAGGED_JSON }),
     );
   };
-  return await reopening(() => withToken(client, attempt, stopped), stopped, () => isLive);
+  const openOnce = (): Promise<Opened> => withToken(callToken = client.token(stopped), attempt);
+  return await reopening(openOnce, stopped, () => liveToken);
 }
 
 /** Makes an attempt, and repeats it once if a new token may help. */
 async function withToken(
-  client: Caller,
+  { current, renew }: CallToken,
   attempt: (token: string | undefined) => Promise<Opened>,
-  stopped: Promise<never>,
 ): Promise<Opened> {
-  const { current, renew } = client.token(stopped);
   const token = await current;
   try {
     return await attempt(token);
@@ -239,7 +236,7 @@ async function withToken(
     }
     const renewed = await renew();
     if (!renewed || renewed === token) throw error;
-    return await attempt(renewed);
+    return attempt(renewed);
   }
 }
 
@@ -254,7 +251,7 @@ function send(client: Caller, asked: Attempt, written: Written): Promise<Respons
   const request = sendable("the call", () => requestOf(client, asked, written));
   const fetchResponse = client.fetch ?? fetch;
   const response = fetchResponse(request);
-  if ((asked.own?.timeout ?? client.timeout) !== undefined) return response;
+  if ((asked.own?.timeout ?? client.timeout) !== undefined) return Promise.resolve(response);
   return unlessSilent(response, silenceError, async (waited) => {
     const url = `${client.url}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
     const told = await fetchResponse(

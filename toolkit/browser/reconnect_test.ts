@@ -1,6 +1,7 @@
 /** With the option `reconnect`, the client opens an endless stream again, unless its handler has ended or refused it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Hono } from "hono";
 import * as z from "zod";
 import { contract } from "../../decorators/contract.ts";
 import { edge } from "../../edge.ts";
@@ -8,7 +9,7 @@ import { connect, type Context, createService, Method, MuonError, Service, SILEN
 import { IN_PROCESS } from "../../tests/support/doors.ts";
 import { createGateway } from "../gateway/mod.ts";
 import { defineWeb, typedCalls } from "../gateway/site/mod.ts";
-import { createClient } from "./mod.ts";
+import { CallError, createClient } from "./mod.ts";
 
 /** What the next calls do after their first item. */
 let ends = [];
@@ -27,6 +28,12 @@ class Prices {
   async *report() {
     yield* ["open", "more"];
   }
+}
+
+@Service("other")
+class Other {
+  @Method({})
+  nothing() {}
 }
 
 const web = defineWeb({ handlers: [typedCalls] });
@@ -54,7 +61,7 @@ function clientOf(faults, options = {}, named = "prices") {
   const site = edge(Prices, { log: SILENT, web });
   const fetch = async (request) => {
     const fault = request.url.includes("/routes") ? undefined : faults.shift();
-    return await (fault ?? ((respond) => respond()))(() => site.fetch(request));
+    return await (fault ?? ((respond) => respond()))(() => site.fetch(request), request);
   };
   return createClient(named, { url: "http://localhost", routes: true, reconnect: true, fetch, ...options });
 }
@@ -71,10 +78,20 @@ const cutOff = (events, { error, without = "none" } = {}) => async (respond) => 
 const FIRST = 'data: "first"\n\n';
 const offline = () => Promise.reject(new TypeError("Failed to fetch"));
 const page = (status) => () => new Response("<h1>A proxy</h1>", { status });
+/** Sites that get the client's request in place of the right one. */
+const withoutService = (_, request) => edge(Other, { log: SILENT, web }).fetch(request);
+const failingApp = new Hono().use((c) => c.text("no login check", 500));
+const failedLoginCheck = (_, request) =>
+  edge(Prices, { log: SILENT, web: defineWeb({ app: failingApp, handlers: [typedCalls] }) }).fetch(request);
 
 test("after a crash, the stream is opened again for as long as it takes", async (t) => {
   const pauses = pausesOf(t);
-  const outage = Array(20).fill([offline, page(502), page(504), page(429)]).flat();
+  const outage = Array(10).fill([
+    offline,
+    ...[502, 504, 429, 500, 404].map(page),
+    withoutService,
+    failedLoginCheck,
+  ]).flat();
   const next = readerOf(
     t,
     clientOf([cutOff(""), cutOff(FIRST, { error: new TypeError("reset") }), ...outage]).watch(),
@@ -126,12 +143,30 @@ test("after its token has expired, the stream goes on only with a new token", as
   const error = { id: "muon.permission", status: "unauthenticated", detail: "ended", notProcessed: false };
   const expiry = cutOff(`${FIRST}event: error\ndata: ${JSON.stringify(error)}\n\n`);
   const refusal = () => Response.json({ ...error, id: "muon.auth", notProcessed: true }, { status: 401 });
-  const token = ({ renew }) => renew ? "new" : "old";
-  const renewing = readerOf(t, clientOf([expiry, refusal], { token }).watch());
+  let current = "old";
+  const renewing = readerOf(
+    t,
+    clientOf([expiry], { token: ({ renew }) => renew ? current = "new" : current }).watch(),
+  );
   assert.deepEqual([await renewing(), await renewing()], ["first", "Bearer new"]);
   await assert.rejects(Array.fromAsync(clientOf([expiry, refusal], { token: "old" }).watch()), {
     status: "unauthenticated",
   });
+});
+
+test("the function for the token may fail for the network, but its own refusal is final", async (t) => {
+  pausesOf(t);
+  const failures = [new TypeError("Failed to fetch"), new CallError("unavailable", "away")];
+  for (const last of [undefined, new Error("signed out"), new CallError("unauthenticated", "signed out")]) {
+    const results = [undefined, ...failures, last];
+    const token = () => {
+      const failure = results.shift();
+      return failure ? Promise.reject(failure) : "good";
+    };
+    const next = readerOf(t, clientOf([cutOff(FIRST)], { token }).watch());
+    assert.equal(await next(), "first");
+    assert.equal(await next().catch((error) => error.cause), last ?? "Bearer good");
+  }
 });
 
 test("behind a gateway, a service that fails is told from a handler that throws the same status", async (t) => {

@@ -7,13 +7,17 @@
 
 import { ENDLESS_ID } from "../../runtime/model/call.ts";
 import { CallError, TOLD } from "./response.ts";
+import type { CallToken } from "./tokens.ts";
 
 /** The pause before each call, in ms. */
 const PAUSE = 1_000;
 /** Without `reconnect`, how many calls may find the service unavailable. Its only node may be restarting. */
 const TRIES = 60;
-/** The statuses with which muon, a proxy or the network interrupt a stream: `unavailable`, a limit, and a timeout. */
-const PASSING = /^(?:unav|res|dead)/;
+/**
+ * The id and the status of an interruption. muon finds no node or is busy; or an error without an id, as of the network or a proxy,
+ * is no refusal of the caller or the input.
+ */
+const INTERRUPTION = /^muon\.\S* (?:unav|res)|^ (?!unau|perm|inv)/;
 
 /** A response whose first value has been read. */
 export interface Opened {
@@ -26,27 +30,34 @@ export interface Opened {
  * Opens a response, whose items go on with those of a new call after each such end.
  *
  * @param stopped Rejects when the call is canceled.
- * @param isLive Whether the client has the option `reconnect`, and an endless stream of this call has been open.
+ * @param liveToken Returns the token of the last endless stream that has been open, if the client has the option `reconnect`.
  */
 export async function reopening(
   open: () => Promise<Opened>,
   stopped: Promise<never>,
-  isLive: () => boolean,
+  liveToken: () => CallToken | undefined,
 ): Promise<Opened> {
   let opened!: Opened;
   const begin = (tries: number): Promise<Opened["first"]> =>
     open().then((next) => (opened = next).first, (error) => again(error, tries));
   const again = async (error: unknown, tries = 0): Promise<Opened["first"]> => {
+    const token = liveToken();
+    const { id = "", repeat } = TOLD.get(error as object) ?? {};
+    // The function for the token may need the network, too.
+    const { cause } = error as Error;
+    const failure = token && (cause instanceof CallError || cause instanceof TypeError) ? cause : error;
     // Any other error than a `CallError` comes from the network.
-    const status = error instanceof CallError ? error.status : "unavailable";
-    const { id = "muon.", repeat } = TOLD.get(error as object) ?? {};
+    const status = failure instanceof CallError ? failure.status : "unavailable";
     if (id === ENDLESS_ID) tries = TRIES;
-    const passes = isLive()
-      ? repeat === "later" || id === "muon.permission" || /^muon\./.test(id) && PASSING.test(status)
-      : tries > 0 && status === "unavailable";
-    if (!passes) throw error;
+    // The site would accept the expired token for some more seconds, and end the stream again.
+    if (token && id === "muon.permission") token.renew().catch(() => {});
+    else if (
+      token
+        ? repeat !== "later" && !INTERRUPTION.test(`${id} ${status}`)
+        : tries === 0 || status !== "unavailable"
+    ) throw error;
     // By chance, so that the pages of a site do not all return at once.
-    const pause = isLive() ? PAUSE * (1 + 2 * Math.random()) : PAUSE;
+    const pause = PAUSE * (token ? 1 + 2 * Math.random() : 1);
     await Promise.race([stopped, new Promise((resolve) => setTimeout(resolve, pause))]);
     return begin(tries - 1);
   };

@@ -101,7 +101,7 @@ export async function* valuesOf(response: Response, needsMark?: boolean): AsyncG
     const isJson = type === "application/json";
     // A framework that replays a response in the browser may leave out its headers.
     const text = await wholeText(response, isJson);
-    if (response.ok && (needsMark || isJson && text !== "")) return yield valueOf(text, needsMark);
+    if (response.ok && (needsMark || isJson && text)) return yield valueOf(text, needsMark);
     throw errorOf(text) ?? new CallError(
       statusOf(ALIKE[status] ?? status),
       `the response is not from a muon gateway: HTTP ${status}, ${type || "no content type"}`,
@@ -134,7 +134,7 @@ export async function* valuesOf(response: Response, needsMark?: boolean): AsyncG
 /** A body of an unknown type may never end, so it is read on only if it begins as an output or an error does. */
 async function wholeText(response: Response, isJson: boolean): Promise<string> {
   // React Native's `fetch` has no stream for a body.
-  if (!response.body?.getReader) return await unlessSilent(response.text(), silenceError);
+  if (!response.body?.getReader) return unlessSilent(response.text(), silenceError);
   let text = "";
   for await (const piece of piecesOf(response.body)) {
     text += piece;
@@ -154,19 +154,14 @@ async function* piecesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<strin
   }
 }
 
-function typeOf(response: Response): string {
-  return headerOf(response, "content-type")?.split(";")[0] ?? "";
-}
-
-function told(error: CallError, facts: Told): CallError {
-  TOLD.set(error, facts);
-  return error;
+function typeOf(response: Response): string | undefined {
+  return headerOf(response, "content-type")?.split(";")[0];
 }
 
 function valueOf(text: string, needsMark?: boolean): unknown {
   // The dates of a plain response would be texts.
   if (needsMark && text[0] !== TYPED_OUTPUT_MARK) {
-    throw told(new CallError("internal", "the response is not from typedCalls"), { repeat: "reload" });
+    throw new CallError("internal", "the response is not from typedCalls");
   }
   try {
     return untag(JSON.parse(text));
@@ -183,9 +178,10 @@ function unreadable(cause?: unknown): CallError {
 function errorOf(text: string): CallError | undefined {
   try {
     const sent = JSON.parse(text);
-    const { status, detail, details, notProcessed } = sent;
-    if (!STATUSES.includes(status) || typeof detail !== "string") return undefined;
-    return told(new CallError(status, detail, { details, notProcessed }), sent);
+    if (!STATUSES.includes(sent.status) || typeof sent.detail !== "string") return undefined;
+    const error = new CallError(sent.status, sent.detail, sent);
+    TOLD.set(error, sent);
+    return error;
   } catch {
     return undefined;
   }

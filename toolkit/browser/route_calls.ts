@@ -38,7 +38,6 @@ export async function openResponse(response: Response, needsMark?: boolean): Pro
  */
 export function atRoutes(declared: RouteList, base: string): Open {
   let listed: Promise<Opened> | undefined;
-  let isPrefix: boolean | undefined;
   const listedRoute = async ({ named }: Asked, send: Send): Promise<MethodRoute> => {
     // A call whose options are wrong fails here, before other calls wait for its request.
     listed ??= unlessSilent(
@@ -52,10 +51,14 @@ export function atRoutes(declared: RouteList, base: string): Open {
       return routes[named.method] ?? {};
     } catch (cause) {
       listed = undefined;
-      const error = cause instanceof CallError ? cause : undefined;
+      const error: Pick<CallError, "status" | "detail"> = cause instanceof CallError
+        ? cause
+        : { status: "unavailable", detail: "check the network" };
       // The caller has not written this request, and would look for the cause at its method.
-      const detail = `GET ${base}${ROUTES_PATH} has failed: ${error?.detail ?? "check the network and CORS"}`;
-      throw new CallError(error?.status ?? "unavailable", detail, { ...error, cause });
+      throw new CallError(error.status, `GET ${base}${ROUTES_PATH} has failed: ${error.detail}`, {
+        ...error,
+        cause,
+      });
     }
   };
   return async (asked, send) => {
@@ -64,7 +67,7 @@ export function atRoutes(declared: RouteList, base: string): Open {
     let cache: Written["cache"];
     let refusedList: unknown;
     for (let tries = 1;; tries++) {
-      const written = sendable("the input", () => routeRequest(asked, route, isPrefix, needsItems));
+      const written = sendable("the input", () => routeRequest(asked, route, needsItems));
       const response = await send({ ...written, cache });
       const mark = headerOf(response, TYPED_CALL_HEADER);
       try {
@@ -74,9 +77,10 @@ export function atRoutes(declared: RouteList, base: string): Open {
         // Also without the mark: a proxy may have refused a path that the method has no longer.
         if (mark !== TAGGED_OUTPUT) listed = undefined;
         if (tries === MOST_TRIES) throw refusedList ?? error;
-        if (repeat === "reload" && written.method === "GET" && !cache) cache = repeat;
-        else if (repeat === "prefix") isPrefix = true;
-        else if (repeat !== "route" && mark !== STALE_ROUTE) throw error;
+        // The browser's cache may have given this request the response to plain REST.
+        if (response.ok && !mark && !isStream(response) && written.method === "GET" && !cache) {
+          cache = "reload";
+        } else if (repeat !== "route" && mark !== STALE_ROUTE) throw error;
         // By chance, as any fixed order may keep step with a load balancer, and always meet the other version.
         else if (tries === 1 || Math.random() < 0.5) {
           // A site whose error lacks `repeat` also takes a header without the items of a list for stale.

@@ -24,15 +24,13 @@ export const ENDLESS_HEADER = "muon-endless";
  * How a call may succeed if it is repeated.
  *
  * - `route`: at the route that the method has at this node.
- * - `prefix`: without the slash after the client's URL. That URL is the site's prefix, and the route `/` is the prefix itself.
- * - `reload`: past the browser's cache, which has given it the response to plain REST.
  * - `later`: unchanged. Something else than the handler has interrupted its endless stream.
  */
-export type Repeat = "route" | "prefix" | "reload" | "later";
+export type Repeat = "route" | "later";
 
 /** How a method is called over HTTP, in the names of its options. */
 export interface MethodRoute {
-  /** As `GET /users/:id`. @default {`POST /SERVICE/METHOD`} */
+  /** As `GET /users/:id`. Below a prefix, the route `/` is the prefix itself, so its path is empty. @default {`POST /SERVICE/METHOD`} */
   readonly http?: string | undefined;
   /** The field that gets the whole body. @default {the body has fields of the input} */
   readonly body?: string | undefined;

@@ -54,14 +54,12 @@ const MEDIA_TYPE = /^\w+\/[ -~]*(?<! )$/;
 /**
  * Returns the request of a route for an input.
  *
- * @param isPrefix Whether the client's URL is the site's prefix.
  * @param needsItems Whether the header must have all items of a long list.
  * @throws {TypeError | URIError} If the route cannot carry the input.
  */
 export function routeRequest(
   { named, path: byName, input }: Asked,
   { http = "", body = "" }: MethodRoute,
-  isPrefix?: boolean,
   needsItems?: boolean,
 ): Written {
   const [method, pattern] = (http || `POST ${byName}`).split(" ") as [string, string];
@@ -93,8 +91,8 @@ export function routeRequest(
     const data = Object.keys(file).find((key) => tagOf(file[key]) === "b");
     const content = data ? file[data] : value;
     const empty = data ? { ...file, [data]: "~b" } : tagOf(content) ? "~b" : "";
-    const type = file.contentType || file.type || "application/octet-stream";
-    const isRaw = isText(content) && (tagOf(content) ?? "b") === "b" && isText(type) && MEDIA_TYPE.test(type);
+    const type = (file.contentType || file.type || "application/octet-stream") as string;
+    const isRaw = isText(content) && (tagOf(content) ?? "b") === "b" && MEDIA_TYPE.test(type);
     if (!isRaw || JSON.stringify(empty).length > LONGEST_NOTE) return asJson(value);
     noted.push([body, empty]);
     return { body: untag(content) as string | Uint8Array, type };
@@ -123,8 +121,7 @@ export function routeRequest(
   }
   const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(noted));
   const note = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;
-  const below = isPrefix && path === "/" ? "" : path;
-  return { ...content, method, path: below + query.replace("&", "?"), note };
+  return { ...content, method, path: path + query.replace("&", "?"), note };
 }
 
 function isObject(value: unknown): value is Fields {

@@ -7,6 +7,8 @@
  * @module
  */
 
+import { bytesOfBase64 } from "../../runtime/model/declared_detail.ts";
+
 /** Content type of a request. It does not end in `+json`, so that a server that does not know the tags refuses it. */
 export const TAGGED_JSON = "application/vnd.muon.tagged";
 
@@ -46,8 +48,9 @@ export function tag(whole: unknown): unknown {
     if (typeof value !== "object") return refuse(`a ${typeof value}`);
     const kind = Object.prototype.toString.call(value).slice(8, -1);
     if (kind === "Date") return `~d${(value as Date).toJSON() ?? refuse("an invalid Date")}`;
-    if (kind === "Uint8Array") return `~b${toBase64(value as Uint8Array)}`;
-    if (kind === "ArrayBuffer") return `~b${toBase64(new Uint8Array(value as ArrayBuffer))}`;
+    if (kind === "Uint8Array" || kind === "ArrayBuffer") {
+      return `~b${toBase64(new Uint8Array(value as ArrayBuffer))}`;
+    }
     const { toJSON } = value as { readonly toJSON?: unknown };
     if (mayConvert && typeof toJSON === "function") return visit(toJSON.call(value), false);
     if (Array.isArray(value)) return Array.from(value, part);
@@ -83,8 +86,7 @@ export function untag(value: unknown): unknown {
   if (type === "i" && BIGINT.test(text)) return BigInt(text);
   if (type === "d" && new Date(text).toJSON() === text) return new Date(text);
   if (type !== "b") throw new TypeError(`${JSON.stringify(value.slice(0, 40))} is no tagged value`);
-  const binary = atob(text);
-  return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
+  return bytesOfBase64(text);
 }
 
 /** Writes bytes as base64. */

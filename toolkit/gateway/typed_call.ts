@@ -9,7 +9,7 @@ import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { onlyReads } from "../../runtime/rest/body.ts";
 import { isWrittenFor } from "../../runtime/rest/written_request.ts";
-import { type CallNote, type Repeat, STALE_ROUTE, TAGGED_OUTPUT, textsOf } from "../browser/route_form.ts";
+import { type CallNote, STALE_ROUTE, TAGGED_OUTPUT, textsOf } from "../browser/route_form.ts";
 import {
   type BareAnswer,
   type BareRequest,
@@ -52,7 +52,7 @@ export function noteOf(request: BareRequest, prefix: string): ReadNote | undefin
   const note = {
     service,
     method,
-    http: parts.slice(0, 2).join(" "),
+    http: parts.slice(0, 2).join(" ").replace(/ $/, " /"),
     body,
     fields,
     tags,
@@ -122,15 +122,14 @@ export function ownVersions({ headers }: BareRequest): string | undefined {
   return headers.get("if-match")?.replace(VARIANT, "");
 }
 
-/** Returns how a typed call must change if the client has written it for another route than the method has in any version. */
-export function repeatOf(request: BareRequest, { backend: { routes }, prefix }: Place): Repeat | undefined {
+/** Whether a request is a typed call that was written for a path which its method does not have, in any version. */
+export function isStale(request: BareRequest, { backend: { routes }, prefix }: Place): boolean {
   const note = noteOf(request, prefix);
   const meant = note && routes.find(note.service, note.method);
-  if (meant === undefined || meant.away) return undefined;
-  if (!(meant.versions ?? [meant]).some((one) => isFor(note!, one))) return "route";
-  return prefix !== "" && note!.http.endsWith(" /") && pathOf(request) === `${prefix}/`
-    ? "prefix"
-    : undefined;
+  if (meant === undefined || meant.away) return false;
+  // A contract cannot know that the route `/` has no slash below a prefix.
+  const hasSlash = prefix !== "" && note!.http.endsWith(" /") && pathOf(request) === `${prefix}/`;
+  return hasSlash || !(meant.versions ?? [meant]).some((one) => isFor(note!, one));
 }
 
 /** Refuses a typed call whose request does not lead to its method. If its route is stale, the client asks for the new one. */
@@ -153,7 +152,8 @@ export function refuseAstray(
       `${sent} is no path of ${name}: it may be the route of another method`,
       options,
     );
-  const repeat = repeatOf(request, { backend, prefix });
+  // A gateway that has just started may not have seen the service yet.
+  const repeat = meant === undefined ? "later" : isStale(request, { backend, prefix }) ? "route" : undefined;
   return refuse(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
     headers: typedHeaders(headers, repeat === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
   });

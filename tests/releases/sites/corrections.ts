@@ -16,6 +16,18 @@ const CORRECTIONS: readonly Correction[] = [
   {
     lines: /^- transfer-encoding: chunked\n(?<between>(?:.*\n)*?)\+ content-length: \d+\n/m,
   },
+  // The output of a typed call begins with a tab, and its error says how to repeat the call, and invents no `notProcessed`.
+  {
+    sent: /muon-call/,
+    lines: /^- body: "(.*)\n(?<between>(?:.*\n)*?)\+ body: "\\t\1\n/m,
+  },
+  { sent: /muon-call/, lines: /^- body: "(.*?data: )(.*?data: )(.*)\n\+ body: "\1\\t\2\\t\3\n(?<between>)/m },
+  {
+    sent: /muon-call/,
+    lines:
+      /^- body: (.*?)(?:,\\"notProcessed\\":true)?\}"\n(?<between>(?:.*\n)*?)\+ body: \1,\\"repeat\\":\\"(?:route|later)\\"\}"\n/m,
+  },
+  { sent: /muon-call/, lines: /^- content-length: \d+\n\+ content-length: \d+\n(?<between>)$/ },
   // A method's whole body has its length in HTTP/1.0, too. A client that asks for it then keeps its connection.
   {
     sent: /HTTP\/1\.0.*Connection: keep-alive/,

@@ -20,12 +20,12 @@ import { httpOf } from "../typed_call.ts";
  */
 export const typedCalls: GatewayHandler = belowPrefix(withPaths(
   [`GET ${ROUTES_PATH}`],
-  ({ request, path, query, routes, call }) => {
+  ({ request, path, query, routes, call, prefix }) => {
     if (onlyReads(request) && path === ROUTES_PATH) {
       return {
         status: 200,
         headers: { "content-type": "application/json", "cache-control": "no-store" },
-        body: JSON.stringify(tag(routesOf(routes, Object.fromEntries(query()).service))),
+        body: JSON.stringify(tag(routesOf(routes, Object.fromEntries(query()).service, prefix))),
       };
     }
     // A client that knows no routes calls by name.
@@ -35,9 +35,18 @@ export const typedCalls: GatewayHandler = belowPrefix(withPaths(
 ));
 
 /** The client calls a method that is not listed by its name, so the list does not tell the names of those. */
-function routesOf({ methods }: Routes, name: string | undefined): Readonly<Record<string, MethodRoute>> {
+function routesOf(
+  { methods }: Routes,
+  name: string | undefined,
+  prefix: string = "",
+): Readonly<Record<string, MethodRoute>> {
   return Object.fromEntries(
     methods.filter(({ service, route, body }) => service === name && (route ?? body) !== undefined)
-      .map((method) => [method.member, { http: httpOf(method), body: method.body }]),
+      .map((
+        method,
+      ) => [method.member, {
+        http: httpOf(method)?.replace(/ \/$/, prefix === "" ? " /" : " "),
+        body: method.body,
+      }]),
   );
 }

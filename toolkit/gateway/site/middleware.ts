@@ -34,7 +34,7 @@ import { forwardedAddress } from "../client_address.ts";
 import { withPrefix } from "../prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routes.ts";
 import { spellingOf } from "../static/spelling.ts";
-import { refuseAstray, repeatOf } from "../typed_call.ts";
+import { isStale, refuseAstray } from "../typed_call.ts";
 import { connectionBindings } from "./conn_info.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
 import { imitation, type ImitationOptions } from "./imitation.ts";
@@ -76,7 +76,7 @@ interface Exchange {
   readonly arrival: SiteArrival;
   readonly routeAt: RouteFinder;
   readonly streams: OpenStreams;
-  /** How far the client's call has come, unless this is a request of the application's own. */
+  /** How far the typed client's call has come, if this request is that call. */
   readonly call: CallProgress | undefined;
   /** The response of the door, once the request has reached it. */
   answer?: ProxyAnswer | undefined;
@@ -106,10 +106,12 @@ export class Middleware {
    */
   async respond(sent: BareRequest, arrival: SiteArrival, routeAt: RouteFinder): Promise<SiteResponse> {
     const { app, backend, log, trustedProxies = 0, stopping = new AbortController().signal } = this.#options;
-    const tagged = isFromTypedClient(sent);
+    // A middleware may still change the HTTP method or the path of a call. The login check of a proxy only reads.
+    const tagged = !onlyReads(sent) && sent.headers.get(TYPED_CALL_HEADER) !== null ||
+      isFromTypedClient(sent);
     const place = { backend, prefix: this.#door.prefix };
     // The application may serve the old path itself by now, and the client would never learn of the new one.
-    if (tagged && this.#door.servesTypedCalls && repeatOf(sent, place) !== undefined) {
+    if (tagged && this.#door.servesTypedCalls && isStale(sent, place)) {
       return {
         response: responseOf(
           refuseAstray({ request: sent, path: pathOf(sent), headers: corsFor(sent) }, place),
@@ -127,7 +129,7 @@ export class Middleware {
     } catch (error) {
       return { response: responseOf(refuse(sent, error)) };
     }
-    const call: CallProgress = { stage: "in middleware" };
+    const call: CallProgress | undefined = tagged ? { stage: "in middleware" } : undefined;
     const exchange: Exchange = { passage, arrival, routeAt, streams: new OpenStreams(), call };
     const { environment, peer, waitUntil = (work) => this.#logFailure(work) } = arrival;
     const connection = connectionBindings(peer, forwardedAddress(sent.headers, trustedProxies));
@@ -142,7 +144,7 @@ export class Middleware {
       }),
     );
     const { answer, plain } = exchange;
-    if (tagged && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
+    if (call && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
       return { response: await forTypedClient(response, pathOf(passage.shown), call) };
     }
     const upgrade = answer?.status === 101 && response.status === 204 ? answer : undefined;
@@ -197,7 +199,7 @@ export class Middleware {
     const isSocket = arrival.isUpgrade === true && request.headers.has("upgrade") &&
       this.#door.streamAt(pathOf(request)) !== undefined;
     const routeAt = this.#door.routeFinder();
-    const isHandedOn = isSocket || isFromTypedClient(shown) && this.#isTypedCall(request);
+    const isHandedOn = isSocket || outer.call !== undefined && this.#isTypedCall(request);
     const passage = isSocket
       ? socketPassage(request, request.method)
       : this.#plainPassage(request, this.#match(request, routeAt));

@@ -73,12 +73,22 @@ function leftBehind(
   own: readonly AppRoute[],
   { declared, route, prefix }: { readonly declared: string; readonly route: string; readonly prefix: string },
 ): readonly string[] {
-  const covering = middlewareFor(route, own);
-  const handlers = own.filter(({ path }) => covering.includes(path)).map(({ handler }) => handler);
-  const others = own.filter(({ path, handler }) =>
-    !handlers.includes(handler) && !covering.includes(withPrefix(prefix, path))
+  // A middleware that never calls `next` need not take it.
+  const guards = own.filter((one) => one.method === "ALL" || isMiddleware(one));
+  const covering = guards.filter((one) => mayCover(one, route));
+  const hasCounterpart = ({ path, handler }: AppRoute): boolean =>
+    covering.some((one) => one.handler === handler || one.path === withPrefix(prefix, path));
+  return guards.filter((one) => mayCover(one, declared) && !hasCounterpart(one)).map(({ path }) => path);
+}
+
+/** Whether an entry matches some requests of a route, as `/users/root` and `/users/:id{\d+}` do for `/users/:id`. */
+function mayCover(entry: AppRoute, route: string): boolean {
+  const path = entry.path.replace(/(?<=:\w+)\{.*?\}(?=[/?]|$)/g, "");
+  const parts = path.split("/");
+  const request = route.split("/").map((part, at) =>
+    part.startsWith(":") && /^[^:*]/.test(parts[at] ?? "") ? parts[at] : part
   );
-  return middlewareFor(declared, others);
+  return patternsFor(route, [entry]).length + patternsFor(request.join("/"), [{ ...entry, path }]).length > 0;
 }
 
 /** Returns the warnings about the request for the routes, which a client makes with the option `routes`. */

@@ -45,7 +45,9 @@ export async function forTypedClient(
   const error = errorIn(text) ?? new MuonError(status, detail, { id: "muon.api", code }).toJSON();
   const headers = withoutBodyHeaders(response.headers);
   headers.append("vary", TYPED_CALL_HEADER);
-  return Response.json({ ...error, notProcessed }, { status: code, headers });
+  // A live page waits for a login check that has failed.
+  const repeat = notProcessed === undefined ? "later" : undefined;
+  return Response.json({ ...error, notProcessed, repeat }, { status: code, headers });
 }
 
 /** A middleware may have asked another method, and pass its error on. */
