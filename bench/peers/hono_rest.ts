@@ -6,18 +6,10 @@
 import { Hono } from "hono";
 import process from "node:process";
 import { serve } from "../load.ts";
-import {
-  applicationWithMiddleware,
-  findOrder,
-  Order,
-  OrderId,
-  placeOrder,
-} from "../rest/site.ts";
+import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "../rest/site.ts";
 import { start } from "./hono_app.ts";
 
-const app: Hono = process.argv[2] === "middleware"
-  ? applicationWithMiddleware()
-  : new Hono();
+const app: Hono = process.argv[2] === "middleware" ? applicationWithMiddleware() : new Hono();
 app.get("/orders/:id", async (context) => {
   const input = OrderId.parse(context.req.param());
   return context.json(Order.parse(await findOrder(input)));
