@@ -61,12 +61,6 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "time that an unchanged schedule had missed.",
   },
   {
-    file: "tests/doors/browser_client_test.ts",
-    test: "it has less than 6 kB, minified and gzipped",
-    kind: "private detail",
-    reason: "The client has up to 6.5 kB, since it reconnects and repeats refused calls.",
-  },
-  {
     file: "tests/doors/typed_calls_test.ts",
     test: "a list that stays stale fails the call after one repeat",
     kind: "corrected wrong result",
