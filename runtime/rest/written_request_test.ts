@@ -49,6 +49,25 @@ test("the path must be below the prefix, or below any path if no prefix is given
   assert.ok(isFor(written("a/b"), "GET /api/users/a/b/notes"));
 });
 
+test("only a value with a separator, or one of dots alone, lets a shorter path count", () => {
+  const shortens = (id) => {
+    const note = `${new URLSearchParams({
+      http: "GET /users/:group/:id",
+      fields: JSON.stringify({ group: "a", id }),
+    })}`;
+    return isFor({ note }, "GET /users/a", "");
+  };
+  assert.deepEqual(["b/..", ".", "%2e%2e", "b..", "..b", "b"].map(shortens), [
+    true,
+    true,
+    true,
+    false,
+    false,
+    false,
+  ]);
+  assert.ok(isFor(written(7), "GET //users/7/notes/", ""), "a proxy may merge or add slashes");
+});
+
 test("a call that changes data counts below any path, and anywhere if its body has tags", () => {
   const call = written(7, "DELETE /users/:id");
   const paths = ["/api/v2/users/7", "/users/7", "/api/users/8", "/7"];

@@ -206,7 +206,7 @@ async function open(client: Caller, asked: Call, stopped: Promise<never>): Promi
     return response;
   };
   const attempt = async (token: string | undefined): Promise<Opened> => {
-    // Not `async`: wrong options must fail before a request is shared.
+    // `sendOwn` is not `async`, so that wrong options fail before a request is shared.
     const sendOwn: Send = (written, isShared) =>
       send(client, { ...asked, token, signal: isShared ? undefined : asked.signal }, written).then(responded);
     return client.routes ? client.routes({ ...asked, input }, sendOwn) : openResponse(

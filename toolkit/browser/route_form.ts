@@ -30,7 +30,11 @@ export type Repeat = "route" | "later";
 
 /** How a method is called over HTTP, in the names of its options. */
 export interface MethodRoute {
-  /** As `GET /users/:id`. Below a prefix, the route `/` is the prefix itself, so its path is empty. @default {`POST /SERVICE/METHOD`} */
+  /**
+   * As `GET /users/:id`. Below a prefix, the route `/` is the prefix itself, so its path is empty.
+   *
+   * @default {`POST /SERVICE/METHOD`}
+   */
   readonly http?: string | undefined;
   /** The field that gets the whole body. @default {the body has fields of the input} */
   readonly body?: string | undefined;
@@ -43,9 +47,9 @@ export type CallNote = {
   /** The method that the client means to call. */
   readonly method: string;
   /**
-   * The method's option `http`, as the client knows it; empty if there is none. After a further space, a query may name the
-   * lists that are too long for `fields`, each with the tag or else the `typeof` of its items. A site that does not know this form takes the
-   * route for stale, and the client then sends the lists in `fields`.
+   * The method's option `http`, as the client knows it; empty if there is none. Each list that is too long for `fields` follows
+   * after a space, as `ids=string`: its name, and the tag or else the `typeof` of its items. A site that does not know this
+   * form takes the route for stale, and the client then sends the lists in `fields`.
    */
   readonly http: string;
   /** The method's option `body`, likewise. */

@@ -10,7 +10,7 @@ import { tag } from "../../browser/tagged_json.ts";
 import { isTagged } from "../by_name.ts";
 import { type GatewayHandler, withPaths } from "../handler.ts";
 import { belowPrefix } from "../prefix.ts";
-import type { Routes } from "../routes.ts";
+import type { ExposedMethod, Routes } from "../routes.ts";
 import { httpOf } from "../typed_call.ts";
 
 /**
@@ -40,13 +40,12 @@ function routesOf(
   name: string | undefined,
   prefix: string = "",
 ): Readonly<Record<string, MethodRoute>> {
+  const listed = (method: ExposedMethod): MethodRoute => ({
+    http: prefix === "" ? httpOf(method) : httpOf(method)?.replace(/ \/$/, " "),
+    body: method.body,
+  });
   return Object.fromEntries(
     methods.filter(({ service, route, body }) => service === name && (route ?? body) !== undefined)
-      .map((
-        method,
-      ) => [method.member, {
-        http: httpOf(method)?.replace(/ \/$/, prefix === "" ? " /" : " "),
-        body: method.body,
-      }]),
+      .map((method) => [method.member, listed(method)]),
   );
 }
