@@ -21,7 +21,10 @@ const CORRECTIONS: readonly Correction[] = [
     sent: /muon-call/,
     lines: /^- body: "(.*)\n(?<between>(?:.*\n)*?)\+ body: "\\t\1\n/m,
   },
-  { sent: /muon-call/, lines: /^- body: "(.*?data: )(.*?data: )(.*)\n\+ body: "\1\\t\2\\t\3\n(?<between>)/m },
+  {
+    sent: /muon-call/,
+    lines: /^- body: "(.*?data: )(.*?data: )(.*)\n(?<between>(?:.*\n)*?)\+ body: "\1\\t\2\\t\3\n/m,
+  },
   {
     sent: /muon-call/,
     lines:
