@@ -1,4 +1,4 @@
-// test: programs
+// test: very heavy
 /** Where a REST request succeeds, its typed call does: behind Hono's own middleware, and behind nginx. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
