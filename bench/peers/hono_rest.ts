@@ -9,7 +9,8 @@ import { serve } from "../load.ts";
 import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "../rest/site.ts";
 import { start } from "./hono_app.ts";
 
-const app: Hono = process.argv[2] === "middleware" ? applicationWithMiddleware() : new Hono();
+// The peers install their own copy of Hono, whose type is not that of the site's application.
+const app = (process.argv[2] === "middleware" ? applicationWithMiddleware() : new Hono()) as unknown as Hono;
 app.get("/orders/:id", async (context) => {
   const input = OrderId.parse(context.req.param());
   return context.json(Order.parse(await findOrder(input)));
