@@ -202,6 +202,28 @@ test("the header does not repeat a long list of the query", async () => {
   assert.deepEqual(await site.client().item(mixed), { ...mixed, at: WHEN });
 });
 
+test("a site that does not know the short form of a list gets all its items", async () => {
+  const site = siteOf();
+  // Such a site takes the short form for a stale route, and its error has no member `repeat`.
+  const fetch = (request) =>
+    new URLSearchParams(request.headers.get("muon-call") ?? "").get("http")?.includes("list=")
+      ? Response.json({ status: "invalid_argument", detail: "no path" }, {
+        status: 400,
+        headers: { "muon-call": "stale" },
+      })
+      : site.fetch(request);
+  const input = { id: "1", list: Array.from({ length: 600 }, (_, n) => n) };
+  assert.deepEqual(await site.client({ fetch }, Routes).item(input), { ...input, at: WHEN });
+});
+
+test("a call that changes data is not repeated for a plain response", async () => {
+  const site = siteOf();
+  const fetch = (request) => (request.headers.delete("muon-call"), site.fetch(request));
+  const call = site.client({ fetch }, Routes).put({ id: 1 }, { metadata: { "if-match": '"7"' } });
+  await assert.rejects(call, /not from typedCalls/);
+  assert.deepEqual(ran, ["put"]);
+});
+
 test("a file's type need not be a media type", async () => {
   const site = siteOf();
   const data = Uint8Array.of(1);

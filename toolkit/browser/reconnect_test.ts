@@ -169,7 +169,7 @@ test("the function for the token may fail for the network, but its own refusal i
   }
 });
 
-test("behind a gateway, a service that fails is told from a handler that throws the same status", async (t) => {
+test("behind a gateway, the client reconnects after a lost service, but not after the handler's own error", async (t) => {
   await using service = createService(IN_PROCESS).handle(Prices);
   await service.start();
   await using mesh = await connect(IN_PROCESS);

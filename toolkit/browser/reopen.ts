@@ -56,7 +56,7 @@ export async function reopening(
         ? repeat !== "later" && !INTERRUPTION.test(`${id} ${status}`)
         : tries === 0 || status !== "unavailable"
     ) throw error;
-    // By chance, so that the pages of a site do not all return at once.
+    // The pause is random, so that the pages of a site do not all reconnect at once.
     const pause = PAUSE * (token ? 1 + 2 * Math.random() : 1);
     await Promise.race([stopped, new Promise((resolve) => setTimeout(resolve, pause))]);
     return begin(tries - 1);

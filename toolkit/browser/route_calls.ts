@@ -81,7 +81,7 @@ export function atRoutes(declared: RouteList, base: string): Open {
         if (response.ok && !mark && !isStream(response) && written.method === "GET" && !cache) {
           cache = "reload";
         } else if (repeat !== "route" && mark !== STALE_ROUTE) throw error;
-        // By chance, as any fixed order may keep step with a load balancer, and always meet the other version.
+        // The choice is random: with round robin, a fixed order could send every try to a node of the other version.
         else if (tries === 1 || Math.random() < 0.5) {
           // A site whose error lacks `repeat` also takes a header without the items of a list for stale.
           needsItems = !repeat;
