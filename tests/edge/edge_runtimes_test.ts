@@ -410,7 +410,7 @@ if (currentRuntime() === "node") {
       const bytes = await fromPackage(worker);
       assert.ok(bytes <= 628_000, `it has ${bytes} bytes`);
       const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
-      assert.ok(site - bytes < 82_000, `web adds ${site - bytes} bytes`);
+      assert.ok(site - bytes < 68_000, `web adds ${site - bytes} bytes`);
     });
 
     for (const [fixture, most] of Object.entries(HEAVIEST)) {

@@ -27,6 +27,7 @@ export const EDGE_CHUNKS: readonly string[] = [
   "os/workflow/workflow.js",
   "toolkit/gateway/handlers/openapi.js",
   "toolkit/gateway/handlers/static_files.js",
+  "toolkit/inspect/value_schema.js",
 ];
 
 /**
