@@ -376,6 +376,8 @@ test("notProcessed is true only if the method has not run, and will not", async 
   assert.deepEqual(await outcome(408, { isLate: false }), [false, 1]);
   assert.deepEqual(await outcome(504, { isLate: true }), [undefined, 1]);
   assert.deepEqual(await outcome(408, { isLate: true }), [true, 0]);
+  assert.deepEqual(await outcome(503, { isLate: false }), [false, 1]);
+  assert.deepEqual(await outcome(503, { isLate: true }), [true, 0]);
 });
 
 test("the error of a site to which a route has passed the call on keeps its own facts", async () => {

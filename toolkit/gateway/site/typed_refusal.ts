@@ -31,7 +31,7 @@ export async function forTypedClient(
   }
   const code = response.status < 400 ? 401 : response.status;
   // Only these statuses are refusals. After a failure, as of a timeout or a proxy, the call may still run somewhere.
-  if (call.stage === "in middleware" && code < 500) call.stage = "refused";
+  if (call.stage === "in middleware" && (code < 500 || code === 503)) call.stage = "refused";
   const notProcessed = call.stage === "in middleware" ? undefined : call.stage === "refused";
   const isText = /^(?:text\/plain|application\/json|$)/.test(response.headers.get("content-type") ?? "") &&
     !response.headers.has("content-encoding");
@@ -46,7 +46,7 @@ export async function forTypedClient(
   const headers = withoutBodyHeaders(response.headers);
   headers.append("vary", TYPED_CALL_HEADER);
   // A live page waits for a login check that has failed.
-  const repeat = notProcessed === undefined ? "later" : undefined;
+  const repeat = notProcessed !== false && code >= 500 ? "later" : undefined;
   return Response.json({ ...error, notProcessed, repeat }, { status: code, headers });
 }
 
