@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as v from "valibot";
 import { z } from "zod";
 import { jsonSchema } from "../model/schema/schema.ts";
 import { inputOf, type Schema } from "./input.ts";
@@ -101,4 +102,26 @@ test("a text that the schema takes becomes a number only if the number is writte
     assert.equal(read(other, "007"), 7);
   }
   assert.equal(read(z.union([z.string().min(1), z.bigint()]), "12345678901234567890"), 12345678901234567890n);
+});
+
+test("a number wins over a text that valibot checks in a way that JSON Schema does not show", () => {
+  const read = (text) => {
+    const union = v.union([v.number(), text]);
+    // As @valibot/to-json-schema does.
+    const input = ({ libraryOptions }) => {
+      const a = { anyOf: [{ type: "number" }, { type: "string" }] };
+      return {
+        properties: { a: libraryOptions?.overrideSchema({ valibotSchema: union, jsonSchema: a }) ?? a },
+      };
+    };
+    const standard = { ...union["~standard"], jsonSchema: { input } };
+    return ofQuery(jsonSchema({ "~standard": standard }, "input").schema, "a=1.50").a;
+  };
+  const percent = v.pipe(v.string(), v.check((text) => text.endsWith("%")));
+  const checked = [percent, v.pipe(percent, v.nonEmpty()), v.pipe(v.string(), v.picklist(["max"]))];
+  assert.deepEqual(checked.map(read), [1.5, 1.5, 1.5]);
+  assert.deepEqual([v.string(), v.pipe(v.string(), v.maxLength(9), v.title("a"))].map(read), [
+    "1.50",
+    "1.50",
+  ]);
 });

@@ -8,6 +8,7 @@ import { messageOf, MuonError, textOf } from "../errors.ts";
 import { ownError } from "../own_errors.ts";
 import { isPromise } from "../../util/async.ts";
 import { MAX_ISSUES, runBounded } from "./large_values.ts";
+import { markingChecks } from "./text_checks.ts";
 
 /**
  * The interface of {@link https://standardschema.dev | Standard Schema} v1, copied as the standard suggests. zod,
@@ -212,35 +213,6 @@ export interface JsonSchema {
 /** TypeScript's names of the types of zod and valibot that get the annotation `x-type`. */
 const NATIVE_TYPES: Readonly<Record<string, string>> = { date: "Date", bigint: "bigint" };
 
-/** What {@link markChecks} reads of a schema of zod. */
-interface ZodPart {
-  readonly _zod: {
-    readonly def: {
-      readonly type?: string;
-      readonly check?: string;
-      readonly checks?: readonly ZodPart[];
-      readonly options?: readonly ZodPart[];
-    };
-  };
-}
-
-/**
- * In a union with numbers, gives `x-checked` to each text that zod checks with a function. A door cannot know whether such a member
- * takes the `1.50` of a query.
- */
-function markChecks(
-  { zodSchema, jsonSchema: { anyOf } }: {
-    readonly zodSchema: ZodPart;
-    readonly jsonSchema: Record<string, unknown>;
-  },
-): void {
-  if (!Array.isArray(anyOf) || !anyOf.some(({ type }) => type === "number" || type === "integer")) return;
-  zodSchema._zod.def.options?.forEach(({ _zod: { def } }, at) => {
-    const isChecked = def.type === "pipe" || def.checks?.some((one) => one._zod.def.check === "custom");
-    if (isChecked && anyOf[at]?.type === "string") anyOf[at] = { ...anyOf[at], "x-checked": true };
-  });
-}
-
 /**
  * With these options, zod converts types that JSON Schema does not have to `{}`, and keeps the rest. Dates and bigints
  * get `x-type`, and `x-coerce` if they accept other types too. So do bytes.
@@ -261,15 +233,7 @@ export const LENIENT = {
   },
 };
 
-const LENIENT_INPUT = {
-  ...LENIENT,
-  override(part: Parameters<typeof LENIENT.override>[0]): void {
-    LENIENT.override(part);
-    markChecks(part);
-  },
-};
-
-/** As {@link LENIENT}, for valibot's converter. */
+/** The same for valibot's converter. */
 const LENIENT_VALIBOT = {
   errorMode: "ignore",
   overrideSchema({ valibotSchema, jsonSchema }: {
@@ -306,15 +270,15 @@ export function jsonSchema(
     return { schema: {}, note: `${standard.vendor} gives no Standard JSON Schema for it` };
   }
   const target = "draft-2020-12";
-  const marks = libraryOptions === undefined && side === "input" && standard.vendor === "zod";
+  const marked = (options?: Record<string, unknown>): Record<string, unknown> | undefined =>
+    libraryOptions === undefined && side === "input" ? markingChecks(standard.vendor, options) : options;
   try {
-    const options = marks ? { override: markChecks } : libraryOptions;
-    return { schema: standard.jsonSchema[side]({ target, libraryOptions: options }) };
+    return { schema: standard.jsonSchema[side]({ target, libraryOptions: marked(libraryOptions) }) };
   } catch (error) {
     const note = messageOf(error);
     try {
-      const lenient = standard.vendor === "valibot" ? LENIENT_VALIBOT : marks ? LENIENT_INPUT : LENIENT;
-      const schema = standard.jsonSchema[side]({ target, libraryOptions: lenient });
+      const lenient = standard.vendor === "valibot" ? LENIENT_VALIBOT : LENIENT;
+      const schema = standard.jsonSchema[side]({ target, libraryOptions: marked(lenient) });
       return { schema: Object.keys(schema).some((name) => name !== "$schema") ? schema : {}, note };
     } catch {
       return { schema: {}, note };
