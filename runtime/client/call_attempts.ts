@@ -244,7 +244,7 @@ export class CallAttempts implements AttemptedCall {
       this.limit(endpoint, timeout);
       this.#awaitsTimeout = provisional;
     }
-    if (!provisional) this.#provideKey(attempt);
+    if (!provisional) this.#followRoute(attempt);
     return attempt;
   }
 
@@ -256,10 +256,12 @@ export class CallAttempts implements AttemptedCall {
       this.limit(endpoint, timeout);
     }
     if (attempt.route.listed) this.#awaitsTimeout = false;
-    this.#provideKey(attempt);
+    this.#followRoute(attempt);
   }
 
-  #provideKey(attempt: Attempt): void {
+  /** Does what the endpoint's options ask of a caller. */
+  #followRoute(attempt: Attempt): void {
+    if (attempt.route.endless && !this.passed.isStream) this.#life.endAtStop();
     if (attempt.route.keyed) {
       if (!attempt.route.requiresKey && !this.metadata.has(IDEMPOTENCY_KEY)) {
         this.setKey(uuid(this.#plan.client.system.entropy));

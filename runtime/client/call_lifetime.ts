@@ -91,6 +91,11 @@ export class CallLifetime extends WheelTimer {
     if (parent !== undefined) (parent.calls ??= new SignalCalls(parent.signal)).add(this);
   }
 
+  /** Lets the stop of the client end the call, which would never end by itself. */
+  endAtStop(): void {
+    if (this.error === undefined) this.#plan.client.endless.add(this.#call);
+  }
+
   /** The response has begun: the deadline no longer applies. */
   unwatch(): void {
     this.#plan.client.wheel.cancel(this);
@@ -98,8 +103,9 @@ export class CallLifetime extends WheelTimer {
 
   /** The call is over. */
   end(): void {
-    const { options, parent } = this.#plan;
-    this.#plan.client.wheel.cancel(this);
+    const { options, parent, client: { wheel, endless } } = this.#plan;
+    wheel.cancel(this);
+    if (endless.size > 0) endless.delete(this.#call);
     if (options?.signal !== undefined) SignalCalls.of(options.signal).delete(this);
     parent?.calls?.delete(this);
   }

@@ -110,6 +110,7 @@ export class RpcClient implements AsyncDisposable {
         accept: options.accept,
         headersFor: options.headersFor,
       }),
+      endless: new Set(),
       own: options.own,
       methods: new DeclaredMethods(system.clock, { shared: options.declared, namespacesFor }),
       codecs: options.codecs,
@@ -216,8 +217,13 @@ export class RpcClient implements AsyncDisposable {
     return this.#core.calls.stats;
   }
 
-  /** Waits until the calls in flight have finished or the signal is aborted. */
+  /** Waits until the calls in flight have finished or the signal is aborted. Ends those that read an endless stream. */
   drain(signal: AbortSignal): Promise<void> {
+    for (const call of this.#core.endless) {
+      call.cancel(
+        new MuonError("canceled", "The service that reads this stream stops", { id: "muon.client" }),
+      );
+    }
     return this.#core.connections.drain(signal);
   }
 

@@ -20,6 +20,7 @@ import type { BalancedAddresses } from "./balanced_addresses.ts";
 import type { Logger } from "../system/log.ts";
 import type { Site } from "./callers.ts";
 import type { MadeCalls } from "./made_calls.ts";
+import type { EndableCall } from "./call_lifetime.ts";
 import type { ConnectionPool } from "./connection_pool.ts";
 import type { DeclaredMethods } from "./declared_methods.ts";
 import type { PendingCall } from "./pending_call.ts";
@@ -65,6 +66,8 @@ export interface ClientCore {
   readonly namespacesFor: WantedNamespaces;
   /** Open connections, shared by all calls. */
   readonly connections: ConnectionPool;
+  /** The calls that only read an endless stream. A stop ends them, instead of waiting. */
+  readonly endless: Set<EndableCall>;
   /** Asks nodes for the options of methods that no record lists. */
   readonly methods: DeclaredMethods;
   /** Codecs for inputs and responses, by content type. */

@@ -52,6 +52,20 @@ export function whileSending(error: unknown): unknown {
   return new MuonError("deadline_exceeded", detail, { id, where, answered, cause: error });
 }
 
+/**
+ * Keeps a stream of Node from ending the process if it fails before anybody reads it. Its reader still gets the error, and the
+ * stream stays unread.
+ */
+export function deferErrors(source: unknown): void {
+  const stream = source as NodeJS.ReadableStream;
+  if (typeof stream.pipe !== "function" || typeof stream.off !== "function") return;
+  // A program may pass the same stream again after a failed call.
+  stream.off("error", ignore);
+  stream.on("error", ignore);
+}
+
+function ignore(): void {}
+
 /** Sends the items of an input stream, then ends the stream. If the source fails, the call is canceled. */
 export async function pump(
   source: AsyncIterable<unknown>,

@@ -14,7 +14,7 @@ import {
   inputReaderOf,
 } from "./call_encoding.ts";
 import type { CallPlan } from "./client_core.ts";
-import { encodeInput } from "./inputs.ts";
+import { deferErrors, encodeInput } from "./inputs.ts";
 
 interface EncodedInput {
   readonly body: Uint8Array;
@@ -30,6 +30,12 @@ export class PassedInput extends PassedValue<EncodedInput> {
   constructor(plan: CallPlan) {
     super(plan.input);
     this.#plan = plan;
+    if (this.isStream) deferErrors(plan.input);
+  }
+
+  override replace(value: unknown): void {
+    super.replace(value);
+    if (this.isStream) deferErrors(value);
   }
 
   /**

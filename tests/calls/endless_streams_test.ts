@@ -70,7 +70,12 @@ function world(body, options = {}) {
       await service.stop();
       return clock.now() - began;
     };
-    await body({ old, start, stop, mesh, clock, warnings, prices: mesh.client("prices") });
+    const startReader = async () => {
+      const service = createService({ ...MESH, system, log, name: "cart" });
+      await service.start();
+      return service;
+    };
+    await body({ old, start, startReader, stop, mesh, clock, warnings, prices: mesh.client("prices") });
   }, { seeds: 2 });
 }
 
@@ -241,3 +246,30 @@ test("the option needs a stream that can begin again", () => {
     /a download cannot be endless/,
   );
 });
+
+for (const transport of ["ws", "http", "grpc"]) {
+  test(`over ${transport}, a stop does not wait for an endless stream that the service reads`, () =>
+    world(async ({ startReader, stop, clock, warnings }) => {
+      const reader = await startReader();
+      const options = { transport, timeout: 60_000 };
+      const prices = reader.client("prices");
+      // The second stream has no first item yet.
+      const reads = [{}, { then: "silent" }].map((asked) =>
+        Array.fromAsync(prices.watch(asked, options)).catch((
+          { status, notProcessed },
+        ) => [status, notProcessed])
+      );
+      await sleep(clock, 1_000);
+      assert.ok(await stop(reader) < 1_500);
+      assert.deepEqual(await Promise.all(reads), [["canceled", false], ["canceled", false]]);
+      assert.deepEqual(warnings, []);
+    }));
+}
+
+test("a stop still waits for a stream that can end by itself", () =>
+  world(async ({ startReader, stop }) => {
+    const reader = await startReader();
+    const next = itemsOf(reader.client("prices").finite());
+    await next();
+    assert.ok(await stop(reader) >= 10_000);
+  }));
