@@ -11,7 +11,7 @@ import type { Setting } from "./setting_source.ts";
 import { UsageError } from "./usage_error.ts";
 import { isConfigured } from "../plugin/plugin.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "./plugin_catalog.ts";
-import { withoutSlashBeforeDrive } from "../system/file_path.ts";
+import { splitUrl } from "./resource_settings.ts";
 
 /** The text of a setting, and where it was set. */
 export interface Written {
@@ -142,20 +142,10 @@ export function ignoredInSandbox(flags: readonly string[], sources: readonly Loo
     .map(({ from }) => `${from} has no effect: the program uses inMemory()`);
 }
 
-/** URL schemes that mean another name, most of them with TLS. The address then is the whole URL. */
-const TLS_SCHEMES: Readonly<Record<string, string>> = {
-  amqp: "rabbitmq",
-  amqps: "rabbitmq",
-  kafkas: "kafka",
-  postgresql: "postgres",
-  rediss: "redis",
-};
+/** `consul:8500` is a host with its port, and not the name `consul` with an address. */
+const HOST_AND_PORT = /^[^:]+:\d+(?:,|$)/;
 
-/**
- * Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. Options and
- * patterns and whole URLs cannot be mistaken for a port, and need no slashes: `kubernetes:?mode=services`,
- * `dns:{service}:8080`, `nats:wss://example.com`.
- */
+/** Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. */
 function layerOf(
   place: Layer["place"],
   { choice, address, isPlugin }: {
@@ -165,19 +155,15 @@ function layerOf(
   },
 ): Layer {
   const from = { choice: choice?.from ?? "", address: address?.from ?? choice?.from ?? "" };
-  const url = typeof choice?.value === "string"
-    ? /^([^:]+):(?:\/\/|(?=\?|.*\{|[a-z]+:\/\/))(.*)$/s.exec(choice.value)
-    : null;
-  if (url === null) return { place, choice: choice?.value, address: address?.value, from };
-  const [whole, scheme = "", after = ""] = url;
-  const secure = after !== "" && Object.hasOwn(TLS_SCHEMES, scheme) && !isPlugin(scheme);
-  const name = secure ? TLS_SCHEMES[scheme] : scheme;
-  const rest = secure ? whole : withoutSlashBeforeDrive(after);
-  if (rest !== "" && address !== undefined) {
-    const message = `${choice!.from} and ${address.from} both have an address: leave one out`;
+  if (typeof choice?.value !== "string" || HOST_AND_PORT.test(choice.value)) {
+    return { place, choice: choice?.value, address: address?.value, from };
+  }
+  const url = splitUrl(choice.value, isPlugin);
+  if (url.address !== undefined && address !== undefined) {
+    const message = `${choice.from} and ${address.from} both have an address: leave one out`;
     throw place === "code" ? new TypeError(message) : new UsageError(message);
   }
-  return { place, choice: name, address: rest === "" ? address?.value : rest, from };
+  return { place, choice: url.name, address: url.address ?? address?.value, from };
 }
 
 /** Returns messages about choices and addresses that override others. */

@@ -14,6 +14,7 @@ import { withoutLogin } from "../system/redact.ts";
 import { StartError } from "../system/start_error.ts";
 import { checkOwn } from "./check_flags.ts";
 import type { MeshOptions } from "./options.ts";
+import { splitUrl } from "./resource_settings.ts";
 import { UsageError } from "./usage_error.ts";
 import type { OwnFlag, OwnFlags } from "../model/custom_flags.ts";
 import { isConfigured, type PluginDefinition, type PluginKind, pluginProblem } from "../plugin/plugin.ts";
@@ -228,8 +229,8 @@ export class PluginCatalog {
   /** Loads the plugins that a command line names, so that `--help` shows their flags. Ignores errors. */
   async load(args: (name: string) => string | undefined): Promise<void> {
     for (const kind of CHOICE_KINDS) {
-      const name = args(kind);
-      if (name !== undefined) await this.find(kind, name, `--${kind}`).catch(() => {});
+      const url = args(kind);
+      if (url !== undefined) await this.find(kind, splitUrl(url).name, `--${kind}`).catch(() => {});
     }
   }
 

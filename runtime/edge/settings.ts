@@ -125,7 +125,7 @@ export class EdgeSettings implements ResourceSettings {
   }
 
   plugin({ kind, url, builtIn }: PluginByUrl): Promise<ConfiguredPlugin> {
-    return this.#load(kind, splitUrl(url), builtIn);
+    return this.#load(kind, this.#split(kind, url), builtIn);
   }
 
   /** Returns the registry or broker that is chosen; `undefined`: none is, or the options have an object. */
@@ -144,7 +144,7 @@ export class EdgeSettings implements ResourceSettings {
     const url = this.#variableOf(kind)?.value ?? inCode as string | undefined ??
       this.host?.defaults?.[kind] ?? fallback;
     if (url === undefined) return undefined;
-    const { name, address = this.#variableOf(`${kind}_address`)?.value } = splitUrl(url);
+    const { name, address = this.#variableOf(`${kind}_address`)?.value } = this.#split(kind, url);
     return { name, address, load: () => this.#load(kind, { name, address }, builtIn[kind]) };
   }
 
@@ -159,6 +159,13 @@ export class EdgeSettings implements ResourceSettings {
       ];
     });
     return { plugin, settings: { ...settings, ...Object.fromEntries(values) } };
+  }
+
+  #split(kind: PluginKind, url: string): ReturnType<typeof splitUrl> {
+    return splitUrl(
+      url,
+      (name) => this.#plugins.some((plugin) => plugin.kind === kind && plugin.name === name),
+    );
   }
 
   async #load<K extends PluginKind>(
