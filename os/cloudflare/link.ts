@@ -6,18 +6,24 @@
 
 import { cbor } from "../../runtime/codec/cbor/cbor.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
-import { messageOf, MuonError, type Status } from "../../runtime/model/errors.ts";
+import { messageOf, MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import { sqlFailure } from "../../runtime/system/database.ts";
 import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
+import type { Db } from "../store/db.ts";
+import type { KvStep } from "../store/kv.ts";
 import { notRetryable } from "../store/retries.ts";
 import type { ObjectNamespace, OutgoingMessage } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
 /** What an object does for Workers. */
 export interface Operations
-  extends Pick<ObjectSql, "get" | "commit" | "list" | "changes" | "report" | "find" | "count" | "index"> {
+  extends
+    Pick<ObjectSql, "get" | "list" | "changes" | "report" | "find" | "count" | "index">,
+    Required<Pick<Db, "addUnique" | "listUnique" | "dropUnique">> {
+  /** Performs all steps or none. */
+  commit(steps: readonly KvStep[]): Promise<number | undefined>;
   /** Makes it the object that runs a job, and looks whether that is due. */
   wake(job: string): void;
   /** Keeps messages until their queues take them. */
@@ -69,8 +75,8 @@ export function linkTo(objects: ObjectNamespace, name: string, log: Logger = SIL
       throw retryable ? error : notRetryable(error);
     });
     if (code === 200) return decode<never>(body);
-    const { status, detail, id } = decode<{ status: Status; detail: string; id: string }>(body);
-    throw ownError(status, detail, { id });
+    const { status, detail, id, details } = decode<MuonError>(body);
+    throw ownError(status, detail, { id, ...details && { details } });
   };
 }
 
@@ -80,12 +86,12 @@ export async function respond(request: Request, perform: Link): Promise<Response
     const operation = new URL(request.url).pathname.slice(1) as keyof Operations;
     return new Response(encode(await perform(operation, decode(await request.arrayBuffer()))));
   } catch (error) {
-    const { status, detail, id } = sqlFailure(error) === "full"
+    const { status, detail, id, details } = sqlFailure(error) === "full"
       ? new MuonError(
         "resource_exhausted",
         "The Durable Object is full: give some buckets an object of their own",
       )
       : MuonError.from(error);
-    return new Response(encode({ status, detail, id }), { status: 500 });
+    return new Response(encode({ status, detail, id, details }), { status: 500 });
   }
 }

@@ -13,6 +13,7 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { KvStep } from "../store/kv.ts";
+import { SqlUnique } from "../store/sql_unique.ts";
 import type { JobTimes } from "../sync/every.ts";
 import { OBJECTS, queuesOf } from "./bindings.ts";
 import { DUE, releaseDue } from "./kept_events.ts";
@@ -79,6 +80,7 @@ class MuonObject {
   readonly #system: System;
   readonly #log: Logger;
   #opened: ObjectSql | undefined;
+  #uniqueFields: SqlUnique | undefined;
   #workflowAlarms: WorkflowAlarms | undefined;
   #objectOutbox: ObjectOutbox | undefined;
   #unsentMessages: UnsentMessages | undefined;
@@ -131,6 +133,14 @@ class MuonObject {
     return this.#opened ??= new ObjectSql(this.#state.storage, this.#system.clock);
   }
 
+  get #unique(): SqlUnique {
+    return this.#uniqueFields ??= new SqlUnique(this.#sql.constraints, {
+      get: async (key) => await this.#sql.get(key),
+      find: async (query) => await this.#sql.find(query),
+      commit: async (steps) => await this.#commit(steps),
+    });
+  }
+
   get #workflows(): WorkflowAlarms {
     return this.#workflowAlarms ??= new WorkflowAlarms(this.#sql, this.#host.jobs);
   }
@@ -152,16 +162,10 @@ class MuonObject {
     find: (query) => this.#sql.find(query),
     count: (filter) => this.#sql.count(filter),
     index: (field) => this.#sql.index(field),
-    commit: (steps) => {
-      this.#wakeAt(this.#workflows.note(steps));
-      const revision = this.#sql.commit(steps);
-      const now = this.#system.clock.wall();
-      if (this.#sql.needsCleanUp) this.#wakeAt(now);
-      if (revision === undefined) return undefined;
-      this.#outbox.committed(steps);
-      this.#wakeAt(Math.min(...steps.map((step) => timeOf(step, now))));
-      return revision;
-    },
+    commit: (steps) => this.#unique.commit(steps),
+    addUnique: (field) => this.#unique.add(field),
+    listUnique: () => this.#unique.list(),
+    dropUnique: (field) => this.#unique.drop(field),
     wake: (job) => {
       if (!this.#host.jobs.includes(job)) {
         const text =
@@ -175,6 +179,17 @@ class MuonObject {
       if (plan === undefined || plan !== this.#sql.note("plan") || this.#alarm < now) this.#wakeAt(now);
     },
   };
+
+  #commit(steps: readonly KvStep[]): number | undefined {
+    this.#wakeAt(this.#workflows.note(steps));
+    const revision = this.#sql.commit(steps);
+    const now = this.#system.clock.wall();
+    if (this.#sql.needsCleanUp) this.#wakeAt(now);
+    if (revision === undefined) return undefined;
+    this.#outbox.committed(steps);
+    this.#wakeAt(Math.min(...steps.map((step) => timeOf(step, now))));
+    return revision;
+  }
 
   readonly #perform: Link = async (operation, input): Promise<never> => {
     if (Object.hasOwn(this.#operations, operation)) {

@@ -12,6 +12,7 @@ import type { ChangeQuery, ChangeReport } from "../store/change_reads.ts";
 import type { DbFilter, DbQuery } from "../store/db.ts";
 import { buildIndex } from "../store/sqlite_index.ts";
 import { SqliteSearch } from "../store/sqlite_search.ts";
+import { SqliteConstraints } from "../store/drivers/sqlite/constraints.ts";
 import { ALIVE, KvTable, PAGE, TABLES } from "../store/drivers/sqlite/table.ts";
 import { byUtf8, type KvChange, type KvEntry, type KvRange, type KvStep, nextRevision } from "../store/kv.ts";
 import { endOfRange } from "../store/ranges.ts";
@@ -61,6 +62,8 @@ type Row = Record<string, SqlValue>;
 
 /** Reads and writes the entries. */
 export class ObjectSql {
+  /** The triggers that keep fields unique. They make {@link ObjectSql.commit} throw SQLite's own error. */
+  readonly constraints: SqliteConstraints;
   readonly #storage: ObjectStorage;
   readonly #clock: Clock;
   readonly #database: SqlRunner;
@@ -94,6 +97,14 @@ export class ObjectSql {
     });
     checkFormat("the entries of a Durable Object", this.note("format"));
     this.#table = new KvTable(database, { cleansUp: false });
+    this.constraints = new SqliteConstraints({
+      read: async (work) => await work(database),
+      write: async (work) => await storage.transactionSync(() => work(database)),
+      index: async (table, field) => {
+        while (!await this.index({ table, field }));
+      },
+      now: () => clock.wall(),
+    });
   }
 
   /** Returns what the object has noted about itself. */

@@ -10,7 +10,7 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type ChangeQuery, type ChangeReport, READ_CHANGES } from "../store/change_reads.ts";
-import type { Db, DbAbilities, DbFilter, DbQuery } from "../store/db.ts";
+import type { Db, DbAbilities, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
 import { Watches, type WatchSession } from "../store/watches.ts";
 import { OBJECTS, objectsOf } from "./bindings.ts";
@@ -98,6 +98,20 @@ export class ObjectStore implements Db {
 
   async index(table: string, field: string): Promise<void> {
     while (!await this.#link("index", { table, field }));
+  }
+
+  async addUnique(unique: DbField): Promise<void> {
+    // The index of a large table takes more time than one request has.
+    await this.index(unique.table, unique.field);
+    await this.#link("addUnique", unique);
+  }
+
+  listUnique(): Promise<readonly DbField[]> {
+    return this.#link("listUnique", undefined);
+  }
+
+  dropUnique(unique: DbField): Promise<boolean> {
+    return this.#link("dropUnique", unique);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

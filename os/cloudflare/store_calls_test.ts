@@ -7,7 +7,18 @@ import { Method, Service } from "../../edge.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { OPERATOR_TOKEN, PlayedCloudflare } from "../../tests/support/fakes/played_cloudflare.ts";
 import { track } from "../../tests/support/stepped_time.ts";
-import { allow, auth, config, configStore, Every, kv, lock, sessions } from "../mod.ts";
+import {
+  allow,
+  auth,
+  config,
+  configStore,
+  duplicateField,
+  Every,
+  kv,
+  lock,
+  sessions,
+  table,
+} from "../mod.ts";
 
 const MINUTE = 60_000;
 const DAY = 86_400_000;
@@ -354,4 +365,23 @@ test("a later request extends and ends a session", async () => {
   assert.equal(await shop.run(verify), "ada");
   await shop.run((ctx) => ctx.use(sessions).endAll("ada"));
   assert.equal(await shop.run(verify), "unauthenticated");
+});
+
+test("a field of a table with stored rows becomes unique, once its duplicates are gone", async () => {
+  const User = z.object({ name: z.string() });
+  const [before, after] = [table("users", User), table("users", User, { unique: ["name"] })];
+  using shop = worker();
+  const write = (rows, key, name) =>
+    shop.run((ctx) =>
+      ctx.use(rows).set(key, { name }).then(() => "written", (error) => duplicateField(error) ?? error.detail)
+    );
+  await write(before, "a", "ada");
+  await write(before, "b", "ada");
+  assert.match(
+    await write(after, "c", "cy"),
+    /has duplicates in its unique field name. The service's log has/,
+  );
+  await write(before, "b", "bob");
+  assert.deepEqual([await write(after, "c", "cy"), await write(after, "d", "bob")], ["written", "name"]);
+  assert.equal(await write(before, "d", "ada"), "name");
 });
