@@ -58,13 +58,14 @@ export function chooseAddress(
 /**
  * Returns the address at which other machines reach this one. `undefined`: it has only loopback addresses.
  *
- * @param listensOn `0.0.0.0` or `::`.
+ * @param listensOn `0.0.0.0` or `::`; or an earlier result, which is returned again if the machine still has it.
  * @throws {Error} If there is no permission to read the network interfaces.
  */
 export function ownAddress(listensOn: string): string | undefined {
   const addresses = Object.entries(networkInterfaces()).flatMap(([name, each]) =>
     (each ?? []).map(({ address, family, internal }) => ({ name, address, family, internal }))
   );
+  if (addresses.some(({ address }) => address === listensOn)) return listensOn;
   return chooseAddress(addresses, { listensOn, defaultRoute: defaultRoute() });
 }
 

@@ -9,6 +9,7 @@ import type { DebugInfo } from "../server/debug.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
 import { type OpsOptions, unready } from "../server/ops.ts";
 import { Records } from "./debug_records.ts";
+import { addressCheck } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
 import { jobWork } from "./shared_work.ts";
 
@@ -67,6 +68,7 @@ export function readinessOf(parts: ServiceParts): Omit<OpsOptions, "metrics"> {
       ...Object.fromEntries(
         deafnessOf(parts).map(([name, problem]) => [name, () => Promise.reject(new Error(problem))]),
       ),
+      ...addressCheck(parts.how, () => parts.ports.address),
       ...parts.mesh.resources.checks(parts.uses),
       ...options.checks,
     },

@@ -12,6 +12,7 @@ import type { ServiceRecord } from "../model/record/record.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { recordOf } from "../server/records.ts";
 import type { Server } from "../server/server.ts";
+import { currentAddress, isLoopback } from "../system/host_port.ts";
 import { oneHostMetadata } from "./one_host.ts";
 import { queueSchemas } from "./other_versions.ts";
 import type { Ports } from "./ports.ts";
@@ -120,4 +121,26 @@ export class OwnRecords {
     this.#markedUnready = this.#unready();
     return this.records.map((record) => withUnready(record, this.#markedUnready));
   }
+}
+
+/**
+ * Returns the readiness check that the machine still has the node's address, if muon chooses that address.
+ *
+ * @param address Returns the address, once the node listens.
+ */
+export function addressCheck(
+  { listen: { hostname: listensOn }, options, system: { platform } }: ServiceRuntimeOptions,
+  address: () => string | undefined,
+): Readonly<Record<string, () => void>> {
+  const isChosen = options.advertise === undefined && (listensOn === "0.0.0.0" || listensOn === "::");
+  if (!isChosen || platform.ownAddress === undefined) return {};
+  const check = (): void => {
+    // A transport with an address of its own, such as NATS, has no IP address here.
+    const chosen = /^(?:([\d.]+)|\[(.+)\]):\d+$/.exec(address() ?? "")?.slice(1).join("");
+    if (!chosen || isLoopback(chosen) || currentAddress(platform, { chosen, listensOn }) === chosen) return;
+    throw new Error(
+      `this machine has lost the address ${chosen}: restart the service to register a new address`,
+    );
+  };
+  return { "own address": check };
 }

@@ -29,7 +29,7 @@ import { closeAll, type Deadline, deadlineIn, Phases } from "../mesh/phases.ts";
 import { warnOfMesh } from "./mesh_warnings.ts";
 import { debugInfoOf, readinessOf } from "./node_report.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
-import { OwnRecords } from "./own_records.ts";
+import { addressCheck, OwnRecords } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
 import { serviceMetrics } from "./service_metrics.ts";
 import type { FetchDoor } from "./fetch_door.ts";
@@ -103,7 +103,11 @@ export class ServiceRuntime implements ServiceParts {
     this.#closing.push(this.mesh);
     this.#storedQueues = new StoredQueues((work) => this.#leftToOthers(work), log);
     this.readiness = new Readiness({
-      checks: { ...this.mesh.resources.checks(this.uses), ...options.checks },
+      checks: {
+        ...addressCheck(how, () => this.address),
+        ...this.mesh.resources.checks(this.uses),
+        ...options.checks,
+      },
       timeout: options.checkTimeout,
       hidden: options.ops === false,
       seesAllWork: how.routes.length === 0 && options.web === undefined,

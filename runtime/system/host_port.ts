@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { Platform } from "./platform.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Node } from "../model/record/record.ts";
 
@@ -106,4 +107,20 @@ function isIPv4(text: string): boolean {
 /** Whether a host is a loopback address, which only this machine can reach. */
 export function isLoopback(hostname: string): boolean {
   return hostname === "localhost" || hostname === "::1" || /^127(?:\.\d{1,3}){3}$/.test(hostname);
+}
+
+/**
+ * Returns the address that muon has chosen for a port on every address, or another one if the machine has lost it. Returns
+ * `undefined` if only loopback is left.
+ */
+export function currentAddress(
+  platform: Pick<Platform, "ownAddress">,
+  { chosen, listensOn }: { readonly chosen: string; readonly listensOn: string },
+): string | undefined {
+  try {
+    return platform.ownAddress?.(chosen) === chosen ? chosen : platform.ownAddress?.(listensOn);
+  } catch {
+    // The addresses cannot be read now, which does not show that one is gone.
+    return chosen;
+  }
 }

@@ -326,7 +326,7 @@ export interface Platform {
    * Returns the address at which other machines reach this one, for a port that listens on every address; `undefined`
    * if the machine has only loopback. Without this method, such a port keeps the address that it listens on.
    *
-   * @param listensOn `0.0.0.0` or `::`.
+   * @param listensOn `0.0.0.0` or `::`; or an earlier result, which is returned again if the machine still has it.
    * @throws {Error} If the runtime does not permit the lookup.
    */
   ownAddress?(listensOn: string): string | undefined;

@@ -45,12 +45,10 @@ export class Absences {
     }
     if (isLoopback(self.ip)) return undefined;
     const dead = members.get(this.#dead.get(service) ?? "");
-    // A member that joins is told nothing about those that are dead.
-    return dead?.state === "dead"
-      ? `Its process has joined the ring, but does not answer at ${
-        formatPeer(dead.info)
-      }, the address that it ` +
-        `advertises. If it is running, open that port, or ${ADVERTISE}`
-      : `The ring drops a process that advertises an address on the wrong interface. If the service is running, ${ADVERTISE}`;
+    if (dead?.state !== "dead") return undefined;
+    return `Its process has joined the ring, but does not answer at ${
+      formatPeer(dead.info)
+    }, the address that it ` +
+      `advertises. If it is running, open that port, or ${ADVERTISE}`;
   }
 }

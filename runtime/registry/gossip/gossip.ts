@@ -5,14 +5,14 @@
  * - `wire/`: messages, encryption and the port
  * - `swim/`: which members are alive
  * - `replicator.ts`, `catalogue.ts`: their service records
- * - `seeds.ts`, `local_ring.ts`: how a process finds its first member
+ * - `seeds.ts`, `seed_port.ts`, `local_ring.ts`: how a process finds its first member
  *
  * @module
  */
 
 import { messageOf, MuonError } from "../../model/errors.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
-import { type HostPort, isLoopback, LOOPBACK, parseAddress } from "../../system/host_port.ts";
+import { currentAddress, type HostPort, isLoopback, LOOPBACK, parseAddress } from "../../system/host_port.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
 import type { Platform, System } from "../../system/platform.ts";
@@ -122,7 +122,24 @@ export async function createGossipRegistry(options: GossipRegistryOptions): Prom
   const number = await open(port, { ...listen, preferred: anyPort ? 0 : listen.port || PORT });
   const address = { ip: advertise.ip, port: advertise.port || number };
   const source = local ?? { list: () => Promise.resolve(seeds) };
-  const registry = new RingRegistry({ system, peers, port, address, source, log });
+  // A member that has fallen back to any port is not behind a firewall that needs a fixed port.
+  const isPortFree = !anyPort && listen.port === 0 && advertise.port === 0 &&
+    (options.address === undefined || number !== PORT);
+  const isIpChosen = options.advertise === undefined && advertise.ip !== listen.ip;
+  const currentIp = (chosen: string): string | undefined => {
+    const ip = currentAddress(platform, { chosen, listensOn: listen.ip });
+    return ip?.includes(":") === chosen.includes(":") ? ip : undefined;
+  };
+  const registry = new RingRegistry({
+    system,
+    peers,
+    port,
+    address,
+    defaultPort: isPortFree ? { ip: listen.ip, port: PORT } : undefined,
+    currentIp: isIpChosen ? currentIp : undefined,
+    source,
+    log,
+  });
   await registry.start();
   log.debug("gossip started", { address: registry.address, members: registry.members().length });
   return Object.assign(registry, { namespace });

@@ -36,9 +36,19 @@ export type RecordMessage =
   | Readonly<{ type: "fetch"; known: readonly Revision[] }>
   | Readonly<{ type: "snapshots"; snapshots: readonly Snapshot[] }>;
 
-/** Returns the meta of a member whose records have this revision. */
-export function metaOf(revision: number): Uint8Array {
-  return Uint8Array.of(...PREFIX, revision >> 24, revision >> 16, revision >> 8, revision);
+/**
+ * Returns the meta of a member whose records have this revision.
+ *
+ * @param lendsPort Whether it has the port of its host's seed without having asked for it. Earlier releases ignore that byte.
+ */
+export function metaOf(revision: number, lendsPort: boolean = false): Uint8Array {
+  const bytes = [revision >> 24, revision >> 16, revision >> 8, revision];
+  return Uint8Array.of(...PREFIX, ...bytes, ...lendsPort ? [1] : []);
+}
+
+/** Whether another member of its host may take the seed's port when this member has ended. */
+export function lendsPort(member: { readonly meta: Uint8Array }): boolean {
+  return revisionOf(member) !== undefined && member.meta[PREFIX.length + 4] === 1;
 }
 
 /** Returns the revision in a member's meta; `undefined` if the member does not run muon. */

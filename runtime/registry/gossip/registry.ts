@@ -22,6 +22,7 @@ import { Absences } from "./absences.ts";
 import { Catalogue } from "./catalogue.ts";
 import { metaOf, revisionOf } from "./record_messages.ts";
 import { Replicator } from "./replicator.ts";
+import { SeedPort } from "./seed_port.ts";
 import { Seeds, type SeedSource } from "./seeds.ts";
 import { isLive } from "./swim/members.ts";
 import { type MemberChange, Swim } from "./swim/swim.ts";
@@ -55,6 +56,10 @@ export interface RingRegistryOptions {
   readonly port: GossipPort;
   /** Where other members reach that port. */
   readonly address: PeerAddress;
+  /** Where the port has tried to listen first, if no setting names that port. @default {a setting names it} */
+  readonly defaultPort?: PeerAddress | undefined;
+  /** Returns an IP address of the machine, if possible the given one. @default {a setting names the address} */
+  readonly currentIp?: ((chosen: string) => string | undefined) | undefined;
   /** The seeds. */
   readonly source: SeedSource;
   /** Logger. */
@@ -63,6 +68,13 @@ export interface RingRegistryOptions {
 
 /** Longest wait for other members, in ms: at the start, and for each later operation. */
 const WAIT = { start: 3_000, operation: 1_000 };
+/** How often a member checks that its machine still has its address, in ms. */
+const ADDRESS_CHECK = 5_000;
+/** Shortest time between two warnings about UDP, in ms. */
+const UDP_WARNINGS = 600_000;
+const NO_UDP =
+  "gossip over UDP does not get through, so changes of services arrive late: open the gossip ports of both members for UDP, " +
+  "and check --gossip_advertise";
 const MAX_TIMER = 2 ** 31 - 1;
 
 type Lookup = { readonly signal?: AbortSignal | undefined };
@@ -70,7 +82,6 @@ type Lookup = { readonly signal?: AbortSignal | undefined };
 /** Connects membership, records and watches. */
 export class RingRegistry implements GossipRegistry {
   readonly name = "gossip";
-  readonly address: string;
   readonly #options: RingRegistryOptions;
   readonly #timers: Timers;
   readonly #swim: Swim;
@@ -78,20 +89,27 @@ export class RingRegistry implements GossipRegistry {
   readonly #absences: Absences;
   readonly #replicator: Replicator;
   readonly #seeds: Seeds;
+  readonly #seedPort: SeedPort | undefined;
   readonly #hub = new RecordHub();
   /** Services whose changes the hub does not have yet. */
   readonly #changed = new Set<string>();
   /** The records of this process. Their time to live is only checked here, so a renewal sends nothing. */
   readonly #own = new Map<string, { readonly record: ServiceRecord; readonly expiry: Timer }>();
+  /** Until when this member, a seed, may have restarted and not been found by its ring, on the steady clock. */
+  #unfoundUntil = -Infinity;
+  /** Whether another seed has responded at the start. */
+  #hasJoined = false;
+  #repair: Timer | undefined;
+  #nextChange = Promise.withResolvers<void>();
   #warnedOfLoopback = false;
+  #warnedOfUdp = -Infinity;
   #closing: Promise<void> | undefined;
 
   constructor(options: RingRegistryOptions) {
-    const { system: { random, entropy }, port, address } = this.#options = options;
+    const { system: { random, entropy }, port, address, defaultPort, source, log } = this.#options = options;
     const clock = this.#timers = new Timers(options.system.clock);
     // Names sort by start time. If two processes register one node id, the later one wins everywhere.
     const name = `muon-${Math.floor(clock.wall()).toString(36)}-${toHex(entropy.fill(new Uint8Array(6)))}`;
-    this.address = formatPeer(address);
     const catalogue = this.#catalogue = new Catalogue(name, (service) => this.#markChanged(service));
     const swim = this.#swim = new Swim({
       self: { ...address, name, meta: metaOf(0) },
@@ -101,10 +119,18 @@ export class RingRegistry implements GossipRegistry {
       takesUserMessages: (member) => revisionOf(member) !== undefined,
       changed: (change, member) => this.#memberChanged(change, member),
       full: (member) => port.reject(`the ring is full: it has ${MAX_MEMBERS} members`, member),
+      withoutUdp: (member) => this.#warnOfUdp(member),
     });
     this.#absences = new Absences(swim, catalogue);
     const replicator = this.#replicator = new Replicator({ swim, catalogue, port, clock, random });
-    this.#seeds = new Seeds({ ...options, swim, clock, random });
+    this.#seedPort = defaultPort && new SeedPort({ swim, port, wanted: defaultPort, clock, log });
+    const began = clock.now();
+    const foundSelf = (): void => {
+      this.#seedPort?.lend();
+      if (source.remove === undefined) this.#unfoundUntil = began + WAIT.start;
+    };
+    this.#seeds = new Seeds({ ...options, swim, clock, random, foundSelf });
+    if (options.currentIp !== undefined) this.#followAddress();
     port.handler = {
       receive: (message, from) =>
         message.type === "user" ? replicator.receive(message.data, from) : swim.receive(message, from),
@@ -119,11 +145,16 @@ export class RingRegistry implements GossipRegistry {
   /** Joins the ring and fetches its records. If that takes long, it continues in the background. */
   start(): Promise<void> {
     const joined = this.#seeds.start().then((seed) => {
+      this.#hasJoined = seed !== undefined;
       const info = seed &&
         this.#swim.members.ring.find(({ info }) => formatPeer(info) === formatPeer(seed))?.info;
       return this.#replicator.repair(info && revisionOf(info) !== undefined ? info : undefined);
     });
     return this.#waitFor([joined], WAIT.start);
+  }
+
+  get address(): string {
+    return formatPeer(this.#swim.self);
   }
 
   get away(): number {
@@ -167,7 +198,7 @@ export class RingRegistry implements GossipRegistry {
   }
 
   async getService(name: string, options: Lookup = {}): Promise<ServiceRecord[]> {
-    await this.#refresh("getService", options);
+    await this.#refresh("getService", { ...options, service: name });
     return this.#unlessAlone(this.#hub.get(name));
   }
 
@@ -177,11 +208,14 @@ export class RingRegistry implements GossipRegistry {
   }
 
   watch(options: WatchOptions = {}): AsyncIterable<RegistryEvent> {
-    return this.#hub.watch(options, () => this.#refresh("watch", {}));
+    return this.#hub.watch(options, () => this.#refresh("watch", { service: options.service }));
   }
 
   whyMissing(service: string): string | undefined {
-    return this.#absences.whyMissing(service);
+    const [{ outage }, { recentRejection }] = [this.#seeds, this.#options.port];
+    if (outage !== undefined) return `This process cannot join the gossip ring: ${outage.reason}`;
+    return this.#absences.whyMissing(service) ??
+      (recentRejection && `This process has rejected a gossip message ${recentRejection}`);
   }
 
   metrics(): string {
@@ -212,6 +246,8 @@ export class RingRegistry implements GossipRegistry {
   async #close(): Promise<void> {
     const { port, source, address } = this.#options;
     this.#hub.close();
+    this.#unfoundUntil = -Infinity;
+    this.#nextChange.resolve();
     this.#seeds.stop();
     for (const { expiry } of this.#own.values()) expiry.cancel();
     await this.#waitFor([this.#swim.leave()]);
@@ -226,12 +262,45 @@ export class RingRegistry implements GossipRegistry {
   }
 
   #memberChanged(change: MemberChange, member: MemberInfo): void {
+    this.#seedPort?.memberChanged(change, member);
+    if (change === "joined" && this.#mayBeUnfound) this.#repairSoon();
     if (change === "removed") return this.#catalogue.delete(member.name);
     if (change === "joined" || change === "updated") this.#replicator.check();
     if (change === "updated") return;
     if (change === "dead") this.#absences.died(member.name);
     for (const { name } of this.#catalogue.get(member.name).records) this.#markChanged(name);
     this.#options.log.debug(`gossip member ${change}`, { member: member.name, address: formatPeer(member) });
+  }
+
+  get #mayBeUnfound(): boolean {
+    return !this.#hasJoined && this.#timers.now() < this.#unfoundUntil;
+  }
+
+  /** Lookups wait for the records of the members that arrive now, usually many in one message. */
+  #repairSoon(): void {
+    this.#repair ??= this.#timers.after(0, () => {
+      this.#repair = undefined;
+      void this.#replicator.repair();
+    });
+  }
+
+  #warnOfUdp(member: MemberInfo): void {
+    if (this.#timers.now() < this.#warnedOfUdp + UDP_WARNINGS) return;
+    this.#warnedOfUdp = this.#timers.now();
+    this.#options.log.warn(NO_UDP, { own: this.address, other: formatPeer(member) });
+  }
+
+  #followAddress(): void {
+    this.#timers.after(ADDRESS_CHECK, () => {
+      const { currentIp, log } = this.#options;
+      const old = this.#swim.self.ip;
+      const ip = currentIp!(old) ?? old;
+      if (ip !== old) {
+        log.warn("this machine has lost its address; gossip goes on at another one", { old, ip });
+        this.#swim.change({ ip });
+      }
+      this.#followAddress();
+    });
   }
 
   #markChanged(service: string): void {
@@ -244,7 +313,10 @@ export class RingRegistry implements GossipRegistry {
     const visible = [...this.#changed].flatMap((service) => this.#catalogue.recordsOf(service))
       .filter(([record, owner]) => this.#isVisible(record, owner)).map(([record]) => record);
     this.#hub.replace(mergeRecords(visible), { services: this.#changed });
+    if (this.#changed.size === 0) return;
     this.#changed.clear();
+    this.#nextChange.resolve();
+    this.#nextChange = Promise.withResolvers();
   }
 
   /** A loopback address of another host would lead to the wrong process. */
@@ -255,11 +327,24 @@ export class RingRegistry implements GossipRegistry {
     return member !== undefined && isLive(member) && (member.info.ip === self.ip || !isOnLoopback(record));
   }
 
-  /** Waits for changes that were announced, but have not arrived yet. */
-  async #refresh(operation: string, { signal }: Lookup): Promise<void> {
+  /** Waits for changes that were announced, but have not arrived yet. A seed that may have restarted also waits for its ring. */
+  async #refresh(
+    operation: string,
+    { signal, service }: Lookup & { readonly service?: string | undefined },
+  ): Promise<void> {
     this.#mustBeOpen(operation);
     await untilAborted(this.#waitFor(this.#replicator.fetches), signal);
     this.#flush();
+    while (this.#mayBeUnfound && !this.#knows(service)) {
+      const left = this.#unfoundUntil - this.#timers.now();
+      await untilAborted(this.#waitFor([this.#nextChange.promise], left), signal);
+    }
+  }
+
+  /** Whether there is a record of a service; without a name, whether there is any record of another member. */
+  #knows(service: string | undefined): boolean {
+    if (service !== undefined) return this.#hub.get(service).length > 0;
+    return this.#swim.members.ring.some(({ info }) => this.#catalogue.get(info.name).records.length > 0);
   }
 
   /** A member that cannot join must not say that nothing is registered. */

@@ -212,10 +212,8 @@ simulated("a caller learns that a node advertises an address that nobody reaches
     assert.match(await errorOf(mesh), /does not answer at 172.17.0.1:7946, .* set --gossip_advertise/);
     assert.doesNotMatch(await errorOf(mesh), /Start the service/);
   }
-  assert.match(
-    await errorOf(await open("c")),
-    /wrong interface. If the service is running, set --gossip_advertise/,
-  );
+  // A member that joins later is told nothing about the dead member.
+  assert.doesNotMatch(await errorOf(await open("c")), /advertise/);
 });
 
 simulated("the registry says that a node listens on another host's loopback", async (sim) => {

@@ -15,7 +15,15 @@ import type { PeerAddress } from "../../system/peers.ts";
 import type { Random } from "../../system/random.ts";
 import { keyOf } from "../registration.ts";
 import { type Catalogue, RECORD_LIMITS } from "./catalogue.ts";
-import { type Change, metaOf, pack, revisionOf, type Snapshot, unpack } from "./record_messages.ts";
+import {
+  type Change,
+  lendsPort,
+  metaOf,
+  pack,
+  revisionOf,
+  type Snapshot,
+  unpack,
+} from "./record_messages.ts";
 import { isLive, type Member } from "./swim/members.ts";
 import type { Swim } from "./swim/swim.ts";
 import type { GossipPort } from "./wire/port.ts";
@@ -77,7 +85,10 @@ export class Replicator {
     // A character has up to 3 bytes.
     const data = 3 * JSON.stringify(change).length > MAX_JSON.datagram ? undefined : pack(change);
     const fits = data !== undefined && data.length <= port.capacity - RESERVED;
-    return swim.update(metaOf(next.revision), fits ? data : pack({ type: "notice", ...next }));
+    return swim.update(
+      metaOf(next.revision, lendsPort(swim.self)),
+      fits ? data : pack({ type: "notice", ...next }),
+    );
   }
 
   /** Handles a user message of a datagram. Throws if it is invalid. */

@@ -13,6 +13,7 @@ import { below, type Random } from "../../system/random.ts";
 import { isLive } from "./swim/members.ts";
 import type { Swim } from "./swim/swim.ts";
 import { isIp } from "./wire/ip.ts";
+import { MAX_MEMBERS } from "./wire/messages.ts";
 
 /** Where seeds come from. */
 export interface SeedSource {
@@ -36,18 +37,25 @@ export interface SeedsOptions {
   readonly random: Random;
   /** Logs when no seed responds, and when one does again. */
   readonly log: Logger;
+  /** Called once, when this member finds that it is a seed itself. */
+  readonly foundSelf: () => void;
 }
 
-/** Time between two rounds for each live member, in ms. So a seed gets one attempt a second, from a ring of any size. */
-const INTERVAL = 1_000;
+/**
+ * Time between two rounds for each live member, in ms. So a seed gets two attempts a second, from a ring of any size. In a
+ * local ring, a process that starts finds all members itself.
+ */
+const INTERVAL = { seeds: 500, local: 1_000 };
 /** Most addresses of one DNS name that are tried in a round. */
 const PER_NAME = 8;
 /** The port in a seed's address does not choose the port that the seed listens on. */
 const NO_MEMBER = "no member listens there (a seed on a custom port needs --gossip_address HOST:PORT)";
 
-/** Keeps trying the seeds that are not members. That also merges rings that have formed separately. */
+/** Keeps trying the seeds that are not members. That finds a restarted seed, and merges rings that have formed separately. */
 export class Seeds {
   readonly #options: SeedsOptions;
+  /** The name of the member that has last answered at a seed's address, which need not be the address that it advertises. */
+  readonly #answered = new Map<string, string>();
   #aloneSince: number | undefined;
   #reason = "no seed has responded yet";
   #isSeed = false;
@@ -79,17 +87,25 @@ export class Seeds {
   async #round(joined?: (seed: PeerAddress) => void): Promise<void> {
     if (this.#stopped) return;
     const { swim, source, clock, random } = this.#options;
-    const members = new Set(swim.members.ring.filter(isLive).map(({ info }) => formatPeer(info)));
+    const isLocal = source.remove !== undefined;
+    const members = new Map(swim.members.ring.filter(isLive).map(({ info }) => [formatPeer(info), info]));
     const errors: string[] = [];
     const failed = (error: unknown): undefined => void errors.push(messageOf(error));
     const join = async (seed: PeerAddress): Promise<void> => {
       const address = formatPeer(seed);
-      if (address === formatPeer(swim.self)) return void (this.#isSeed = true);
-      if (members.has(address)) return;
+      const answered = this.#answered.get(address) ?? "";
+      if (address === formatPeer(swim.self) || answered === swim.self.name) return this.#foundSelf();
+      const known = members.get(address) ??
+        swim.members.ring.find((one) => isLive(one) && one.info.name === answered)?.info;
+      // After a crash, a seed counts as a member for some seconds, while its new process knows nobody.
+      if (known !== undefined && (isLocal || await swim.reaches({ ...known, ...seed }))) return;
       const reply = await swim.join(seed);
       if (reply.type === "pushPull") {
+        const name = reply.members[0]?.info.name ?? "";
+        if (this.#answered.size > MAX_MEMBERS) this.#answered.clear();
+        this.#answered.set(address, name);
         // The seed may be this member, under another address.
-        if (reply.members[0]?.info.name === swim.self.name) this.#isSeed = true;
+        if (name === swim.self.name) this.#foundSelf();
         else joined?.(seed);
       } else if (reply.type === "refused" && source.remove !== undefined) await source.remove(seed);
       else errors.push(`${address}: ${reply.type === "error" ? reply.error : NO_MEMBER}`);
@@ -100,7 +116,13 @@ export class Seeds {
     );
     if (this.#stopped) return;
     this.#report(errors);
-    clock.after(INTERVAL * swim.size * (0.5 + random.next()), () => void this.#round());
+    const interval = isLocal ? INTERVAL.local : INTERVAL.seeds;
+    clock.after(interval * swim.size * (0.5 + random.next()), () => void this.#round());
+  }
+
+  #foundSelf(): void {
+    if (!this.#isSeed) this.#options.foundSelf();
+    this.#isSeed = true;
   }
 
   async #resolve({ hostname, port }: HostPort): Promise<PeerAddress[]> {

@@ -11,13 +11,13 @@ import { below, type Random } from "../../../system/random.ts";
 import { afterReading } from "../timers.ts";
 import type { Accusation, IndirectPing, MemberInfo, Message, Ping } from "../wire/messages.ts";
 import type { GossipNetwork } from "../wire/port.ts";
-import type { Members } from "./members.ts";
+import type { Member, Members } from "./members.ts";
 import { LAN, type Tuning } from "./tuning.ts";
 
 /** Options of {@link Prober}. */
 export interface ProberOptions {
-  /** This member. */
-  readonly self: PeerAddress & { readonly name: string };
+  /** Returns this member. */
+  readonly self: () => PeerAddress & { readonly name: string };
   /** The others. */
   readonly members: Members;
   /** Clock. */
@@ -32,6 +32,8 @@ export interface ProberOptions {
   readonly send: (messages: readonly Message[], to: PeerAddress) => void;
   /** Called when a probe has failed. */
   readonly accuse: (accusation: Accusation) => void;
+  /** Called when a member has answered two probes in a row only over TCP. */
+  readonly withoutUdp?: ((member: MemberInfo) => void) | undefined;
 }
 
 interface Pending {
@@ -51,6 +53,8 @@ const NACK_VERSION = 4;
 export class Prober {
   readonly #options: ProberOptions;
   readonly #pending = new Map<number, Pending>();
+  /** The members that have answered their last probe only over TCP. */
+  readonly #overTcp = new WeakSet<Member>();
   #sequence: number;
   #probing = false;
   /** Lifeguard's local health multiplier: a member that misses packets itself gives others more time. */
@@ -69,7 +73,7 @@ export class Prober {
 
   /** Probes the next member, unless a probe is in progress. */
   probe(): void {
-    const { members, self, network, tuning, send, accuse } = this.#options;
+    const { members, self, network, tuning, send, accuse, withoutUdp } = this.#options;
     const member = this.#probing ? undefined : members.nextToProbe();
     if (member === undefined) return;
     this.#probing = true;
@@ -78,14 +82,17 @@ export class Prober {
       type: "suspect",
       name: info.name,
       incarnation: info.incarnation,
-      from: self.name,
+      from: self().name,
     };
     const timeout = LAN.probeInterval * this.#slowdown;
     let expectedNacks = 0;
     let refused = false;
+    let isOverTcp = false;
     const pending = this.#expect(info.name, timeout, (acked) => {
       this.#probing = false;
       fallback.cancel();
+      if (this.#overTcp.delete(member) && isOverTcp) withoutUdp?.(info);
+      if (isOverTcp) this.#overTcp.add(member);
       if (acked) return this.slowDown(-1);
       if (refused) return accuse({ ...suspect, type: "dead" });
       this.slowDown(expectedNacks === 0 ? 1 : Math.max(0, expectedNacks - pending.nacks));
@@ -99,7 +106,8 @@ export class Prober {
         send([{ ...ping, type: "indirectPing", target: info, nack }], helper.info);
       }
       const reply = await network.request(ping, info, timeout - LAN.probeTimeout);
-      if (reply.type === "ack" && reply.sequence === ping.sequence) pending.finish(true);
+      isOverTcp = reply.type === "ack" && reply.sequence === ping.sequence;
+      if (isOverTcp) pending.finish(true);
       refused = reply.type === "refused" && tuning.trustRefusals;
       // On a network, a firewall may refuse: wait whether another member gets through.
       if (refused && isLoopback(info.ip)) pending.finish(false);
@@ -133,7 +141,7 @@ export class Prober {
     const sequence = this.#sequence = (this.#sequence + 1) >>> 0;
     const timer = this.#after(timeout, () => pending.finish(false));
     const pending: Pending = {
-      ping: { type: "ping", sequence, name, source: this.#options.self },
+      ping: { type: "ping", sequence, name, source: this.#options.self() },
       nacks: 0,
       finish: (acked) => {
         timer.cancel();

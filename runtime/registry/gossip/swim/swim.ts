@@ -39,6 +39,8 @@ export interface SwimOptions {
   readonly changed: (change: MemberChange, member: MemberInfo) => void;
   /** Called for a member that does not fit into the ring. */
   readonly full?: (member: MemberInfo) => void;
+  /** Called when a member has answered two probes in a row only over TCP. */
+  readonly withoutUdp?: (member: MemberInfo) => void;
   /** Differences from memberlist. @default {TUNING} */
   readonly tuning?: Tuning;
 }
@@ -85,6 +87,7 @@ export class Swim implements MessageHandler {
     this.members = new Members(random);
     this.#prober = new Prober({
       ...options,
+      self: () => this.#self,
       tuning,
       members: this.members,
       send: (messages, to) => this.#send(messages.map(encode), to),
@@ -161,6 +164,20 @@ export class Swim implements MessageHandler {
     await delivered;
   }
 
+  /** Changes this member's address or meta. */
+  change(fields: Partial<Pick<MemberInfo, "ip" | "meta">>): void {
+    if (this.#left) return;
+    this.#self = { ...this.#self, ...fields, incarnation: this.#self.incarnation + 1 };
+    this.#broadcast({ type: "alive", info: this.#self });
+  }
+
+  /** Resolves with whether a member answers a ping, over UDP or else over TCP. A new process at its address does not. */
+  async reaches(member: MemberInfo): Promise<boolean> {
+    if (await this.#prober.deliver([], member)) return true;
+    const ping = { type: "ping", sequence: 0, name: member.name, source: this.#self } as const;
+    return (await this.#options.network.request(ping, member, LAN.probeTimeout)).type === "ack";
+  }
+
   /** Gossips a user message. It replaces an earlier one about the same subject. */
   spread(subject: string, data: Uint8Array): void {
     this.#userMessages.add(subject, encode({ type: "user", data }));
@@ -218,8 +235,9 @@ export class Swim implements MessageHandler {
     if (known !== undefined) {
       const step = incarnation - known.info.incarnation;
       if (step <= 0 && !isLive(known)) return void this.#challenge(known, info);
-      // Of two live members with one name, the first stays.
-      if (step <= 0 || step > MAX_STEP || (isLive(known) && !sameAddress(known.info, info))) return;
+      if (step <= 0 || step > MAX_STEP) return;
+      // Of two live members with one name, the first stays. muon's names are unique, so such a member has moved.
+      if (isLive(known) && !sameAddress(known.info, info) && !this.#options.takesUserMessages(info)) return;
     }
     const member = known ?? { info, state: "dead", ended: 0, challenged: -Infinity };
     if (!this.members.add(member)) return this.#options.full?.(info);

@@ -77,6 +77,8 @@ export class GossipPort implements GossipNetwork {
   readonly #incoming = new Set<Incoming>();
   readonly #outgoing = new Set<(reply: Reply) => void>();
   #port: PeerPort | undefined;
+  #furtherPort: PeerPort | undefined;
+  #rejection: { readonly at: number; readonly text: string } | undefined;
   #buffered = 0;
   #warned = -Infinity;
 
@@ -86,9 +88,27 @@ export class GossipPort implements GossipNetwork {
 
   /** Opens the port, and returns its number. Rejects with the system's error. */
   async open(address: PeerAddress): Promise<number> {
-    const { peers, envelope } = this.#options;
+    const { envelope } = this.#options;
     this.capacity = (isLoopback(address.ip) ? DATAGRAM.loopback : DATAGRAM.network) - envelope.overhead;
-    this.#port = await peers.bind({
+    this.#port = await this.#bind(address);
+    return this.#port.port;
+  }
+
+  /** Also receives at a second address. Rejects with the system's error. */
+  async openAlso(address: PeerAddress): Promise<void> {
+    this.#furtherPort = await this.#bind(address);
+    if (this.#port === undefined) this.#furtherPort.close();
+  }
+
+  /** From where and why a message was rejected within the last minute; `undefined` if none was. */
+  get recentRejection(): string | undefined {
+    const { at = -Infinity, text } = this.#rejection ?? {};
+    return this.#options.clock.now() - at < WARN_INTERVAL ? text : undefined;
+  }
+
+  #bind(address: PeerAddress): Promise<PeerPort> {
+    const { peers, envelope } = this.#options;
+    return peers.bind({
       ...address,
       datagram: (data, from) => {
         this.counts.received += data.length;
@@ -100,7 +120,6 @@ export class GossipPort implements GossipNetwork {
       },
       accept: (connection, from) => this.#accept(connection, from),
     });
-    return this.#port.port;
   }
 
   send(messages: readonly Uint8Array[], to: PeerAddress): void {
@@ -141,6 +160,7 @@ export class GossipPort implements GossipNetwork {
   reject(error: unknown, from: PeerAddress): void {
     const { clock, log } = this.#options;
     const total = ++this.counts.rejected;
+    this.#rejection = { at: clock.now(), text: `from ${formatPeer(from)}: ${messageOf(error)}` };
     if (clock.now() < this.#warned + WARN_INTERVAL) return;
     this.#warned = clock.now();
     log.warn("gossip message rejected", { from: formatPeer(from), reason: messageOf(error), total });
@@ -149,6 +169,7 @@ export class GossipPort implements GossipNetwork {
   /** Closes the port and all connections. */
   close(): void {
     this.#port?.close();
+    this.#furtherPort?.close();
     this.#port = this.handler = undefined;
     for (const incoming of this.#incoming) incoming.close();
     for (const finish of this.#outgoing) finish(failure("the registry is closed"));

@@ -1,0 +1,166 @@
+/** A member that is half connected heals, or says so. All times are virtual. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect, createService } from "../../../mod.ts";
+import { simulate } from "../../../testing.ts";
+import { greeter } from "../../../testing/conformance/registry.ts";
+import { KEY, OTHER_KEY } from "../../../tests/support/gossip.ts";
+import { jsonLogger } from "../../system/log.ts";
+import { createGossipRegistry } from "./gossip.ts";
+
+const TTL = { ttl: 3_600_000 };
+const node = (id) => greeter("1", id, { address: "10.9.9.9:1" });
+const ids = async (registry) =>
+  (await registry.getService("greeter")).flatMap(({ nodes }) => nodes.map(({ id }) => id)).join();
+const simulated = (title, world, seeds = 3) =>
+  test(title, async () => void await simulate(world, { seeds, verify: false }));
+
+/** Starts a member, with the machine `a` as its seed. `prepare` may change its machine. */
+async function start(sim, name, { machine = name, prepare = () => {}, ...options } = {}) {
+  const process = sim.spawn(name, async (system) => {
+    await prepare(system.platform);
+    const log = jsonLogger((line) => system.platform.writeError(line));
+    return await createGossipRegistry({ system, log, seeds: ["a"], keys: [KEY], ...options });
+  }, { machine });
+  return { process, registry: await process.result };
+}
+
+const ENDS = {
+  stopped: ({ registry }) => registry[Symbol.asyncDispose](),
+  crashed: ({ process }) => process.crash(),
+};
+
+for (const [how, end] of Object.entries(ENDS)) {
+  simulated(
+    `after each deployment on a seed's host, whose old process has ${how}, newcomers join`,
+    async (sim) => {
+      let old = await start(sim, "release 0", { machine: "a" });
+      for (const release of [1, 2, 3]) {
+        const next = await start(sim, `release ${release}`, { machine: "a" });
+        await next.registry.register(node(`r${release}`), TTL);
+        await end(old);
+        await sim.sleep(4_000);
+        const late = await start(sim, `late ${release}`);
+        assert.equal(await ids(late.registry), `r${release}`);
+        await late.registry[Symbol.asyncDispose]();
+        old = next;
+      }
+    },
+  );
+
+  for (const others of [1, 3, 12]) {
+    simulated(
+      `a seed that has ${how} finds a ring of ${others} in about a second, and lookups wait for that`,
+      async (sim) => {
+        let seed = await start(sim, "a");
+        for (let at = 0; at < others; at++) {
+          const { registry } = await start(sim, `b${at}`);
+          if (at === 0) await registry.register(node("b"), TTL);
+        }
+        let waited = 0;
+        for (let restart = 0; restart < 5; restart++) {
+          await sim.sleep(20_000);
+          await end(seed);
+          seed = await start(sim, `a${restart}`, { machine: "a" });
+          const began = sim.elapsed;
+          assert.equal(await ids(seed.registry), "b");
+          waited += sim.elapsed - began;
+        }
+        assert.ok(waited / 5 < 1_500, `${waited / 5} ms`);
+      },
+    );
+  }
+}
+
+for (
+  const [who, ofOld, ofOther] of [
+    ["a member that has asked for it", { address: "0.0.0.0:7946" }, {}],
+    ["a member that has named only a host", { address: "0.0.0.0" }, {}],
+    ["a member whose neighbour has a fixed port, as behind a firewall", {}, { address: "0.0.0.0:7947" }],
+    ["a member that is no seed", { seeds: ["b"] }, { seeds: ["b"] }],
+  ]
+) {
+  simulated(`nobody takes the port of ${who}`, async (sim) => {
+    await start(sim, "b", { seeds: ["a", "b"] });
+    const old = await start(sim, "old", { machine: "a", ...ofOld });
+    await start(sim, "other", { machine: "a", ...ofOther });
+    await sim.sleep(2_000);
+    await old.registry[Symbol.asyncDispose]();
+    await sim.sleep(10_000);
+    assert.match((await start(sim, "new", { machine: "a", ...ofOld })).registry.address, /:7946$/);
+  });
+}
+
+simulated("only the first seed of a ring waits for a missing service, and only for 3 s", async (sim) => {
+  const timeOf = async ({ registry }) => {
+    const began = sim.elapsed;
+    assert.equal(await ids(registry), "");
+    return Math.round((sim.elapsed - began) / 1_000);
+  };
+  const first = await start(sim, "a", { seeds: ["a", "b"] });
+  assert.deepEqual([await timeOf(first), await timeOf(first)], [3, 0]);
+  assert.equal(await timeOf(await start(sim, "b", { seeds: ["a", "b"] })), 0);
+  assert.equal(await timeOf(await start(sim, "local", { seeds: [], keys: [] })), 0);
+});
+
+simulated("a member warns once if UDP does not get through", async (sim) => {
+  const dropDatagrams = async (platform) => {
+    const peers = await platform.peers();
+    platform.peers = () => ({ ...peers, bind: (port) => peers.bind({ ...port, datagram() {} }) });
+  };
+  const warnings = ({ process }) => process.stderr.match(/UDP does not get through/g)?.length ?? 0;
+  const [a, b] = [await start(sim, "a"), await start(sim, "b")];
+  for (let pause = 0; pause < 10; pause++) {
+    b.process.block(700);
+    await sim.sleep(1_000);
+  }
+  assert.deepEqual([warnings(a), warnings(b)], [0, 0]);
+  const walled = await start(sim, "walled", { prepare: dropDatagrams });
+  await sim.sleep(60_000);
+  assert.equal(warnings(walled), 1);
+});
+
+simulated("a member whose machine has lost its address goes on at the new address", async (sim) => {
+  const a = await start(sim, "a");
+  let own = "10.200.0.1";
+  const b = await start(sim, "b", { prepare: (platform) => platform.ownAddress = () => own });
+  await b.registry.register(node("b"), TTL);
+  own = sim.addressOf("b");
+  await sim.sleep(40_000);
+  assert.equal(b.registry.address, `${own}:7946`);
+  assert.deepEqual(a.registry.members().slice(1).map(({ address }) => address), [b.registry.address]);
+  assert.equal(await ids(a.registry), "b");
+});
+
+simulated("a service is not ready while its machine lacks the address that muon has chosen", async (sim) => {
+  let owned = ["10.200.0.1"];
+  const start = (name, options) =>
+    sim.spawn(name, async (system) => {
+      system.platform.ownAddress = (asked) => owned.includes(asked) ? asked : owned[0];
+      const service = createService({ system, name, address: "0.0.0.0:0", insecure: true, ...options });
+      await service.start();
+      return async () => (await service.registry.getService(name))[0].nodes[0].metadata.muon_unready;
+    }).result;
+  const services = [await start("chosen"), await start("given", { advertise: "10.200.0.1:80" })];
+  const unreadyWith = async (...addresses) => {
+    owned = addresses;
+    await sim.sleep(10_000);
+    return await Promise.all(services.map((unready) => unready()));
+  };
+  assert.deepEqual(await unreadyWith("10.201.0.1", "10.200.0.1"), [undefined, undefined]);
+  assert.deepEqual(await unreadyWith("10.201.0.1"), ["own address", undefined]);
+  assert.deepEqual(await unreadyWith("10.200.0.1"), [undefined, undefined]);
+}, 1);
+
+simulated("with a wrong key, the error of a call says so on both sides", async (sim) => {
+  const open = (machine, key) =>
+    sim.spawn(machine, (system) => connect({ system }), {
+      machine,
+      env: { MUON_REGISTRY: "gossip://a", MUON_GOSSIP_KEY: key },
+    }).result;
+  for (const mesh of [await open("a", KEY), await open("b", OTHER_KEY)]) {
+    const { detail } = await mesh.call("greeter", "Greeter.Hello").catch((error) => error);
+    assert.match(detail, /all members need the same --gossip_key/);
+    assert.doesNotMatch(detail, /advertise/);
+  }
+}, 1);
