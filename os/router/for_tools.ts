@@ -5,7 +5,7 @@
  * @module
  */
 
-import { splitUrl } from "../../runtime/config/resource_settings.ts";
+import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Weight } from "../../runtime/model/selection.ts";

@@ -9,9 +9,8 @@ import { FLAGS } from "./flag_table.ts";
 import type { MeshOptions } from "./options.ts";
 import type { Setting } from "./setting_source.ts";
 import { UsageError } from "./usage_error.ts";
-import { isConfigured } from "../plugin/plugin.ts";
+import { isConfigured, splitUrl } from "../plugin/plugin.ts";
 import { CHOICE_KINDS, type ChoiceKind, type PluginCatalog } from "./plugin_catalog.ts";
-import { splitUrl } from "./resource_settings.ts";
 
 /** The text of a setting, and where it was set. */
 export interface Written {

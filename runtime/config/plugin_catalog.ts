@@ -14,10 +14,15 @@ import { withoutLogin } from "../system/redact.ts";
 import { StartError } from "../system/start_error.ts";
 import { checkOwn } from "./check_flags.ts";
 import type { MeshOptions } from "./options.ts";
-import { splitUrl } from "./resource_settings.ts";
 import { UsageError } from "./usage_error.ts";
 import type { OwnFlag, OwnFlags } from "../model/custom_flags.ts";
-import { isConfigured, type PluginDefinition, type PluginKind, pluginProblem } from "../plugin/plugin.ts";
+import {
+  isConfigured,
+  type PluginDefinition,
+  type PluginKind,
+  pluginProblem,
+  splitUrl,
+} from "../plugin/plugin.ts";
 import { failedImport } from "../system/system_error.ts";
 
 const loaded = new WeakMap<PluginLoader, PluginDefinition>();

@@ -5,13 +5,12 @@
  */
 
 import type { ResourcePluginKind } from "../model/resource.ts";
-import type { ConfiguredPlugin } from "../plugin/plugin.ts";
+import { type ConfiguredPlugin, splitUrl } from "../plugin/plugin.ts";
 import type { Platform } from "../system/platform.ts";
 import type { PluginCatalog, PluginLoader } from "./plugin_catalog.ts";
 import type { MeshOptions } from "./options.ts";
 import type { Written } from "./choices.ts";
 import { UsageError } from "./usage_error.ts";
-import { withoutSlashBeforeDrive } from "../system/file_path.ts";
 
 /** A plugin that a resource chooses. */
 export interface PluginByUrl {
@@ -106,43 +105,4 @@ export function resourceSettings(from: {
       return from.configure({ plugin, settings: { address } });
     },
   };
-}
-
-/** `redis://10.0.0.2`, `sqlite:./dev.db`, `memory:`. One letter before the colon is a drive of Windows. */
-const AFTER_NAME = /^([a-z][\w+.-]+):(?:\/\/)?(.*)$/is;
-/** A path may have a colon itself, so its address must be unmistakable: `./own.ts://host`, `@acme/dns:{service}`. */
-const AFTER_PATH = /^(?![A-Z]:)([^:]+):(?:\/\/|(?=\?|.*\{|[a-z]+:\/\/))(.*)$/s;
-/** Schemes that providers hand out, most of them for TLS, with the plugins that take such a URL whole. */
-const OTHER_SCHEMES: Readonly<Record<string, string>> = {
-  amqp: "rabbitmq",
-  amqps: "rabbitmq",
-  kafkas: "kafka",
-  postgresql: "postgres",
-  rediss: "redis",
-};
-
-/**
- * Splits the URL of a registry, a broker, a transport or a store into the name of a plugin and its address.
- *
- * @param isPlugin Whether the program has a plugin of a name, which then stands for no other plugin.
- *
- * @example
- * ```ts
- * splitUrl("redis://10.0.0.2:6379"); // { name: "redis", address: "10.0.0.2:6379" }
- * splitUrl("rediss://10.0.0.2"); // { name: "redis", address: "rediss://10.0.0.2" }
- * splitUrl("sqlite:./dev.db"); // { name: "sqlite", address: "./dev.db" }
- * splitUrl("memory:"); // { name: "memory", address: undefined }
- * ```
- */
-export function splitUrl(
-  url: string,
-  isPlugin?: (name: string) => boolean,
-): { readonly name: string; readonly address: string | undefined } {
-  const named = AFTER_NAME.exec(url);
-  const [, scheme = url, rest = ""] = named ?? AFTER_PATH.exec(url) ?? [];
-  const name = named === null ? scheme : scheme.toLowerCase();
-  if (rest === "") return { name, address: undefined };
-  return Object.hasOwn(OTHER_SCHEMES, name) && url.startsWith("://", name.length) && !isPlugin?.(name)
-    ? { name: OTHER_SCHEMES[name]!, address: url }
-    : { name, address: withoutSlashBeforeDrive(rest) };
 }

@@ -10,18 +10,14 @@ import { checkOptions } from "../config/check_options.ts";
 import type { Written } from "../config/choices.ts";
 import { given, parsePlainValue, type PlainKind } from "../config/flag_values.ts";
 import type { PluginLoader } from "../config/plugin_catalog.ts";
-import {
-  type PluginByUrl,
-  type ResourceSettings,
-  settingInCode,
-  splitUrl,
-} from "../config/resource_settings.ts";
+import { type PluginByUrl, type ResourceSettings, settingInCode } from "../config/resource_settings.ts";
 import { isError } from "../model/errors.ts";
 import {
   type ConfiguredPlugin,
   isConfigured,
   type PluginDefinition,
   type PluginKind,
+  splitUrl,
 } from "../plugin/plugin.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../system/log.ts";
 import { withoutNull } from "../util/without_null.ts";

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { withoutSlashBeforeDrive } from "../system/file_path.ts";
 import type { ConnectionTimes } from "../system/connection_times.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import type { Codec } from "../codec/codec.ts";
@@ -252,4 +253,43 @@ function checkSettings(
       } ${wanted}: current value is ${textOf(value)}`,
     );
   }
+}
+
+/** `redis://10.0.0.2`, `sqlite:./dev.db`, `memory:`. One letter before the colon is a drive of Windows. */
+const AFTER_NAME = /^([a-z][\w+.-]+):(?:\/\/)?(.*)$/is;
+/** A path may have a colon itself, so its address must be unmistakable: `./own.ts://host`, `@acme/dns:{service}`. */
+const AFTER_PATH = /^(?![A-Z]:)([^:]+):(?:\/\/|(?=\?|.*\{|[a-z]+:\/\/))(.*)$/s;
+/** Schemes that providers hand out, most of them for TLS, with the plugins that take such a URL whole. */
+const OTHER_SCHEMES: Readonly<Record<string, string>> = {
+  amqp: "rabbitmq",
+  amqps: "rabbitmq",
+  kafkas: "kafka",
+  postgresql: "postgres",
+  rediss: "redis",
+};
+
+/**
+ * Splits the URL of a registry, a broker, a transport or a store into the name of a plugin and its address.
+ *
+ * @param isPlugin Whether the program has a plugin of a name, which then stands for no other plugin.
+ *
+ * @example
+ * ```ts
+ * splitUrl("redis://10.0.0.2:6379"); // { name: "redis", address: "10.0.0.2:6379" }
+ * splitUrl("rediss://10.0.0.2"); // { name: "redis", address: "rediss://10.0.0.2" }
+ * splitUrl("sqlite:./dev.db"); // { name: "sqlite", address: "./dev.db" }
+ * splitUrl("memory:"); // { name: "memory", address: undefined }
+ * ```
+ */
+export function splitUrl(
+  url: string,
+  isPlugin?: (name: string) => boolean,
+): { readonly name: string; readonly address: string | undefined } {
+  const named = AFTER_NAME.exec(url);
+  const [, scheme = url, rest = ""] = named ?? AFTER_PATH.exec(url) ?? [];
+  const name = named === null ? scheme : scheme.toLowerCase();
+  if (rest === "") return { name, address: undefined };
+  return Object.hasOwn(OTHER_SCHEMES, name) && url.startsWith("://", name.length) && !isPlugin?.(name)
+    ? { name: OTHER_SCHEMES[name]!, address: url }
+    : { name, address: withoutSlashBeforeDrive(rest) };
 }

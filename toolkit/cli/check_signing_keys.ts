@@ -10,7 +10,7 @@ import { BUCKET } from "../../os/auth/layout.ts";
 import { parseUrls } from "../../os/kv/urls.ts";
 import { askEach, placesOf } from "../../os/nodes/places.ts";
 import type { Node, ResourceReport, ServiceRecord } from "../../plugin.ts";
-import { splitUrl } from "../../runtime/config/resource_settings.ts";
+import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Finding } from "./check_events.ts";

@@ -10,7 +10,7 @@ import { placeName } from "../../runtime/events/broker_name.ts";
 import { until } from "../../runtime/mesh/phases.ts";
 import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import { localStoreId } from "../../runtime/service/one_host.ts";
-import { splitUrl } from "../../runtime/config/resource_settings.ts";
+import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "./command.ts";
