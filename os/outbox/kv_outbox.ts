@@ -268,7 +268,12 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     await commit(kv, published.map(({ position: key }) => ({ key, value: null })));
     for (const [entry, why] of refused) {
       const { position, order: revision, event } = entry;
-      if (why.leftTo !== undefined && event?.key !== undefined) {
+      if (why.movedTo !== undefined) {
+        await commit(kv, [
+          { key: position, value: null, revision },
+          stepOf({ ...event!, broker: why.movedTo }),
+        ]);
+      } else if (why.leftTo !== undefined && event?.key !== undefined) {
         this.#left.set(position, { revision, eventKey: event.key });
       } else await commit(kv, refusal(entry as Read, { ...why, kv }));
     }

@@ -42,7 +42,7 @@ export interface OutboxEntry {
 export interface Relayed {
   /** These are deleted. */
   readonly published: OutboxEntry[];
-  /** This process can never publish these. They are kept outside of the lanes. */
+  /** This process can never publish these. They are kept outside of its lanes. */
   readonly refused: Map<OutboxEntry, Refusal>;
   /** These have a time. They leave the lane until then. */
   readonly postponed: OutboxEntry[];
@@ -58,6 +58,8 @@ export interface Refusal {
    * @default {no process can publish it}
    */
   readonly leftTo?: Heir | undefined;
+  /** The broker to whose lane the event moves, because its subscribers are there. @default {it leaves the lanes} */
+  readonly movedTo?: string | undefined;
 }
 
 /** The processes to which an event is left. */

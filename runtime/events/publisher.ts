@@ -50,12 +50,15 @@ import {
   VOUCHED,
   type Vouched,
 } from "./event_credentials.ts";
+import type { FindElsewhere } from "./other_brokers.ts";
 import { PassedEvent } from "./passed_event.ts";
 
 /** Options of {@link Publisher}. */
 export interface PublisherOptions {
   /** Carries the events. */
   readonly broker: Broker;
+  /** Finds the subscribers on other brokers. @default {none are known} */
+  readonly findElsewhere?: FindElsewhere | undefined;
   /** Encode events. */
   readonly codecs: Codecs;
   /** Random numbers for ids, and async contexts. */
@@ -95,6 +98,9 @@ function checkPublishOptions(given: (PublishOptions & { readonly parent?: Parent
   );
 }
 
+/** How often events that nobody takes make a process read the registry, and warn, in ms. */
+const LOOK_ELSEWHERE = 60_000;
+
 const NO_OPTIONS: PublishOptions & { readonly parent?: undefined } = {};
 const PUBLISHING = { names: Object.keys(PUBLISH_OPTIONS), of: "publish" } as const;
 
@@ -119,6 +125,8 @@ export class Publisher {
     senders: new Senders(),
   }));
   readonly #traces: Traced;
+  /** When each topic was last looked for on other brokers, on the steady clock. */
+  readonly #looked = new Map<string, number>();
   #warnedOfKey = false;
   #warnedOfRequired = false;
 
@@ -292,6 +300,26 @@ export class Publisher {
     });
   }
 
+  async #checkElsewhere(topic: string): Promise<void> {
+    const { findElsewhere, broker, log, system: { clock } } = this.#options;
+    if (
+      findElsewhere === undefined || clock.now() < (this.#looked.get(topic) ?? -Infinity) + LOOK_ELSEWHERE
+    ) return;
+    if (this.#looked.size >= 1_000) this.#looked.clear();
+    this.#looked.set(topic, clock.now());
+    const other = await findElsewhere(topic, LOOK_ELSEWHERE);
+    if (other === undefined) return;
+    log.warn(
+      "an event is lost, because its subscriber uses another broker: start all with the same --broker",
+      {
+        topic,
+        broker: broker.name,
+        subscriber: other.service,
+        other: other.broker,
+      },
+    );
+  }
+
   #checkCounted(topic: string): void {
     const { broker, log } = this.#options;
     this.#warnedOfRequired = true;
@@ -422,6 +450,8 @@ export class Publisher {
         ? { signal }
         : { signal, inSequence: vouched.inSequence },
     );
+    // An outbox keeps such an event, and says so itself.
+    if (receipt?.accepted === 0 && !vouched?.relayed) void this.#checkElsewhere(name);
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",

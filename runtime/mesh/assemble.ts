@@ -22,6 +22,7 @@ import type { Transport } from "../transport/transport.ts";
 import { loadOnce } from "../util/async.ts";
 import { sharedBy } from "../util/shared.ts";
 import { placeName } from "../events/broker_name.ts";
+import { finderOfOthers } from "../events/other_brokers.ts";
 import type { Components } from "./components.ts";
 import { Neighbours } from "./neighbours.ts";
 import { OwnServices } from "./own_services.ts";
@@ -103,7 +104,18 @@ export async function assemble(
       nameIn(options.namespace, "neighbours.v2"),
       () => new Neighbours(),
     );
-    let brokerName: string | undefined;
+    let place: string | undefined;
+    const brokerName = (): string =>
+      place ??= made.name === "http"
+        // Its subscribers are those in the registry. Each node of a gossip names other peers.
+        ? `http+${
+          placeName(
+            registry.name,
+            registry.name === "gossip" ? undefined : addressOf(options.registry),
+            options.namespace,
+          )
+        }`
+        : placeName(made.name, made.address ?? addressOf(broker), options.namespace);
     return {
       system,
       log,
@@ -114,17 +126,10 @@ export async function assemble(
       balanced,
       transports,
       broker: made,
-      brokerName: () =>
-        brokerName ??= made.name === "http"
-          // Its subscribers are those in the registry. Each node of a gossip names other peers.
-          ? `http+${
-            placeName(
-              registry.name,
-              registry.name === "gossip" ? undefined : addressOf(options.registry),
-              options.namespace,
-            )
-          }`
-          : placeName(made.name, made.address ?? addressOf(broker), options.namespace),
+      brokerName,
+      findElsewhere: made.can?.uncounted
+        ? undefined
+        : finderOfOthers(registry, { clock: system.clock, brokerName }),
       codecs: createCodecs(codecs, limits, createPacker),
       own: new OwnServices({ system, registry, selector, neighbours, filters: options.filters ?? [] }),
       within: {

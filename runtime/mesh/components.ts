@@ -10,6 +10,7 @@ import type { OwnNodes } from "../client/client_core.ts";
 import type { DeclaredResults } from "../client/declared_methods.ts";
 import type { Compatibility, CompatibilityOptions } from "../client/compatibility.ts";
 import type { Codecs } from "../codec/codecs.ts";
+import type { FindElsewhere } from "../events/other_brokers.ts";
 import type { Credentials } from "../model/call.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Isolate } from "../model/resource.ts";
@@ -49,6 +50,8 @@ export interface Components {
   readonly broker: Broker;
   /** Returns the name and address of the broker, without credentials. @default {its name} */
   readonly brokerName?: () => string;
+  /** Finds the subscribers on other brokers, for an event that nobody has taken. @default {none are known} */
+  readonly findElsewhere?: FindElsewhere | undefined;
   /** Encode and decode values. */
   readonly codecs: Codecs;
   /** Finds the services of this process if the registry does not. @default {they are not found} */

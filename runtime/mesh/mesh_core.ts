@@ -95,7 +95,7 @@ export class MeshCore implements Mesh, Outgoing {
   ) {
     this.#components = components;
     const use = <T>(resource: Resource<T>) => this.resources.use(resource);
-    const { system, codecs, broker, log, recorder } = components;
+    const { system, codecs, broker, findElsewhere, log, recorder } = components;
     const settings = components.resources ?? settingsOfCode(options);
     const secret = settings.isReplaced?.(EDGE_SECRET) ? undefined : settings.setting(EDGE_SECRET)?.value;
     this.#client = new RpcClient({
@@ -127,6 +127,7 @@ export class MeshCore implements Mesh, Outgoing {
     );
     this.#publisher = new Publisher({
       broker,
+      findElsewhere,
       codecs,
       system,
       recorder,
@@ -139,6 +140,7 @@ export class MeshCore implements Mesh, Outgoing {
       uses: [...services ?? [], options].flatMap(({ uses = [] }) => uses),
       parts: {
         broker,
+        findElsewhere,
         recorder,
         os: components.os,
         services,

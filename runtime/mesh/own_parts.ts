@@ -13,7 +13,7 @@ import type { Components } from "./components.ts";
 export const OWN_PARTS: unique symbol = Symbol.for("muon.parts");
 
 /** The parts. */
-export type OwnParts = Pick<Components, "broker" | "recorder" | "os"> & {
+export type OwnParts = Pick<Components, "broker" | "findElsewhere" | "recorder" | "os"> & {
   readonly tls: DialTlsOptions | undefined;
   /** The services that the mesh belongs to. A mesh from `connect` has none. */
   readonly services?: readonly ServiceDefinition[] | undefined;

@@ -5,7 +5,12 @@
  */
 
 import { IGNORES_TOKEN } from "../model/authorization.ts";
-import { type EndpointDefinition, pascalCase, type ServiceDefinition } from "../model/definition.ts";
+import {
+  type EndpointDefinition,
+  pascalCase,
+  type ServiceDefinition,
+  type SubscriptionDefinition,
+} from "../model/definition.ts";
 import { EDITION, namesEdition } from "../model/edition.ts";
 import { GUARDS } from "../model/guard_description.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record/record.ts";
@@ -35,6 +40,8 @@ export function recordOf(
     readonly id: string;
     readonly address: string;
     readonly metadata: Readonly<Record<string, string>>;
+    /** Returns more metadata for a subscription. @default {none} */
+    readonly ofSubscription?: (subscription: SubscriptionDefinition) => Readonly<Record<string, string>>;
   },
 ): ServiceRecord {
   return {
@@ -47,7 +54,7 @@ export function recordOf(
         name: `${definition.handler}.${pascalCase(subscription.member)}`,
         request: null,
         response: null,
-        metadata: { subscriber: "true", topic: subscription.topic },
+        metadata: { subscriber: "true", topic: subscription.topic, ...node.ofSubscription?.(subscription) },
       })),
     ],
     nodes: [{

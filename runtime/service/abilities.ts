@@ -33,7 +33,11 @@ export function checkAbilities(
   const refuse = (why: string, ability: keyof BrokerAbilities) => {
     const able = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
     const instead = brokersThat(ability, able.map((plugin) => plugin.name));
-    throw origins.wrong(["broker"], `Cannot subscribe "${name}": ${why}${instead}`);
+    // The registry chooses the default broker.
+    throw origins.wrong(
+      ["broker", "registry"],
+      `Cannot subscribe "${name}": ${why}${instead}. All processes need the same broker, also those that only publish`,
+    );
   };
   for (const written of subscriptions) {
     const { topic, durable, retry, from, interceptors } = withDefaults(written, definition);

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { servicesOf } from "../events/other_brokers.ts";
 import type { Logger } from "../system/log.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -58,13 +59,4 @@ export function withOtherBrokers(
     }
   }
   return others;
-}
-
-/** Returns all services with their nodes, from the first event of a watch. A registry of a plugin may return anything. */
-async function servicesOf(registry: Registry, signal: AbortSignal): Promise<readonly ServiceRecord[]> {
-  for await (const event of registry.watch({ signal })) {
-    const services = event.type === "sync" ? event.services : [];
-    return services.filter((record) => Array.isArray(record?.nodes) && record.nodes.every(Boolean));
-  }
-  return [];
 }

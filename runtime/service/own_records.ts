@@ -6,6 +6,7 @@
 
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import type { Setting } from "../config/setting_source.ts";
+import { DURABLE_ON } from "../events/other_brokers.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import { withUnready } from "../model/record/readiness.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
@@ -57,7 +58,7 @@ export class OwnRecords {
   async register({ id, ports, server, opened, closing }: ListeningNode, signal: AbortSignal): Promise<void> {
     const { system, options, origins, tls } = this.#how;
     const { clock, random } = system;
-    const { registry, transports, broker, log } = this.#how.components;
+    const { registry, transports, broker, brokerName, log } = this.#how.components;
     const { recordAddress: address, publicUrl } = ports;
     const metadata = {
       ...options.metadata,
@@ -75,6 +76,8 @@ export class OwnRecords {
         id,
         address,
         interceptors: this.#how.options.interceptors,
+        ofSubscription: ({ queue, durable = queue !== undefined }): Record<string, string> =>
+          durable && broker.can?.durable && brokerName ? { [DURABLE_ON]: brokerName() } : {},
         metadata: {
           ...queueSchemas(definition.name, this.#how.handled),
           ...oneHostMetadata(definition, process),

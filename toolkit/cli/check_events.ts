@@ -7,6 +7,7 @@
 import type { ServiceRecord } from "../../plugin.ts";
 import { failureOf as engineFailureOf } from "../../runtime/engine/errors.ts";
 import { ANY_BROKER, stuckSince } from "../../runtime/model/event.ts";
+import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import {
   losesEvents,
   SEPARATE_STORES,
@@ -44,6 +45,18 @@ export function checkDefaults(records: readonly ServiceRecord[]): readonly Findi
     ...Array.from(new Set(records.filter(losesEvents).map(({ name }) => name)), finding(UNSTORED_QUEUES)),
     ...withSeparateStores(records).map(finding(SEPARATE_STORES)),
   ];
+}
+
+/** Returns a finding if services use different brokers. */
+export function checkBrokers(records: readonly ServiceRecord[]): readonly Finding[] {
+  const brokers = withOtherBrokers(records, "");
+  if (brokers.size < 2) return [];
+  const groups = Array.from(brokers, ([broker, services]) => `${broker} (${[...services].join(", ")})`);
+  return [{
+    ok: "warn",
+    what: `events do not pass between services with different brokers: ${groups.join(" and ")}`,
+    next: "start all with the same --broker",
+  }];
 }
 
 /** Returns the subscriptions that cannot receive events, or have warnings. */

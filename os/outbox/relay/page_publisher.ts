@@ -47,6 +47,8 @@ export class PagePublisher {
   readonly #stall: Stall;
   /** The skipped topics that were logged. */
   readonly #told = new Set<string>();
+  /** The topics whose move to another broker was logged. */
+  readonly #moved = new Set<string>();
   /** The refused event that waits for a process of its own service. */
   #offer: { readonly id: string; readonly since: number } | undefined;
   /** Until when each service counts as absent, on the steady clock. */
@@ -74,6 +76,7 @@ export class PagePublisher {
         // Even if the broker has this event already, it must be published again after the event that is left.
         else if (held.has(entry.event!.key)) continue;
         else if (failure === undefined) this.#published(entry, relayed);
+        else if (failure.elsewhere !== undefined) this.#move(entry, failure, relayed);
         else if (failure.kind === "passing" || !this.#setAside(entry, failure, relayed)) {
           // The later events are published again, even if the broker has them, so that they follow this event.
           await Promise.all(begun.map(({ publication }) => publication?.failure));
@@ -132,6 +135,19 @@ export class PagePublisher {
     if (this.#told.delete(topic)) {
       this.#context.log.info("the events of a topic leave the outbox again", { topic });
     }
+  }
+
+  #move(entry: OutboxEntry, { error: { detail: reason }, elsewhere }: Failure, relayed: Relayed): void {
+    const { topic } = entry.event!;
+    relayed.refused.set(entry, { reason, movedTo: elsewhere });
+    this.failing.worked(topic);
+    this.#stall.topicWorked(topic);
+    if (this.#moved.has(topic)) return;
+    this.#moved.add(topic);
+    this.#context.log.warn(
+      "events wait in the outbox, because their subscriber uses another broker: start all with the same --broker",
+      { topic, broker: this.#context.brokerName(), reason },
+    );
   }
 
   /** Returns `false` if the event must stay for now, as the limits of its own service may allow it. */

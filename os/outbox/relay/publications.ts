@@ -14,6 +14,7 @@ import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { timeToSend } from "../../../runtime/engine/silence.ts";
 import { decodeEvent, metadataOf } from "../../../runtime/events/event_codec.ts";
 import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../../runtime/events/event_credentials.ts";
+import { partsOf } from "../../../runtime/mesh/own_parts.ts";
 import { MuonError, type Status } from "../../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/model/stored_format.ts";
@@ -22,6 +23,9 @@ import type { WaitingEvent } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. Large events also get time to reach the broker. */
 const PUBLISH_TIMEOUT = 5_000;
+
+/** How old the records may be that show an event's subscribers on another broker, in ms. */
+const RECORD_AGE = 5_000;
 
 /** Statuses of events that would be refused again. */
 const FINAL: ReadonlySet<Status> = new Set([
@@ -37,6 +41,8 @@ export interface Failure {
   readonly error: MuonError;
   /** `passing`: another try may succeed. `refused`: this process will always fail. `damaged`: every process will. */
   readonly kind: "passing" | "refused" | "damaged";
+  /** The broker of the event's subscribers, if that is why it is refused. @default {there is another reason} */
+  readonly elsewhere?: string;
 }
 
 /** An event whose publication has begun. */
@@ -96,7 +102,7 @@ export class Publications {
     this.#running.add(timeout);
     this.#changed(body.length);
     try {
-      await this.#context.caller.publish(topic, value, {
+      const receipt = await this.#context.caller.publish(topic, value, {
         id,
         metadata,
         ...vouched,
@@ -105,13 +111,22 @@ export class Publications {
         ...(header["Content-Type"] === PROTOBUF ? { contentType: PROTOBUF } : {}),
         ...(key === undefined ? {} : { key }),
       });
-      return undefined;
+      return receipt?.accepted === 0 ? await this.#unreached(topic) : undefined;
     } catch (thrown) {
       return { error: MuonError.from(thrown), kind: isFinal(thrown) ? "refused" : "passing" };
     } finally {
       this.#running.delete(timeout);
       this.#changed(-body.length);
     }
+  }
+
+  /** An event that nobody has taken counts as published, unless its durable subscribers use another broker. */
+  async #unreached(topic: string): Promise<Failure | undefined> {
+    const other = await partsOf(this.#context).findElsewhere?.(topic, RECORD_AGE);
+    if (other === undefined) return undefined;
+    const detail = `The subscriber ${other.service} uses the broker ${other.broker}`;
+    const error = new MuonError("failed_precondition", detail, { id: "muon.outbox" });
+    return { error, kind: "refused", elsewhere: other.broker };
   }
 
   #changed(bytes: number): void {

@@ -137,10 +137,24 @@ export function oddRows(): MuonError {
 }
 
 /** Returns the statement that sets a row aside, with the reason. A damaged row has no id that could be checked. */
-export function refusalOf({ position, event }: OutboxEntry, { reason, leftTo }: Refusal): Statement {
+export function refusalOf({ position, event }: OutboxEntry, { reason, leftTo, movedTo }: Refusal): Statement {
+  if (movedTo !== undefined) return moveOf(position, event!, movedTo);
   const update = "UPDATE muon_outbox SET refused = $1 WHERE position = CAST($2 AS bigint)";
   const mark = leftTo === undefined ? reason : `${leftMarkOf(leftTo)} ${reason}`;
   return event === undefined ? [update, mark, position] : [`${update} AND id = $3`, mark, position, event.id];
+}
+
+/** Returns the statement that gives a row to the lane of another broker, also in the header's copy of its mark. */
+function moveOf(position: string, { id, header }: WaitingEvent, broker: string): Statement {
+  const inHeader = (lane: string): string => `"${MARK_HEADER}":"${markOf(lane)}`;
+  return [
+    "UPDATE muon_outbox SET refused = $1, header = replace(header, $2, $3) WHERE position = CAST($4 AS bigint) AND id = $5",
+    markOf(broker),
+    inHeader(MARK.exec(header[MARK_HEADER] ?? "")?.[1] ?? ANY_BROKER),
+    inHeader(broker),
+    position,
+    id,
+  ];
 }
 
 /** Returns the event of a row; `undefined` if the row is damaged. */

@@ -3,9 +3,10 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { DURABLE_ON } from "../../../runtime/events/other_brokers.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { VirtualClock } from "../../../testing.ts";
-import { type CreateStorage, DAY, down, start } from "./world.ts";
+import { type CreateStorage, DAY, down, start, UNHEARD } from "./world.ts";
 
 /** Adds the tests for one kind of storage. */
 export function relayTests(create: CreateStorage): void {
@@ -106,6 +107,33 @@ export function relayTests(create: CreateStorage): void {
     await world.until(() => blog.heard.length === 4, 20_000);
     assert.deepEqual(blog.heard, ["own", "1", "2", "later"]);
     assert.ok(blog.times[3]! >= written + 400_000);
+  });
+
+  test("an event that nobody takes waits for the broker of its durable subscriber", async () => {
+    await using world = await start(create);
+    const shop = await world.process("a");
+    const metadata = { subscriber: "true", topic: UNHEARD, [DURABLE_ON]: "redis://b:6379" };
+    const record = {
+      name: "shipping",
+      version: "1",
+      metadata: {},
+      endpoints: [{ name: "Shipping.Ship", request: null, response: null, metadata }],
+      nodes: [{ id: "1", address: "shipping:1", metadata: {} }],
+    };
+    await shop.mesh.registry.register(record, { ttl: DAY });
+    for (const word of ["1", "2"]) await shop.write(UNHEARD, word, { key: "order" });
+    await shop.write("a", "other", { key: "order" });
+    await world.until(async () =>
+      (await shop.state()).lanes.map(({ broker }) => broker).join() === "redis://b:6379"
+    );
+    const { lanes, refused } = await shop.state();
+    assert.deepEqual([shop.heard, lanes[0]!.waiting, refused], [["1", "2", "other"], 2, 0]);
+    // A row that an operator lets be tried again must not return to the first broker.
+    await world.retryAll?.();
+    const repaired = await world.process("b");
+    await world.until(async () => (await repaired.state()).lanes.length === 0);
+    await shop.mesh.registry.deregister(record);
+    assert.deepEqual([repaired.heard, shop.heard.length], [["1", "2"], 3]);
   });
 
   test("events of an earlier release go to any broker, before later ones, and can be left to it", async () => {

@@ -17,6 +17,8 @@ import { SteppedClock } from "../stepped_time.ts";
 
 /** A day in ms. */
 export const DAY = 86_400_000;
+/** The topic that has no subscriber at any broker. */
+export const UNHEARD = "unheard";
 /** How long `until` tries: with a server in real ms, otherwise in steps of the clock. */
 const PATIENCE = { ms: realLimit(60_000), steps: 2_000 };
 
@@ -68,7 +70,7 @@ function recordingBroker(address: string, { fails, clock }: { fails: Fails; cloc
       heard.push(word);
       times.push(clock.wall());
       messages.push(message);
-      return { id: message.id, accepted: 1 };
+      return { id: message.id, accepted: topic === UNHEARD ? 0 : 1 };
     },
     subscribe: () => Promise.reject(new Error("This broker has no subscribers")),
     [Symbol.asyncDispose]: () => Promise.resolve(),

@@ -3,6 +3,7 @@ import type { Stats } from "../../process/command_line.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import {
   brokerFailure,
+  checkBrokers,
   checkDefaults,
   checkKeptEvents,
   checkRelays,
@@ -107,6 +108,7 @@ export default defineCommand({
       : await checkRules(line, { records, responding, signal: io.signal });
     findings.push(...idle.map((finding): Finding => ({ ok: "warn", ...finding })));
     const asking = { records: responding, signal: io.signal, timeout: line.flags.timeout };
+    findings.push(...checkBrokers(records));
     findings.push(...checkDefaults(records), ...checkSubscriptions(health), ...checkRelays(health));
     findings.push(...await checkSigningKeys(line, asking), ...await checkWorkflows(line, asking));
     try {

@@ -1,0 +1,102 @@
+/** A registry changes the default broker, so a publisher may have another broker than its subscriber. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as z from "zod";
+import { connect, createService, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import { event, kv } from "../../os/mod.ts";
+import { simulate } from "../../testing.ts";
+import { checkBrokers } from "../../toolkit/cli/check_events.ts";
+
+const [paid, seen, unheard] = ["order.paid", "order.seen", "order.unheard"].map((name) =>
+  topic(name, z.string())
+);
+const orders = kv("orders", z.string());
+
+function world(body) {
+  return simulate(async (sim) => {
+    const [handled, warnings] = [[], []];
+    const log = {
+      ...SILENT,
+      warn: (message, fields) => warnings.push({ message, ...fields }),
+      with: () => log,
+    };
+    const start = (name, options, prepare = () => {}) =>
+      sim.spawn(`${name} ${options.broker}`, async (system) => {
+        const service = createService({ system, name, registry: "file", log: SILENT, ...options });
+        prepare(service);
+        await service.start();
+        return service;
+      }).result;
+    const subscribe = (on, options) => (service) =>
+      service.subscribe(on, (id) => void handled.push(`${on.name} ${id}`), options);
+    await body({ sim, start, subscribe, log, handled, warnings });
+  }, { seeds: 2 });
+}
+
+test("an outbox keeps events for a durable subscriber on another broker, and delays no other event", () =>
+  world(async ({ sim, start, subscribe, log, handled, warnings }) => {
+    await start("shipping", { broker: "sqlite" }, subscribe(paid, { queue: "shipping" }));
+    await start("viewer", { broker: "sqlite" }, subscribe(unheard, { queue: "viewer", durable: false }));
+    await start("audit", { broker: "http" }, subscribe(seen));
+    const wrong = await start("orders", { broker: "http", uses: [orders], log });
+    for (const id of ["1", "2"]) {
+      for (const on of [paid, seen, unheard]) {
+        await wrong.use(orders).set(id, id, { publish: event(on, id, { key: "all" }) });
+      }
+    }
+    await sim.sleep(1_000);
+    assert.deepEqual(handled.splice(0), ["order.seen 1", "order.seen 2"]);
+    const waiting = warnings.filter(({ message }) =>
+      message.startsWith("events wait in the outbox, because")
+    );
+    assert.deepEqual(waiting.map(({ topic }) => topic), ["order.paid"]);
+    assert.match(waiting[0].reason, /subscriber shipping uses the broker sqlite:/);
+    assert.ok(!warnings.some(({ message }) => message.includes("is lost")));
+
+    await wrong.stop();
+    await start("orders", { broker: "sqlite", uses: [orders] });
+    await sim.sleep(5_000);
+    assert.deepEqual(handled, ["order.paid 1", "order.paid 2"]);
+  }));
+
+test("every other publisher is warned, once a minute, and the doctor reports the mismatch", () =>
+  world(async ({ sim, start, subscribe, log, warnings }) => {
+    const { registry } = await start(
+      "shipping",
+      { broker: "sqlite" },
+      subscribe(paid, { queue: "shipping" }),
+    );
+    const findings = async () =>
+      checkBrokers([...await registry.getService("shipping"), ...await registry.getService("orders")]);
+    assert.deepEqual(await findings(), []);
+    await start("orders", { broker: "http" });
+    assert.match((await findings())[0].what, /sqlite \(shipping\) and http \(orders\)/);
+
+    const mesh = await sim.spawn(
+      "script",
+      (system) => connect({ system, registry: "file", broker: "http", log }),
+    ).result;
+    for (const on of [paid, paid, unheard]) await mesh.publish(on, "1");
+    await sim.sleep(1_000);
+    assert.deepEqual(warnings.map(({ topic, subscriber }) => [topic, subscriber]), [[
+      "order.paid",
+      "shipping",
+    ]]);
+  }));
+
+test("if a registry has chosen a broker that cannot serve a subscriber, the error is about the settings", () =>
+  simulate(async (sim) => {
+    @Service("shipping", { edition: 2027 })
+    class Shipping {
+      @Subscribe(paid, { queue: "shipping" })
+      ship() {}
+    }
+    const env = { MUON_REGISTRY: "gossip" };
+    const error = await sim.spawn(
+      "shipping",
+      (system) => createService({ system, log: SILENT }).handle(Shipping).start().catch((error) => error),
+      { env },
+    ).result;
+    assert.equal(error.constructor.name, "UsageError");
+    assert.match(error.message, /All processes need the same broker/);
+  }, { seeds: 1 }));
