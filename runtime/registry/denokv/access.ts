@@ -29,7 +29,15 @@ export interface KvAccessOptions {
   readonly store?: DenoKvStore;
   /** Opens the store. */
   readonly open?: () => Promise<DenoKvStore>;
+  /** Returns a text that changes when a file of the store is deleted or replaced. @default {the store is opened once} */
+  readonly identify?: (() => Promise<string>) | undefined;
 }
+
+/**
+ * The stores of this process that may lose a file, each with what {@link KvAccessOptions.identify} has returned when it was opened.
+ * SQLite shares the index of a file between the connections of a process, so all of those must close together.
+ */
+const FRAGILE = new Map<KvAccess, string>();
 
 /** Access to a store. */
 export class KvAccess {
@@ -60,7 +68,7 @@ export class KvAccess {
     for (let attempt = 1;; attempt++) {
       const left = began + timeout - clock.now();
       try {
-        return await this.#within(left, this.#open().then(work));
+        return await this.#within(left, this.#openWhole().then(work));
       } catch (error) {
         const wait = backoff(LOCKED, attempt, random.next());
         if (!isLocked(error) || wait >= began + timeout - clock.now()) throw this.#explain(what, error);
@@ -76,11 +84,34 @@ export class KvAccess {
   /** Closes the store, if it was opened here. */
   async close(): Promise<void> {
     this.#closed = true;
+    await this.#closeStore();
+  }
+
+  async #closeStore(): Promise<void> {
+    FRAGILE.delete(this);
     const opened = this.#opened;
     this.#opened = undefined;
     // If it is still opening, it is closed afterwards.
     const closing = opened?.then((kv) => kv.close(), () => {});
     if (closing !== undefined) await this.#within(this.#options.timeout, closing).catch(() => {});
+  }
+
+  /** Processes that have different files beside one database do not see each other's writes, and may damage it. */
+  async #openWhole(): Promise<DenoKvStore> {
+    const { identify, address, log } = this.#options;
+    if (identify === undefined) return await this.#open();
+    const opened = FRAGILE.get(this);
+    if (opened !== undefined && opened !== await identify() && FRAGILE.get(this) === opened) {
+      log.warn("a file of the registry has been deleted; opening the registry again", { address });
+      const stale = [...FRAGILE].filter(([, identity]) => identity === opened);
+      await Promise.all(stale.map(([access]) => access.#closeStore()));
+    }
+    const store = await this.#open();
+    if (!FRAGILE.has(this)) {
+      const identity = await identify();
+      if (!this.#closed) FRAGILE.set(this, identity);
+    }
+    return store;
   }
 
   #open(): Promise<DenoKvStore> {

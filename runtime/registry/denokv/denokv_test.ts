@@ -438,3 +438,24 @@ test("invalid options are rejected at once", () => {
   }
   assert.throws(() => open({ kv: openNpmKv }), /wants an address here: virtual has no files/);
 });
+
+for (const lost of [["-shm"], ["-wal"], [""], ["", "-wal", "-shm"]]) {
+  const names = lost.map((end) => `registry.db${end}`);
+  test(
+    `after a cleaner has deleted ${names}, a process opens the default file again`,
+    { skip: NEEDS_POSIX },
+    () =>
+      onDisk(async ({ path, open }) => {
+        const folder = join(path, "..", "muon", "denokv");
+        // SQLite shares the index between the connections of one process.
+        await using first = open({ address: undefined });
+        await using second = open({ address: undefined });
+        await first.register(greeter("1", "a"), { ttl: 60_000 });
+        await second.listServices();
+        for (const name of names) await rm(join(folder, name));
+        await first.register(greeter("1", "a"), { ttl: 60_000 });
+        for (const name of names) assert.ok((await stat(join(folder, name))).isFile());
+        assert.deepEqual(nodesOf(await second.getService("greeter")), ["a"]);
+      }),
+  );
+}

@@ -49,11 +49,12 @@ export function accessOf(
   place: Place,
 ): { readonly address: string; readonly access: KvAccess } {
   const { system, kv, timeout, log = SILENT } = options;
-  const { address, prepare } = placeOf(options, { ...place, log });
+  const { address, prepare, identify } = placeOf(options, { ...place, log });
   const access = new KvAccess({
     system,
     address,
     log,
+    identify,
     timeout: timeout ?? 10_000,
     ...(typeof kv === "function"
       ? {
@@ -71,7 +72,11 @@ export function accessOf(
 function placeOf(
   { system: { platform }, kv, address }: DenoKvRegistryOptions,
   { name, below, log }: Place & { readonly log: Logger },
-): { readonly address: string; readonly prepare?: () => Promise<unknown> } {
+): {
+  readonly address: string;
+  readonly prepare?: () => Promise<unknown>;
+  readonly identify?: () => Promise<string>;
+} {
   if (address !== undefined || typeof kv !== "function") return { address: address ?? "(given)" };
   const { files, uid } = platform;
   const runtimeDirectory = below ?? platform.runtimeDirectory;
@@ -83,7 +88,14 @@ function placeOf(
   const path = `${runtimeDirectory}/muon/${name}`;
   const above = [runtimeDirectory, `${runtimeDirectory}/muon`];
   const directory = new PrivateDirectory({ registry: name, path, above, files, uid, log });
-  return { address: `${path}/registry.db`, prepare: () => directory.prepare() };
+  // A cleaner of the temporary directory deletes each of SQLite's files by its own age.
+  const identify = async (): Promise<string> => {
+    const found = await Promise.all(
+      ["", "-wal", "-shm"].map((end) => files.stat(`${path}/registry.db${end}`)),
+    );
+    return [path, ...found.map((info) => info === undefined ? "missing" : info.identity)].join();
+  };
+  return { address: `${path}/registry.db`, prepare: () => directory.prepare(), identify };
 }
 
 /** Returns the record in an entry. */
