@@ -32,6 +32,8 @@ export interface GuardedServer extends AsyncDisposable {
   readonly url: string;
   /** Stops accepting connections. Resolves when the existing ones are closed, or when the signal is aborted. */
   drain(signal: AbortSignal): Promise<void>;
+  /** Before a drain, lets clients move to the server that replaces this one without losing a request. */
+  handOver?(signal: AbortSignal): Promise<void> | undefined;
 }
 
 /** What responds to the requests that a guard lets through. */
@@ -149,6 +151,7 @@ export async function serveGuarded(
   return {
     url: `${tls === undefined ? "http" : "https"}://${host.addresses[0]}`,
     drain: (signal) => host.drain(signal),
+    handOver: (signal) => host.handOver?.(signal),
     [Symbol.asyncDispose]: () => host[Symbol.asyncDispose](),
   };
 }

@@ -1,5 +1,6 @@
 /**
- * How the gateway of `muon dev` takes the port from its predecessor, which serves until the new site has loaded.
+ * What the gateway of a site tells `muon dev`. Under the `muon dev` of an earlier release, it also takes the port from its
+ * predecessor.
  *
  * @module
  */

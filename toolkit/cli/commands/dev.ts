@@ -99,7 +99,7 @@ export default defineCommand({
       try {
         if (changed.length === 0) changed = await watcher.next(io.signal);
         const entries = await findEntries(named, note);
-        const affected = await workspace.affected(changed, entries.concat(site?.file ?? []));
+        const affected = await workspace.affected(changed, entries.concat(site?.file ?? []), site?.file);
         changed = [];
         lastNote = undefined;
         for (const file of supervisor.files) if (!entries.includes(file)) supervisor.stop(file);

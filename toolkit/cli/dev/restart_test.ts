@@ -216,6 +216,40 @@ test("a site is served as in production, and restarts alone when its imports cha
   assert.equal(String((await post("/")).bytes), "new");
 });
 
+test("no request is lost while a site restarts, and a script that it does not import restarts no site", async (t) => {
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+    import { existsSync } from "node:fs";
+    import { word } from "./word.ts";
+    export default defineWeb({ handlers: [async ({ path }) => {
+      if (path === "/slow") console.log("the slow request runs");
+      while (path === "/slow" && !existsSync("released")) await new Promise((resolve) => setTimeout(resolve, 20));
+      return { status: 200, headers: {}, body: word };
+    }] });`;
+  const { muon, address, write, ready } = await devWithApi(t, { api_web: "web.ts" }, {
+    files: { "web.ts": web },
+  });
+  const post = (path) =>
+    fetch(`http://${address}${path}`, { method: "POST" }).then((response) => response.text());
+  const slow = post("/slow");
+  await until(() => muon.stdout.includes("the slow request runs"));
+  await write("word.ts", word("new"));
+  // Each client keeps its connection, and ends once it has reached the new process.
+  await Promise.all([1, 2, 3].map(async () => {
+    while (await post("/") === "old");
+  }));
+  await ready(3);
+  await new Promise((resolve) => setTimeout(resolve, 1_500));
+  await write("released", "");
+  assert.equal(await slow, "old");
+
+  await write("report.ts", `console.log("a script that nothing imports");`);
+  await ready(4);
+  await write("word.ts", word("newer"));
+  await until(async () => await post("/") === "newer");
+  await ready(5);
+  assert.equal(muon.stdout.match(/^ready +web.ts/gm).length, 3);
+});
+
 test("the dashboard gets the requests of the gateway, with and without a site", async (t) => {
   const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
     export default defineWeb({ expose: "shop" });`;

@@ -87,7 +87,7 @@ export async function startDevServers(
         [Symbol.asyncDispose]: close,
       };
     }
-    // Each process of the site must get the same port.
+    // The port opens when the site has started, but its number is shown before.
     const address = await serveAt(flags.api_address, async (wanted) => {
       await using host = await line.system.platform.serve(parseAddress(wanted));
       return host.addresses[0]!;

@@ -10,10 +10,14 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
+import { setTimeout as delay } from "node:timers/promises";
+import { hostAndPort } from "../../../runtime/engine/address.ts";
+import { messageOf } from "../../../runtime/model/errors.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import type { ApiLine } from "../api/serve.ts";
 import { ServiceProcess } from "./service_process.ts";
+import { SitePort } from "./site_port.ts";
 import type { DevEvent } from "./supervisor.ts";
 import { isInstalled } from "./paths.ts";
 import { findPackage } from "./program.ts";
@@ -35,8 +39,10 @@ export interface SiteProcessOptions {
   readonly report: (event: DevEvent) => void;
 }
 
-/** How long the calls of a gateway may go on when it is replaced, in ms. A page's live stream would never end. */
-const LAST_CALLS = 300;
+/** How long the calls of a gateway may go on, in ms: when it is replaced, and after Ctrl-C. */
+const LAST_CALLS = { replaced: 12_000, interrupted: 300 };
+/** How long the connections that were passed to a gateway may need to arrive there, in ms. */
+const ARRIVAL = 150;
 /** Unsets the variables of `muon api`, which may have the settings of production. */
 const UNSET: Readonly<Record<string, string>> = Object.fromEntries(
   Object.keys(API_FLAGS).flatMap((name) =>
@@ -53,18 +59,33 @@ export class SiteProcess implements AsyncDisposable {
   readonly #options: SiteProcessOptions;
   /** The processes that run: the gateway that serves, and those that start. */
   readonly #processes = new Set<ServiceProcess>();
+  readonly #port: SitePort;
   #serving: ServiceProcess | undefined;
+  #latestStart: symbol | undefined;
 
   constructor(file: string, options: SiteProcessOptions) {
     this.file = file;
     this.#options = options;
+    this.#port = new SitePort(options.flags.api_address);
   }
 
-  /** Starts a gateway, which replaces the running gateway once its site has loaded. Resolves when it listens, or has failed. */
+  /** Starts a gateway, which replaces the running gateway once it listens. Resolves then, or when it has failed. */
   async start(): Promise<void> {
+    const start = this.#latestStart = Symbol();
+    for (const one of this.#processes) if (one !== this.#serving) void one.endWithin(LAST_CALLS.replaced);
+    try {
+      const port = await this.#port.freePort();
+      if (this.#latestStart === start) await this.#run(port);
+    } catch (error) {
+      const running = this.#serving !== undefined;
+      this.#options.report({ event: "failed", file: this.file, detail: messageOf(error), running });
+    }
+  }
+
+  async #run(port: number): Promise<void> {
     const { file } = this;
-    const { flags, env, runtimeArgs, write, report, record } = this.#options;
-    void this.#endAllBut(this.#serving);
+    const { env, runtimeArgs, write, report, record } = this.#options;
+    const flags = { ...this.#options.flags, api_address: hostAndPort({ host: this.#port.hostname, port }) };
     const given = Object.entries(flags).filter(([name, value]) => name in API_FLAGS && value !== undefined);
     const started = new ServiceProcess(commandFor(file), {
       env: { ...UNSET, ...env, [HANDOVER]: WITH_REQUESTS },
@@ -73,27 +94,25 @@ export class SiteProcess implements AsyncDisposable {
       output: "pipe",
     });
     this.#processes.add(started);
-    await new Promise<void>((resolve) => {
+    await new Promise<void>((resolve, reject) => {
       createInterface({ input: started.stdout! }).on("line", (line) => {
         const mark = line.indexOf(NEWS_MARK);
         if (mark < 0) return write(`${line}\n`);
         // The site has written a text without a line break.
         if (mark > 0) write(line.slice(0, mark));
-        if (started.isStopping) return;
         const news: GatewayNews = JSON.parse(line.slice(mark + NEWS_MARK.length));
         if (news.state === "request") return record(news.request);
-        if (news.state === "loaded") {
-          this.#serving = started;
-          return void this.#endAllBut(started);
-        }
+        if (news.state !== "ready" || started.isStopping) return;
         this.paths = news.paths;
         const ms = Math.round(performance.now() - started.startedAt);
-        report({ event: "ready", file, id: started.id, pid: started.pid, ms });
-        resolve();
+        this.#serve(started, port).then(() => {
+          report({ event: "ready", file, id: started.id, pid: started.pid, ms });
+          resolve();
+        }, reject);
       });
       void started.ended.then((detail) => {
         this.#processes.delete(started);
-        if (this.#serving === started) this.#serving = undefined;
+        if (this.#serving === started) this.#serving = this.#port.target = undefined;
         if (!started.isStopping) {
           report({ event: "failed", file, detail, running: this.#serving !== undefined });
         }
@@ -102,14 +121,20 @@ export class SiteProcess implements AsyncDisposable {
     });
   }
 
-  async #endAllBut(kept: ServiceProcess | undefined): Promise<void> {
-    await Promise.all(
-      [...this.#processes].filter((one) => one !== kept).map((one) => one.endWithin(LAST_CALLS)),
-    );
+  async #serve(next: ServiceProcess, port: number): Promise<void> {
+    const old = this.#serving;
+    this.#serving = next;
+    this.#port.target = port;
+    await this.#port.open();
+    if (old === undefined) return;
+    await delay(ARRIVAL);
+    void old.endWithin(LAST_CALLS.replaced);
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.#endAllBut(undefined);
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#latestStart = undefined;
+    await Promise.all([...this.#processes].map((one) => one.endWithin(LAST_CALLS.interrupted)));
+    this.#port[Symbol.dispose]();
   }
 }
 

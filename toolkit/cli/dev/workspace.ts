@@ -64,8 +64,16 @@ export class Workspace {
     return (await this.#dependencies.get(entry))?.broken;
   }
 
-  /** Returns those of `entries` that must start after a change, including new entries. Forgets all other entries. */
-  async affected(changed: readonly string[], entries: readonly string[]): Promise<readonly string[]> {
+  /**
+   * Returns those of `entries` that must start after a change, including new entries. Forgets all other entries.
+   *
+   * @param site The entry that is the file of a site. It starts only for files that it may import itself.
+   */
+  async affected(
+    changed: readonly string[],
+    entries: readonly string[],
+    site?: string,
+  ): Promise<readonly string[]> {
     const known = new Map<string, Dependencies>();
     for (const [entry, dependencies] of this.#dependencies) {
       known.set(entry, await dependencies);
@@ -88,7 +96,7 @@ export class Workspace {
       const own = known.get(entry);
       if (own === undefined || changed.some((file) => file === entry || own.files.has(file))) return true;
       if (!own.isComplete || own.mayLoadMore) return imported.length + unexplained.length > 0;
-      return unexplained.some((file) => mayUse(own, file));
+      return entry !== site && unexplained.some((file) => mayUse(own, file));
     });
   }
 }
