@@ -10,6 +10,7 @@ import type { Clock } from "../../../plugin.ts";
 import { CALL_POLICY } from "../../../runtime/model/policy.ts";
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
+import type { Web } from "../../../runtime/rest/web.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
 import { exposureOf } from "../../inspect/exposure.ts";
 import { type ListedGateway, openGateway } from "../../gateway/gateway.ts";
@@ -39,6 +40,8 @@ export type ApiLine = CommandLine<typeof API_FLAGS & typeof COMMON_FLAGS>;
 export interface ServeOptions {
   /** The settings of the gateway. @default {the flags of the line} */
   readonly flags?: ApiLine["flags"];
+  /** The site. @default {that of `--api_web`, if the flag is set} */
+  readonly web?: Web | undefined;
   /** Whether the gateway is only for this machine, and refuses what comes through a proxy. @default {false} */
   readonly isPrivate?: boolean;
   /** Asks another process to give up the port. @default {a port that is taken is an error} */
@@ -72,7 +75,7 @@ export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promi
 
 async function start(
   line: ApiLine,
-  { flags = line.flags, isPrivate = false, claimPort, record }: ServeOptions,
+  { flags = line.flags, web: inCode, isPrivate = false, claimPort, record }: ServeOptions,
   opened: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
   const { options: { tls, policy }, system: { clock, platform } } = line;
@@ -101,7 +104,7 @@ async function start(
     limits: meshLimits(limits, line.options.limits),
     ...(flags.api_routed && { callInterceptors: [(await import("../../../os/mod.ts")).routed] }),
   });
-  const web = flags.api_web === undefined ? undefined : await loadWeb(flags.api_web, platform);
+  const web = flags.api_web === undefined ? inCode : await loadWeb(flags.api_web, platform);
   const site = web && await checked(() => settingsOf(web), "export default defineWeb({ … })");
   const hosts = [
     ...listOf(flags.api_host),
@@ -186,6 +189,7 @@ async function start(
   const server = await (claimPort === undefined ? listen() : whenPortIsFree(listen));
   opened.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
+    if (claimPort !== undefined) await server.handOver?.(signal);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
   };
   return { url: server.url, gateway, drain };

@@ -1,8 +1,8 @@
 /** `muon help` */
-import { FLAGS, flagsHelp, nearest, seconds } from "../../process/command_line.ts";
-import type { OwnFlags } from "../../../plugin.ts";
+import { flagsHelp, nearest } from "../../process/command_line.ts";
 import { type Command, COMMON_FLAGS, defineCommand, type Io, PROXY_FLAGS, wrongUse } from "../command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "../commands.ts";
+import { commandFlagLines, flagLines } from "../view/flag_lines.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -53,12 +53,12 @@ export async function showCommand(io: Io, topic: string): Promise<void> {
   }
   const { default: command } = await entry.load();
   if (io.json) return io.out(`${jsonLine(jsonOf(entry, command))}\n`);
-  const { summary, usage, details, examples, flags = {}, serviceFlags = [] } = command;
+  const { summary, usage, details, examples } = command;
   const { bold, dim } = styleOf(io);
   io.out(`${bold(`muon ${entry.name}`)}${usage === "" ? "" : ` ${usage}`}\n\n${summary}.\n`);
   if (details !== undefined) io.out(`${details}\n`);
   if (entry.aliases.length > 0) io.out(`Also: ${entry.aliases.map((alias) => `muon ${alias}`).join(", ")}\n`);
-  const lines = flagLines({ ...flags, ...asOwnFlags(serviceFlags), ...COMMON_FLAGS });
+  const lines = commandFlagLines(command);
   io.out(`\n${dim("Flags")}\n${lines.map((line) => `  ${line}\n`).join("")}`);
   io.out("  and those of muon help flags\n");
   io.out(`\n${dim("Examples")}\n${examples.map((example) => `  muon ${example}\n`).join("")}`);
@@ -66,34 +66,4 @@ export async function showCommand(io: Io, topic: string): Promise<void> {
 
 function jsonOf({ name, aliases }: CommandEntry, { summary, usage, flags, examples }: Command) {
   return { name, aliases, summary, usage, flags: { ...flags, ...COMMON_FLAGS }, examples };
-}
-
-const VALUES = {
-  boolean: "",
-  string: " TEXT",
-  number: " N",
-  duration: " TIME",
-  period: " TIME",
-  pairs: " K=V",
-} as const;
-
-function flagLines(flags: OwnFlags): readonly string[] {
-  const heads = Object.entries(flags).map(([name, { type }]) => `--${name}${VALUES[type]}`);
-  const width = Math.max(...heads.map((head) => head.length));
-  return Object.values(flags).map(({ help, type, default: initial }, at) => {
-    const shown = type === "duration" && typeof initial === "number" ? seconds(initial) : initial;
-    const note = initial === undefined || help.includes("(default") ? "" : ` (default: ${shown})`;
-    return `${heads[at]!.padEnd(width)}  ${help}${note}`;
-  });
-}
-
-/** Describes flags of services like a command's own. */
-function asOwnFlags(names: readonly string[]): OwnFlags {
-  return Object.fromEntries(names.map((name) => {
-    const { kind, help } = FLAGS[name]!;
-    return [name, {
-      type: kind === "boolean" || kind === "duration" || kind === "pairs" ? kind : "string",
-      help,
-    }];
-  }));
 }

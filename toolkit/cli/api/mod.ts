@@ -1,0 +1,47 @@
+/**
+ * The gateway of `muon api` as a program of your own, which you can build into one file with its site.
+ *
+ * @module
+ */
+
+import process from "node:process";
+import { checkOptions } from "../../../runtime/config/check_options.ts";
+import { MESH_OPTIONS, type MeshOptions } from "../../../runtime/config/options.ts";
+import { checkWeb, type Web } from "../../../runtime/rest/web.ts";
+import { withoutNull } from "../../../runtime/util/without_null.ts";
+import { asksForHelp, flagsHelp } from "../../process/command_line.ts";
+import { fail, run } from "../run_command.ts";
+import { terminal } from "../terminal.ts";
+import { commandFlagLines } from "../view/flag_lines.ts";
+import { apiCommand } from "./api_command.ts";
+
+/**
+ * Runs the gateway of `muon api`, with the flags and variables of this process. After SIGTERM or Ctrl-C, running calls finish,
+ * and then the process ends. It also ends, with a message, if the gateway cannot start.
+ *
+ * @param options `web` is the site, in place of `--api_web`. The others are those of `connect`, such as `namespace`.
+ * @throws {TypeError} If an option is unknown or wrong.
+ *
+ * @example
+ * ```ts
+ * await runGateway({ web: defineWeb({ handlers: [typedCalls, staticFiles(`${import.meta.dirname}/dist`)] }) });
+ * ```
+ */
+export async function runGateway(
+  options: MeshOptions & { readonly web?: Web | undefined } = {},
+): Promise<never> {
+  const { web, ...code } = withoutNull(options);
+  checkWeb(web);
+  checkOptions(code, { of: "runGateway", names: MESH_OPTIONS });
+  const [command, io, args] = [apiCommand(web), terminal(), process.argv.slice(2)];
+  if (asksForHelp(args)) {
+    const flags = commandFlagLines(command).map((line) => `  ${line}\n`).join("");
+    io.out(`${command.summary}.\n\n${flags}\n${await flagsHelp()}`);
+    process.exit(0);
+  }
+  // A registry's watch does not keep a process alive: Node would end it while it waits.
+  setInterval(() => {}, 2 ** 30);
+  const entry = { name: "api", aliases: [], load: () => Promise.resolve({ default: command }) };
+  const how = { code, ...code.system && { system: code.system } };
+  process.exit(await run(entry, args, io, how).catch((error) => fail(io, error)));
+}
