@@ -15,7 +15,7 @@ export interface CallOptions {
   /**
    * Timeout of the whole call in ms, including retries. For a stream: timeout of the first response.
    *
-   * @default {5000}
+   * @default {5000; with the edition, a call that a method makes gets the time that its own caller has left}
    */
   readonly timeout?: number;
   /**
@@ -58,7 +58,7 @@ export interface CallOptions {
   /** Weights that set how many calls each node gets, in addition to the default weights. */
   readonly weights?: readonly Weight[];
   /** Load balancing strategy: a name, or a strategy of your own. @default {the mesh's `selector`} */
-  readonly strategy?: "random" | "roundrobin" | "leastconn" | Strategy;
+  readonly strategy?: "random" | "roundrobin" | "leastconn" | "p2c" | Strategy;
   /**
    * `false`: ejected nodes may also serve this call. A node is ejected when calls to it fail.
    *

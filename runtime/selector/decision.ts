@@ -76,7 +76,7 @@ export function nobodyKnown(
           " its name and that both sides use the same registry and namespace. " +
           (registry.namespace === undefined ? "The caller has no namespace. " : "") +
           `A project of "muon new" has its namespace in muon.json: pass it to connect({ namespace }), or set MUON_NAMESPACE`
-        : `Start the service; if it is running, compare the clocks of both machines`),
+        : `Start the service; if it is running, its log says why it cannot renew its record. If the log has nothing, compare the clocks of both machines`),
     {
       service,
       endpoint,

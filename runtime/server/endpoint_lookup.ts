@@ -227,7 +227,7 @@ export class EndpointLookup {
       "unimplemented",
       `Service "${service}" has no endpoint "${endpoint}"; it has ${names.join(", ") || "none"}` +
         (this.#protoAdvice(service, endpoint) ?? (didYouMean(endpoint, names) ||
-          ". A public method is an endpoint once it is decorated with @Method")),
+          ". A public method is an endpoint once it is decorated with @Method, or listed in its service's contract")),
       { id: service, code: 404, notProcessed: true },
     );
   }

@@ -66,8 +66,9 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
           start: "bun main.ts",
           test: "bun test ./main_test.ts",
           // Bytecode spares the binary most of its start. Without --format=esm, it would have no top-level await.
+          // The binary contains the source maps, which Bun also writes beside it.
           build:
-            `bun build --compile --bytecode --splitting --format=esm --sourcemap main.ts --outfile dist/${name}`,
+            `bun build --compile --bytecode --splitting --format=esm --sourcemap main.ts --outfile dist/${name} && rm dist/*.map`,
           // Bun does not build a folder that it installs.
           ...(muon.isClone ? { postinstall: "bun run --cwd node_modules/@muon/muon prepare" } : {}),
         },

@@ -8,6 +8,8 @@ import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } fro
 import { describeFile } from "../describe_file.ts";
 import { namesFile } from "../described_services.ts";
 import { writeEditionAdvice } from "../edition_advice.ts";
+import { requireEntries } from "../dev/entries.ts";
+import { projectFiles } from "../project_defaults.ts";
 import { writeNote } from "../errors.ts";
 import { describeRecord, eachNode } from "../nodes.ts";
 import { allServices, findService } from "../services.ts";
@@ -48,18 +50,22 @@ export default defineCommand({
   },
   details:
     "A file is compared with the versions of its services that are running: it is started with --describe, which\n" +
-    "prints its schemas. Of a service, the running versions are compared with each other.",
+    "prints its schemas. Of a service, the running versions are compared with each other.\n" +
+    "Without a word, it checks the files that muon.json lists for muon dev.",
   needs: "mesh",
   async run(io, line) {
     const [word, extra] = line.words;
-    if (word === undefined) {
+    const named = word === undefined && io.guest === undefined ? await projectFiles("dev") : [];
+    if (word === undefined && named.length === 0) {
       throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
     }
     if (extra !== undefined) {
       throw wrongUse(`check takes one file or service, but also got ${extra}`, "muon help check");
     }
-    const { pairs, alone, checked } = namesFile(io, word)
-      ? await pairsOfFile(io, line, word)
+    const { pairs, alone, checked } = word === undefined
+      ? await pairsOfFiles(io, line, await requireEntries(named, ({ message }) => writeNote(io, message)))
+      : namesFile(io, word)
+      ? await pairsOfFiles(io, line, [word])
       : await pairsOfService(io, line, word);
     const accepted = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
     const findings = [
@@ -85,13 +91,15 @@ interface Compared {
   readonly checked: readonly Described[];
 }
 
-async function pairsOfFile(io: Io, line: Line, file: string): Promise<Compared> {
-  const services = await describeFile<Described>(file, {
+async function pairsOfFiles(io: Io, line: Line, files: readonly string[]): Promise<Compared> {
+  const how = {
     flag: "--describe",
     signal: io.signal,
     timeout: line.flags.timeout,
     clock: line.system.clock,
-  });
+  } as const;
+  const services: Described[] = [];
+  for (const file of files) services.push(...await describeFile<Described>(file, how));
   const registry = await line.registry();
   const pairs: Pair[] = [];
   const alone: Described[] = [];
