@@ -21,7 +21,8 @@ const EMPTY_OBJECTS = {
     fetch(url: string, { body }: { readonly body: Uint8Array }): Pick<Response, "status" | "arrayBuffer"> {
       const output = url.endsWith("/report")
         ? { changes: decode<ChangeQuery[]>(body).map(() => [{ type: "sync", entries: [] }]), revision: 0 }
-        : undefined;
+        // A store asks again until an index is complete.
+        : url.endsWith("/index") || undefined;
       // workerd creates no `Response` with a body in global scope.
       return { status: 200, arrayBuffer: () => Promise.resolve(encode(output).buffer) };
     },

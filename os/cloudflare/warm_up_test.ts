@@ -13,10 +13,15 @@ test("the warm-up tries one bucket and the login, and runs no code of the user",
   let runs = 0;
   const own = () => void runs++;
   const schema = { "~standard": { version: 1, vendor: "own", validate: own } };
-  const uses = [kv("a", schema), table("b", schema), { ...kv("c", schema), open: own }, {
-    name: "db",
-    open: own,
-  }];
+  const uses = [
+    kv("a", schema),
+    table("b", schema, { unique: ["name"] }),
+    { ...kv("c", schema), open: own },
+    {
+      name: "db",
+      open: own,
+    },
+  ];
   @Service("notes", { uses })
   class Notes {
     @Method({ interceptors: [allow(), own] })
