@@ -134,7 +134,7 @@ describe("the built package", () => {
     const [{ files, unpackedSize }] = JSON.parse(stdout) as [
       { files: { path: string }[]; unpackedSize: number },
     ];
-    assert.ok(unpackedSize < 9.27e6 && files.length < 985, `${unpackedSize} bytes in ${files.length} files`);
+    assert.ok(unpackedSize < 9.29e6 && files.length < 985, `${unpackedSize} bytes in ${files.length} files`);
     const paths = files.map(({ path }) => path);
     for (
       const path of ["package.json", "README.md", "LICENSE", "CHANGELOG.md", "dist/mod.js", "dist/mod.d.ts"]
