@@ -289,7 +289,11 @@ export function splitUrl(
   const [, scheme = url, rest = ""] = named ?? AFTER_PATH.exec(url) ?? [];
   const name = named === null ? scheme : scheme.toLowerCase();
   if (rest === "") return { name, address: undefined };
-  return Object.hasOwn(OTHER_SCHEMES, name) && url.startsWith("://", name.length) && !isPlugin?.(name)
+  if (!Object.hasOwn(OTHER_SCHEMES, name) || isPlugin?.(name)) {
+    return { name, address: withoutSlashBeforeDrive(rest) };
+  }
+  // Without its slashes, such a URL is mistyped, and the error shows it whole.
+  return url.startsWith("://", name.length)
     ? { name: OTHER_SCHEMES[name]!, address: url }
-    : { name, address: withoutSlashBeforeDrive(rest) };
+    : { name: url, address: undefined };
 }

@@ -210,7 +210,7 @@ test("the error for a service whose records have expired says how old they are",
   };
   await assert.rejects(
     fail((service) => service === "greeter" ? { count: 3, age: 90_400 } : undefined),
-    /known to the scripted registry at \/tmp\/registry, which has 3 expired records of it, the latest written 90 s ago by this machine's clock\. Start the service; if it is running, compare the clocks/,
+    /known to the scripted registry at \/tmp\/registry, which has 3 expired records of it, the latest written 90 s ago by this machine's clock\. Start the service; if it is running, its log says why .* compare the clocks/,
   );
   await assert.rejects(
     fail(() => {

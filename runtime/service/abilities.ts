@@ -36,7 +36,7 @@ export function checkAbilities(
     // The registry chooses the default broker.
     throw origins.wrong(
       ["broker", "registry"],
-      `Cannot subscribe "${name}": ${why}${instead}. All processes need the same broker, also those that only publish`,
+      `Cannot subscribe "${name}": ${why}. All processes need the same broker, also those that only publish${instead}`,
     );
   };
   for (const written of subscriptions) {

@@ -61,6 +61,19 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "time that an unchanged schedule had missed.",
   },
   {
+    file: "runtime/registry/gossip/registry_test.ts",
+    test: "a caller learns that a node advertises an address that nobody reaches",
+    kind: "text of a message",
+    reason:
+      "The test expects that a member which knows nothing about a service blames a wrong interface. That was a guess.",
+  },
+  {
+    file: "runtime/selector/registry_selector_test.ts",
+    test: "the error for a service whose records have expired says how old they are",
+    kind: "text of a message",
+    reason: "The advice names the service's log before the clocks, because a full disk has the same effect.",
+  },
+  {
     file: "tests/doors/typed_calls_test.ts",
     test: "a list that stays stale fails the call after one repeat",
     kind: "corrected wrong result",

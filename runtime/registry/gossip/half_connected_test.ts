@@ -118,6 +118,12 @@ simulated("a member warns once if UDP does not get through", async (sim) => {
   const walled = await start(sim, "walled", { prepare: dropDatagrams });
   await sim.sleep(60_000);
   assert.equal(warnings(walled), 1);
+  // Its own changes take TCP.
+  await walled.registry.register(node("walled"), TTL);
+  await sim.sleep(2_000);
+  assert.equal(await ids(a.registry), "walled");
+  await walled.registry[Symbol.asyncDispose]();
+  assert.equal(await ids(a.registry), "");
 });
 
 simulated("a member whose machine has lost its address goes on at the new address", async (sim) => {

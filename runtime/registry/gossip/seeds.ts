@@ -98,7 +98,7 @@ export class Seeds {
       const known = members.get(address) ??
         swim.members.ring.find((one) => isLive(one) && one.info.name === answered)?.info;
       // After a crash, a seed counts as a member for some seconds, while its new process knows nobody.
-      if (known !== undefined && (isLocal || await swim.reaches({ ...known, ...seed }))) return;
+      if (known !== undefined && (isLocal || !await swim.mayBeReplaced({ ...known, ...seed }))) return;
       const reply = await swim.join(seed);
       if (reply.type === "pushPull") {
         const name = reply.members[0]?.info.name ?? "";

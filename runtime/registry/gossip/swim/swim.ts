@@ -171,11 +171,16 @@ export class Swim implements MessageHandler {
     this.#broadcast({ type: "alive", info: this.#self });
   }
 
-  /** Resolves with whether a member answers a ping, over UDP or else over TCP. A new process at its address does not. */
-  async reaches(member: MemberInfo): Promise<boolean> {
-    if (await this.#prober.deliver([], member)) return true;
+  /**
+   * Resolves with whether another process may have a member's address. Such a process ignores a ping for the member's name, and
+   * closes the connection at once. A member that is only blocked leaves the connection open.
+   */
+  async mayBeReplaced(member: MemberInfo): Promise<boolean> {
+    if (await this.#prober.deliver([], member)) return false;
+    const { network, clock } = this.#options;
+    const late = clock.now() + LAN.probeTimeout;
     const ping = { type: "ping", sequence: 0, name: member.name, source: this.#self } as const;
-    return (await this.#options.network.request(ping, member, LAN.probeTimeout)).type === "ack";
+    return (await network.request(ping, member, LAN.probeInterval)).type !== "ack" && clock.now() < late;
   }
 
   /** Gossips a user message. It replaces an earlier one about the same subject. */
@@ -217,9 +222,15 @@ export class Swim implements MessageHandler {
     const enough = Promise.withResolvers<void>();
     let acks = 0;
     const all = this.members.pick(DIRECT, (it) => isLive(it) && wanted(it.info)).map(async ({ info }) => {
-      if (await this.#prober.deliver(messages, info) && ++acks === LAN.fanOut) enough.resolve();
+      // Where UDP is blocked, the change would otherwise wait for the next push/pull.
+      if (!await this.#prober.deliver(messages, info)) await this.#tellOverTcp(info);
+      else if (++acks === LAN.fanOut) enough.resolve();
     });
     return Promise.race([enough.promise, Promise.all(all)]);
+  }
+
+  async #tellOverTcp(member: MemberInfo): Promise<void> {
+    await this.#options.network.request(this.#state(false), member, LAN.probeTimeout);
   }
 
   #state(join: boolean): Message {
