@@ -20,6 +20,8 @@ export interface EndableCall {
   expire(): void;
   /** Called when a signal is aborted. */
   cancel(error: MuonError): void;
+  /** Called when the client stops, after {@link CallLifetime.endAtStop}. */
+  finish(): void;
 }
 
 /** The time that a call has, and the signals that cancel it. */

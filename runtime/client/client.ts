@@ -219,11 +219,7 @@ export class RpcClient implements AsyncDisposable {
 
   /** Waits until the calls in flight have finished or the signal is aborted. Ends those that read an endless stream. */
   drain(signal: AbortSignal): Promise<void> {
-    for (const call of this.#core.endless) {
-      call.cancel(
-        new MuonError("canceled", "The service that reads this stream stops", { id: "muon.client" }),
-      );
-    }
+    for (const call of this.#core.endless) call.finish();
     return this.#core.connections.drain(signal);
   }
 

@@ -28,7 +28,7 @@ import type { CallPlan } from "./client_core.ts";
 import { whileSending } from "./inputs.ts";
 import { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
-import { furtherCalls, isReopened, type OpenedStream, ReopenedStream } from "./reopened_stream.ts";
+import { furtherCalls, isReopened, noAnswers, type OpenedStream, ReopenedStream } from "./reopened_stream.ts";
 
 /** One call of a client, with all its attempts. Interceptors get it as their {@link Invocation}. */
 export class ClientCall implements RetriedCall, CallHandle, EndableCall {
@@ -254,6 +254,14 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
     this.#attempts.cancel(error);
     this.#reopened?.cancel(error);
     this.#lose(error);
+  }
+
+  /** Ends an endless stream, because its reader stops. An error could end the process before the rest of the stop. */
+  finish(): void {
+    const { pending } = this.#plan;
+    this.#reopened?.finish();
+    if (!pending.settled && isReopened(this.#plan, this.#attempts)) pending.stream(noAnswers());
+    this.cancel(canceled());
   }
 
   /** Ends the call at its deadline. If the call waits only for the response, the connection does this instead. */

@@ -6,7 +6,7 @@
 
 import { isEndOfEndless, ONE_STREAM } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
-import type { Metadata } from "../model/metadata.ts";
+import { Metadata } from "../model/metadata.ts";
 import type { Stream } from "../model/call.ts";
 import { untilAborted } from "../util/async.ts";
 import type { CallPlan, ClientCore } from "./client_core.ts";
@@ -63,6 +63,12 @@ export function furtherCalls(
   };
 }
 
+/** Returns a stream that has ended without an item. */
+export function noAnswers(): Answers {
+  const none = Promise.resolve(Metadata.EMPTY);
+  return { header: () => none, trailer: none, cancel(): void {}, async *[Symbol.asyncIterator]() {} };
+}
+
 /** Joins the streams of several calls. Its header is that of the first, and its trailer that of the last. */
 export class ReopenedStream implements Answers {
   readonly #client: ClientCore;
@@ -72,6 +78,7 @@ export class ReopenedStream implements Answers {
   readonly #first: Promise<OpenedStream>;
   readonly #items: AsyncGenerator<unknown, void>;
   #current: Pick<OpenedStream, "cancel"> | undefined;
+  #isFinished = false;
 
   /**
    * @param first `undefined` if the stop has come before the first item.
@@ -94,6 +101,12 @@ export class ReopenedStream implements Answers {
 
   get trailer(): Promise<Metadata> {
     return this.#trailer.promise;
+  }
+
+  /** Lets the reader's loop end without an error when the call is canceled. */
+  finish(): void {
+    this.#isFinished = true;
+    this.#trailer.resolve(Metadata.EMPTY);
   }
 
   cancel(error: MuonError): void {
@@ -123,6 +136,7 @@ export class ReopenedStream implements Answers {
         }
       }
     } catch (error) {
+      if (this.#isFinished) return;
       this.cancel(MuonError.from(error));
       throw error;
     }

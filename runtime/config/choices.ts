@@ -142,7 +142,7 @@ export function ignoredInSandbox(flags: readonly string[], sources: readonly Loo
 }
 
 /** `consul:8500` is a host with its port, and not the name `consul` with an address. */
-const HOST_AND_PORT = /^[^:]+:\d+(?:,|$)/;
+const HOST_AND_PORT = /^[^:]+:\d+(?:,[^{]*)?$/;
 
 /** Creates a layer. The choice can be a URL: `consul://10.0.0.2:8500` is the name `consul` with an address. */
 function layerOf(

@@ -43,11 +43,13 @@ export function finderOfOthers(
     const timer = clock.after(PATIENCE, () => late.abort());
     try {
       const records = await untilAborted(servicesOf(registry, late.signal), late.signal);
+      // A durable subscriber also gets the events from while it restarts.
+      const away = (await before).filter(({ service }) => records.every(({ name }) => name !== service));
       return records.flatMap(({ name: service, endpoints }) =>
         endpoints.flatMap(({ metadata: { topic = "", [DURABLE_ON]: broker } }) =>
           broker === undefined ? [] : [{ service, broker, topic }]
         )
-      );
+      ).concat(away);
     } catch {
       // The parts that need the registry log its failure.
       return await before;

@@ -127,7 +127,8 @@ export async function assemble(
       transports,
       broker: made,
       brokerName,
-      findElsewhere: made.can?.uncounted
+      // A program's own registry is not read for a publication.
+      findElsewhere: made.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
         ? undefined
         : finderOfOthers(registry, { clock: system.clock, brokerName }),
       codecs: createCodecs(codecs, limits, createPacker),

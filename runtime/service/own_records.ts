@@ -142,7 +142,7 @@ export function addressCheck(
     const chosen = /^(?:([\d.]+)|\[(.+)\]):\d+$/.exec(address() ?? "")?.slice(1).join("");
     if (!chosen || isLoopback(chosen) || currentAddress(platform, { chosen, listensOn }) === chosen) return;
     throw new Error(
-      `this machine has lost the address ${chosen}: restart the service to register a new address`,
+      `this machine has lost the address ${chosen}, or its link: if it has a new address, restart the service`,
     );
   };
   return { "own address": check };

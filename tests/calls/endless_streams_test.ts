@@ -254,17 +254,24 @@ for (const transport of ["ws", "http", "grpc"]) {
       const options = { transport, timeout: 60_000 };
       const prices = reader.client("prices");
       // The second stream has no first item yet.
-      const reads = [{}, { then: "silent" }].map((asked) =>
-        Array.fromAsync(prices.watch(asked, options)).catch((
-          { status, notProcessed },
-        ) => [status, notProcessed])
-      );
+      const reads = [{}, { then: "silent" }].map((asked) => Array.fromAsync(prices.watch(asked, options)));
       await sleep(clock, 1_000);
       assert.ok(await stop(reader) < 1_500);
-      assert.deepEqual(await Promise.all(reads), [["canceled", false], ["canceled", false]]);
+      assert.deepEqual(await Promise.all(reads), [["old wait"], []]);
       assert.deepEqual(warnings, []);
     }));
 }
+
+test("a reader that waits for a restarting node ends without an error when its own service stops", () =>
+  world(async ({ startReader, stop, old, clock }) => {
+    const reader = await startReader();
+    const read = Array.fromAsync(reader.client("prices").watch());
+    await sleep(clock, 1_000);
+    await old.stop();
+    await sleep(clock, 3_000);
+    assert.ok(await stop(reader) < 1_500);
+    assert.deepEqual(await read, ["old wait"]);
+  }));
 
 test("a stop still waits for a stream that can end by itself", () =>
   world(async ({ startReader, stop }) => {

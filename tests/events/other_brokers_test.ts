@@ -15,13 +15,14 @@ const orders = kv("orders", z.string());
 function world(body) {
   return simulate(async (sim) => {
     const [handled, warnings] = [[], []];
+    let started = 0;
     const log = {
       ...SILENT,
       warn: (message, fields) => warnings.push({ message, ...fields }),
       with: () => log,
     };
     const start = (name, options, prepare = () => {}) =>
-      sim.spawn(`${name} ${options.broker}`, async (system) => {
+      sim.spawn(`${name} ${started++}`, async (system) => {
         const service = createService({ system, name, registry: "file", log: SILENT, ...options });
         prepare(service);
         await service.start();
@@ -35,7 +36,9 @@ function world(body) {
 
 test("an outbox keeps events for a durable subscriber on another broker, and delays no other event", () =>
   world(async ({ sim, start, subscribe, log, handled, warnings }) => {
-    await start("shipping", { broker: "sqlite" }, subscribe(paid, { queue: "shipping" }));
+    const startShipping = () =>
+      start("shipping", { broker: "sqlite" }, subscribe(paid, { queue: "shipping" }));
+    const shipping = await startShipping();
     await start("viewer", { broker: "sqlite" }, subscribe(unheard, { queue: "viewer", durable: false }));
     await start("audit", { broker: "http" }, subscribe(seen));
     const wrong = await start("orders", { broker: "http", uses: [orders], log });
@@ -53,10 +56,15 @@ test("an outbox keeps events for a durable subscriber on another broker, and del
     assert.match(waiting[0].reason, /subscriber shipping uses the broker sqlite:/);
     assert.ok(!warnings.some(({ message }) => message.includes("is lost")));
 
+    await shipping.stop();
+    await sim.sleep(10_000);
+    await wrong.use(orders).set("3", "3", { publish: event(paid, "3", { key: "all" }) });
+    await sim.sleep(1_000);
     await wrong.stop();
+    await startShipping();
     await start("orders", { broker: "sqlite", uses: [orders] });
     await sim.sleep(5_000);
-    assert.deepEqual(handled, ["order.paid 1", "order.paid 2"]);
+    assert.deepEqual(handled, ["order.paid 1", "order.paid 2", "order.paid 3"]);
   }));
 
 test("every other publisher is warned, once a minute, and the doctor reports the mismatch", () =>

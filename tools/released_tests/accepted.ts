@@ -100,4 +100,16 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
 ];
 
 /** The accepted changes of golden files, sorted by file and line. */
-export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
+export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  {
+    file: "help.txt",
+    line: 482,
+    was: "prints its schemas. Of a service, the running versions are compared with each other.",
+    now: [
+      "prints its schemas. Of a service, the running versions are compared with each other.",
+      "Without a word, it checks the files that muon.json lists for muon dev.",
+    ],
+    kind: "text of a message",
+    reason: "muon check without a file was refused. The help says what it does now.",
+  },
+];

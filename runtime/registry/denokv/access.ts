@@ -5,7 +5,7 @@
  * @module
  */
 
-import { sleep } from "../../system/clock.ts";
+import { sleep, type Timer } from "../../system/clock.ts";
 import { isError, messageOf, MuonError, type Status } from "../../model/errors.ts";
 import type { DenoKvStore } from "../../system/kv_store.ts";
 import type { System } from "../../system/platform.ts";
@@ -14,6 +14,11 @@ import { backoff } from "../../model/policy.ts";
 
 /** Backoff on a locked database, in ms. A write takes 1 to 5 ms, so a short wait is mostly enough. */
 export const LOCKED = { backoff: 10, maxBackoff: 500 };
+
+/** How often an idle process checks the files of its store, in ms. A new process may fail until all have let go of the old files. */
+const FILE_CHECK = 1_000;
+
+type Identities = readonly (string | undefined)[];
 
 /** Options of {@link KvAccess}. */
 export interface KvAccessOptions {
@@ -29,20 +34,21 @@ export interface KvAccessOptions {
   readonly store?: DenoKvStore;
   /** Opens the store. */
   readonly open?: () => Promise<DenoKvStore>;
-  /** Returns a text that changes when a file of the store is deleted or replaced. @default {the store is opened once} */
-  readonly identify?: (() => Promise<string>) | undefined;
+  /** Returns the identity of each file of the store; `undefined` for a missing file. @default {the store is opened once} */
+  readonly identify?: (() => Promise<Identities>) | undefined;
 }
 
 /**
  * The stores of this process that may lose a file, each with what {@link KvAccessOptions.identify} has returned when it was opened.
  * SQLite shares the index of a file between the connections of a process, so all of those must close together.
  */
-const FRAGILE = new Map<KvAccess, string>();
+const FRAGILE = new Map<KvAccess, Identities>();
 
 /** Access to a store. */
 export class KvAccess {
   readonly #options: KvAccessOptions;
   #opened: Promise<DenoKvStore> | undefined;
+  #fileCheck: Timer | undefined;
   #closed = false;
 
   constructor(options: KvAccessOptions) {
@@ -89,6 +95,7 @@ export class KvAccess {
 
   async #closeStore(): Promise<void> {
     FRAGILE.delete(this);
+    this.#fileCheck?.cancel();
     const opened = this.#opened;
     this.#opened = undefined;
     // If it is still opening, it is closed afterwards.
@@ -96,22 +103,43 @@ export class KvAccess {
     if (closing !== undefined) await this.#within(this.#options.timeout, closing).catch(() => {});
   }
 
-  /** Processes that have different files beside one database do not see each other's writes, and may damage it. */
   async #openWhole(): Promise<DenoKvStore> {
-    const { identify, address, log } = this.#options;
+    const { identify } = this.#options;
     if (identify === undefined) return await this.#open();
-    const opened = FRAGILE.get(this);
-    if (opened !== undefined && opened !== await identify() && FRAGILE.get(this) === opened) {
-      log.warn("a file of the registry has been deleted; opening the registry again", { address });
-      const stale = [...FRAGILE].filter(([, identity]) => identity === opened);
-      await Promise.all(stale.map(([access]) => access.#closeStore()));
-    }
+    await this.#closeIfReplaced();
     const store = await this.#open();
-    if (!FRAGILE.has(this)) {
-      const identity = await identify();
-      if (!this.#closed) FRAGILE.set(this, identity);
+    const identities = FRAGILE.get(this) ?? await identify();
+    if (!this.#closed && !FRAGILE.has(this)) {
+      FRAGILE.set(this, identities);
+      this.#checkFilesLater();
     }
     return store;
+  }
+
+  #checkFilesLater(): void {
+    this.#fileCheck?.cancel();
+    this.#fileCheck = this.#options.system.clock.after(FILE_CHECK, async () => {
+      // The next operation reports a folder that cannot be read.
+      await this.#closeIfReplaced().catch(() => {});
+      if (FRAGILE.has(this)) this.#checkFilesLater();
+    }, { routine: true });
+  }
+
+  /**
+   * Processes that have different files for one database do not see each other's writes, and may damage it. While a deleted file
+   * is only missing, all processes still share it, also those of earlier releases.
+   */
+  async #closeIfReplaced(): Promise<void> {
+    const { identify, address, log } = this.#options;
+    const opened = FRAGILE.get(this);
+    if (opened === undefined) return;
+    const isReplaced = (await identify!()).some((identity, at) =>
+      identity !== undefined && identity !== opened[at]
+    );
+    if (!isReplaced || FRAGILE.get(this) !== opened) return;
+    log.warn("a file of the registry has been replaced; opening the registry again", { address });
+    const stale = [...FRAGILE].filter(([, identities]) => String(identities) === String(opened));
+    await Promise.all(stale.map(([access]) => access.#closeStore()));
   }
 
   #open(): Promise<DenoKvStore> {

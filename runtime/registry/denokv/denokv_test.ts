@@ -10,6 +10,7 @@ import { machineClock } from "../../../adapters/node/clock.ts";
 import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
 import { openNpmKv } from "../../../adapters/node/kv.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
 import { manualTime, POLL } from "../../../tests/support/manual_time.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";
 import { MemoryKv } from "../../../tests/support/fakes/memory_kv.ts";
@@ -441,21 +442,25 @@ test("invalid options are rejected at once", () => {
 
 for (const lost of [["-shm"], ["-wal"], [""], ["", "-wal", "-shm"]]) {
   const names = lost.map((end) => `registry.db${end}`);
-  test(
-    `after a cleaner has deleted ${names}, a process opens the default file again`,
-    { skip: NEEDS_POSIX },
-    () =>
-      onDisk(async ({ path, open }) => {
-        const folder = join(path, "..", "muon", "denokv");
-        // SQLite shares the index between the connections of one process.
-        await using first = open({ address: undefined });
-        await using second = open({ address: undefined });
-        await first.register(greeter("1", "a"), { ttl: 60_000 });
-        await second.listServices();
-        for (const name of names) await rm(join(folder, name));
-        await first.register(greeter("1", "a"), { ttl: 60_000 });
-        for (const name of names) assert.ok((await stat(join(folder, name))).isFile());
-        assert.deepEqual(nodesOf(await second.getService("greeter")), ["a"]);
-      }),
-  );
+  test(`a process opens the default file again once ${names} is deleted and created anew`, {
+    skip: NEEDS_POSIX,
+  }, () =>
+    onDisk(async ({ path, open }) => {
+      const paths = names.map((name) => join(path, "..", "muon", "denokv", name));
+      const lines: string[] = [];
+      const log = lineLogger((line) => lines.push(line), { level: "warn" });
+      // SQLite shares the index between the connections of one process.
+      await using first = open({ address: undefined, log });
+      await using second = open({ address: undefined, log });
+      await first.register(greeter("1", "a"), { ttl: 60_000 });
+      await second.listServices();
+      for (const path of paths) await rm(path);
+      assert.deepEqual([nodesOf(await second.getService("greeter")), lines], [["a"], []]);
+      // As a new process does.
+      for (const path of paths) await writeFile(path, "");
+      await until(() => /opening the registry again/.test(lines.join()));
+      await first.register(greeter("1", "a"), { ttl: 60_000 });
+      for (const path of paths) assert.ok((await stat(path)).size > 0, path);
+      assert.deepEqual(nodesOf(await second.getService("greeter")), ["a"]);
+    }));
 }

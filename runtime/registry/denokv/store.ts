@@ -9,7 +9,7 @@ import { type Logger, redact, SILENT } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { PrivateDirectory } from "../private_directory.ts";
 import type { StoredValue } from "../stored/record_store.ts";
-import { KvAccess } from "./access.ts";
+import { KvAccess, type KvAccessOptions } from "./access.ts";
 
 /** Options of `createDenoKvRegistry`. */
 export interface DenoKvRegistryOptions {
@@ -72,11 +72,7 @@ export function accessOf(
 function placeOf(
   { system: { platform }, kv, address }: DenoKvRegistryOptions,
   { name, below, log }: Place & { readonly log: Logger },
-): {
-  readonly address: string;
-  readonly prepare?: () => Promise<unknown>;
-  readonly identify?: () => Promise<string>;
-} {
+): Pick<KvAccessOptions, "address" | "identify"> & { readonly prepare?: () => Promise<unknown> } {
   if (address !== undefined || typeof kv !== "function") return { address: address ?? "(given)" };
   const { files, uid } = platform;
   const runtimeDirectory = below ?? platform.runtimeDirectory;
@@ -89,12 +85,10 @@ function placeOf(
   const above = [runtimeDirectory, `${runtimeDirectory}/muon`];
   const directory = new PrivateDirectory({ registry: name, path, above, files, uid, log });
   // A cleaner of the temporary directory deletes each of SQLite's files by its own age.
-  const identify = async (): Promise<string> => {
-    const found = await Promise.all(
-      ["", "-wal", "-shm"].map((end) => files.stat(`${path}/registry.db${end}`)),
+  const identify = (): Promise<(string | undefined)[]> =>
+    Promise.all(
+      ["", "-wal", "-shm"].map(async (end) => (await files.stat(`${path}/registry.db${end}`))?.identity),
     );
-    return [path, ...found.map((info) => info === undefined ? "missing" : info.identity)].join();
-  };
   return { address: `${path}/registry.db`, prepare: () => directory.prepare(), identify };
 }
 

@@ -188,7 +188,10 @@ async function open(
     if (inUse && port !== preferred) return await open(gossip, { ip, port, preferred: port });
     throw new StartError(
       `Cannot listen for gossip on ${formatPeer({ ip, port: preferred })}: ` +
-        `${inUse ? "the address is in use" : messageOf(cause)}; choose another with --gossip_address`,
+        `${inUse ? "the address is in use" : messageOf(cause)}; choose another with --gossip_address` +
+        (inUse && preferred === PORT
+          ? ". If this is a seed, stop the process that has its port, which may be a member"
+          : ""),
       { cause },
     );
   }

@@ -91,6 +91,22 @@ for (
   });
 }
 
+simulated(
+  "a script that runs while a seed with a fixed port is away does not pass that port on",
+  async (sim) => {
+    const fixed = { machine: "a", address: "0.0.0.0:7946" };
+    const seed = await start(sim, "seed", fixed);
+    await start(sim, "other", { machine: "a" });
+    await seed.registry[Symbol.asyncDispose]();
+    const script = await start(sim, "script", { machine: "a" });
+    await sim.sleep(3_000);
+    assert.equal(script.registry.members().length, 2);
+    await script.registry[Symbol.asyncDispose]();
+    await sim.sleep(3_000);
+    assert.match((await start(sim, "again", fixed)).registry.address, /:7946$/);
+  },
+);
+
 simulated("only the first seed of a ring waits for a missing service, and only for 3 s", async (sim) => {
   const timeOf = async ({ registry }) => {
     const began = sim.elapsed;

@@ -38,6 +38,8 @@ const RETRY = 250;
 export class SeedPort {
   readonly #options: SeedPortOptions;
   #isTaking = false;
+  /** Whether a member that has asked for the port has ended. Until it is back, a script may get the port by chance. */
+  #isReserved = false;
 
   constructor(options: SeedPortOptions) {
     this.#options = options;
@@ -52,15 +54,17 @@ export class SeedPort {
   /** Call this for each change of another member. */
   memberChanged(change: MemberChange, member: MemberInfo): void {
     const { swim: { self }, wanted } = this.#options;
-    const isFreed = (change === "left" || change === "dead") && member.ip === self.ip && lendsPort(member);
-    if (isFreed && !this.#isTaking && self.port !== wanted.port && !lendsPort(self)) this.#take();
+    if (change !== "left" && change !== "dead" || member.ip !== self.ip) return;
+    if (!lendsPort(member)) this.#isReserved ||= member.port === wanted.port;
+    else if (!this.#isTaking && self.port !== wanted.port && !lendsPort(self)) this.#take();
   }
 
   #take(): void {
     const { swim, port, wanted, clock, log } = this.#options;
-    this.#isTaking = !swim.members.ring.some((one) =>
-      isLive(one) && one.info.ip === swim.self.ip && (one.info.port === wanted.port || lendsPort(one.info))
-    );
+    this.#isTaking = !this.#isReserved &&
+      !swim.members.ring.some((one) =>
+        isLive(one) && one.info.ip === swim.self.ip && (one.info.port === wanted.port || lendsPort(one.info))
+      );
     if (!this.#isTaking) return;
     port.openAlso(wanted).then(() => {
       log.info("this process has taken over the gossip port of its host's seed", { port: wanted.port });

@@ -9,7 +9,8 @@ import { createService, Method, Service, SILENT, topic } from "../../../mod.ts";
 import { kv, table } from "../../../os/mod.ts";
 import { ROWS } from "../../../runtime/model/edition.ts";
 import { realLimit } from "../../../testing/conformance/real_time.ts";
-import { ROOT } from "../../../tools/runtimes.ts";
+import { spawnOn } from "../../../tests/support/processes.ts";
+import { currentRuntime, ROOT } from "../../../tools/runtimes.ts";
 import { runMuon } from "../../../tests/support/run_muon.ts";
 
 @Service("shop.notes", { version: "1.0.0" })
@@ -61,6 +62,14 @@ test("a file is compared with the running versions of its services", async () =>
       same.text,
       /^✓ shop\.notes 1\.0\.0 → 2\.0\.0: breaks no caller\n! .* has no edition.*\n +OpenAPI: .*\n +→ .*\n$/,
     );
+
+    await writeFile(join(folder, "muon.json"), `{ "dev": { "files": ["same.ts", "note*.ts"] } }`);
+    await using all = spawnOn(currentRuntime(), join(ROOT, "toolkit", "cli", "muon.ts"), {
+      args: ["check", `--timeout=${realLimit(120_000)}ms`, `--registry=file://${options.registryAddress}`],
+      cwd: folder,
+    });
+    assert.equal(await all.exited, 1, all.stderr);
+    assert.match(all.stdout, /input\.tag is a new required field/);
   } finally {
     await service.stop();
     await rm(folder, { recursive: true });
