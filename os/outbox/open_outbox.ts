@@ -6,11 +6,11 @@
 
 import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { MysqlOutbox } from "./mysql/mysql_outbox.ts";
+import { MysqlOutbox } from "../../engines/mysql/outbox/mysql_outbox.ts";
 import type { MysqlPool, PostgresLayer } from "./orm/layer_types.ts";
 import { clientOf, hasMethods, layerOfPool } from "./orm/layers.ts";
 import type { Backlog, Found, OutboxEntry, OutboxStore, PageOptions, Relayed } from "./outbox_store.ts";
-import { PostgresOutbox } from "./postgres/postgres_outbox.ts";
+import { PostgresOutbox } from "../../engines/postgres/outbox/postgres_outbox.ts";
 import type { SqlOutbox, SqlOutboxOptions } from "./sql/sql_outbox.ts";
 import type { Writer } from "./sql/writer.ts";
 import { isSqlite, SqliteOutbox } from "./sqlite_outbox.ts";

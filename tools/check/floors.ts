@@ -16,7 +16,7 @@
  * Floors 2 and 5 have layers of their own: {@link LAYERS}.
  *
  * Each part of `engines/<server>/` stands where the code that it extends does: {@link ENGINE_PARTS}. No engine imports another,
- * and only {@link ENGINE_TABLES} import an engine.
+ * and only {@link ENGINE_TABLES} and {@link OUTBOX_TABLE} import an engine.
  *
  * @module
  */
@@ -54,6 +54,7 @@ const ENGINE_PARTS: ReadonlyMap<string, string> = new Map([
   ["registry", "runtime/registry"],
   ["transport", "runtime/transport"],
   ["store", "os/store"],
+  ["outbox", "os/outbox"],
   ["test_support", "tests/support"],
 ]);
 /** The files that choose an engine by its name. They use `import()`, so that a program loads only what it has chosen. */
@@ -63,6 +64,8 @@ const ENGINE_TABLES: readonly string[] = [
   "os/db/databases.ts",
   "toolkit/cli/commands/sql.ts",
 ];
+/** Imports the outboxes of engines without `import()`, because `outbox()` takes the program's transactions at once. */
+const OUTBOX_TABLE = "os/outbox/open_outbox.ts";
 const IN_ENGINE = /^engines\/([^/]+)\/([^/]+)(?=\/)/;
 
 /** The folders of floor 6 that may import nothing from {@link TOOLKIT_PROGRAM}, not even types. */
@@ -170,7 +173,8 @@ export function climbs(
         "no engine imports another; what engines share belongs in runtime/engine or beside their interface",
       );
     }
-    if (!options.lazy || !ENGINE_TABLES.includes(from)) {
+    const isOutbox = from === OUTBOX_TABLE && folderOf(to) === "os/outbox";
+    if (!isOutbox && (!options.lazy || !ENGINE_TABLES.includes(from))) {
       return no(`an engine is loaded only with import(), by one of ${ENGINE_TABLES.join(", ")}`);
     }
   }

@@ -16,4 +16,8 @@
 import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
-export const MOVED: Moves = {};
+export const MOVED: Moves = {
+  "os/outbox/mysql/": "engines/mysql/outbox/",
+  "os/outbox/postgres/": "engines/postgres/outbox/",
+  "os/outbox/postgres/postgres_3.ts": "os/outbox/orm/postgres_3.ts",
+};

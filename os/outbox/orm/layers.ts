@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkConnected } from "../postgres/postgres_3.ts";
+import { checkConnected } from "./postgres_3.ts";
 import { checkDrizzle, isDrizzleTracked } from "./drizzle_sessions.ts";
 import { checkKysely, isKyselyTracked } from "./kysely_transactions.ts";
 import type { PostgresLayer, PostgresQueries } from "./layer_types.ts";

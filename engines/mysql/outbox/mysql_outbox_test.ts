@@ -20,9 +20,9 @@ import { listener, outboxTests, type Transact } from "../../../tests/support/out
 import { DAY, numbers, start } from "../../../tests/support/outbox/world.ts";
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
-import { outbox } from "../../mod.ts";
-import { LONGEST_LEASE } from "../outbox_store.ts";
-import { outboxTables } from "../sql/tables.ts";
+import { outbox } from "../../../os/mod.ts";
+import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
+import { outboxTables } from "../../../os/outbox/sql/tables.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { onClient } from "./query.ts";
 

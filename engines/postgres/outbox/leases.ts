@@ -7,9 +7,9 @@
  * @module
  */
 
-import { LONGEST_LEASE } from "../outbox_store.ts";
-import { LEASE_MARK, MARK_HEADER } from "../sql/rows.ts";
-import { ALL_LANES, type LaneLease } from "../sql/sql_outbox.ts";
+import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
+import { LEASE_MARK, MARK_HEADER } from "../../../os/outbox/sql/rows.ts";
+import { ALL_LANES, type LaneLease } from "../../../os/outbox/sql/sql_outbox.ts";
 import type { PostgresConnection } from "./query.ts";
 
 const positionOf = (name: string): string => `-1 - abs(hashtext(${name})::bigint)`;

@@ -4,9 +4,9 @@
  * @module
  */
 
-import type { PostgresLayer, PostgresQueries } from "../orm/layer_types.ts";
-import { hasMethods, layerOfPool } from "../orm/layers.ts";
-import type { Loan } from "../sql/borrowed_pool.ts";
+import type { PostgresLayer, PostgresQueries } from "../../../os/outbox/orm/layer_types.ts";
+import { hasMethods, layerOfPool } from "../../../os/outbox/orm/layers.ts";
+import type { Loan } from "../../../os/outbox/sql/borrowed_pool.ts";
 
 /** Runs one statement, and returns its rows. */
 export type RunSql = (sql: string, values: string[]) => PromiseLike<Iterable<object>>;

@@ -11,8 +11,8 @@ import { until } from "../../../testing/conformance/real_time.ts";
 import { numbers } from "../../../tests/support/outbox/world.ts";
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
-import { event, outbox } from "../../mod.ts";
-import { outboxTables } from "../sql/tables.ts";
+import { event, outbox } from "../../../os/mod.ts";
+import { outboxTables } from "../../../os/outbox/sql/tables.ts";
 
 describe("an outbox on the program's pool", { skip: without("postgres") }, () => {
   let server: Server;

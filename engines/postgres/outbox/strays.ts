@@ -5,8 +5,8 @@
  */
 
 import type { StrandedEvents } from "../../../runtime/model/event.ts";
-import { markOf } from "../sql/rows.ts";
-import { POSTGRES_MARK as MARK } from "../sql/tables.ts";
+import { markOf } from "../../../os/outbox/sql/rows.ts";
+import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
 import type { Place, PostgresConnection } from "./query.ts";
 
 /** The schemas other than $1 that have an outbox which this role may read. */

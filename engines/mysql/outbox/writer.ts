@@ -12,10 +12,10 @@
  */
 
 import { NOW } from "../../../runtime/engine/mysql_literal.ts";
-import type { EventName } from "../outbox_entries.ts";
-import { type Claim, type HandledRow, type HandledRows, record } from "../sql/handled.ts";
-import { columnsOf, isTimerOf, type Row, type Statement } from "../sql/rows.ts";
-import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../sql/writer.ts";
+import type { EventName } from "../../../os/outbox/outbox_entries.ts";
+import { type Claim, type HandledRow, type HandledRows, record } from "../../../os/outbox/sql/handled.ts";
+import { columnsOf, isTimerOf, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
+import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../../../os/outbox/sql/writer.ts";
 import { BY_POSITION, type Changed, errorNumberOf, inDatabase, type MysqlConnection } from "./query.ts";
 
 const INSERT_TOKEN = `INSERT INTO muon_outbox_locks (name, time) VALUES (SHA2($1, 256), ${NOW})`;

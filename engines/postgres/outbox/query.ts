@@ -7,7 +7,7 @@
  * @module
  */
 
-import { oddRows, type Row, type Statement } from "../sql/rows.ts";
+import { oddRows, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
 import type { RunSql } from "./loans.ts";
 
 /** First keys of the advisory locks. Any numbers that nobody else uses. */

@@ -6,8 +6,8 @@
 
 import { BINLOG_ADVICE, needsRowLogging } from "../../../runtime/engine/mysql_errors.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import type { MysqlPool } from "../orm/layer_types.ts";
-import type { Loan } from "../sql/borrowed_pool.ts";
+import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
+import type { Loan } from "../../../os/outbox/sql/borrowed_pool.ts";
 import { type MysqlConnection, onClient } from "./query.ts";
 
 /** Ends a transaction, whatever the session's `completion_type`. */

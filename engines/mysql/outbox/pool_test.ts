@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { start } from "../../../tests/support/outbox/world.ts";
-import { outbox } from "../../mod.ts";
-import { tableNames } from "../sql/tables.ts";
+import { outbox } from "../../../os/mod.ts";
+import { tableNames } from "../../../os/outbox/sql/tables.ts";
 
 const TABLES = tableNames("mysql").map((name) => ({ name, comment: "muon_format_1" }));
 

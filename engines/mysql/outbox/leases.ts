@@ -7,8 +7,8 @@
 import { NOW } from "../../../runtime/engine/mysql_literal.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
-import { LONGEST_LEASE } from "../outbox_store.ts";
-import { ALL_LANES, type LaneLease } from "../sql/sql_outbox.ts";
+import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
+import { ALL_LANES, type LaneLease } from "../../../os/outbox/sql/sql_outbox.ts";
 import type { MysqlConnection } from "./query.ts";
 
 /** A lease that ends too far in the future is of a clock that was set back. */

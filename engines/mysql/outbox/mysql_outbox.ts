@@ -11,19 +11,31 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
-import type { MysqlPool } from "../orm/layer_types.ts";
-import { clientOf } from "../orm/layers.ts";
-import type { EventName } from "../outbox_entries.ts";
-import { BATCH, type Relayed } from "../outbox_store.ts";
-import { BorrowedPool } from "../sql/borrowed_pool.ts";
-import { NOTE_TIME } from "../sql/broker_notes.ts";
-import { CommitPolls } from "../sql/commit_polls.ts";
-import { dueOf, MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../sql/rows.ts";
-import { type AdmittedMarks, type LaneLease, SqlOutbox, type SqlOutboxOptions } from "../sql/sql_outbox.ts";
-import { type Expressions, PAGE, type Update } from "../sql/sql_table.ts";
-import { IS_SCHEDULED, mayNotCreate, outboxTables, tableNames } from "../sql/tables.ts";
-import { notWritable, WriteCheck } from "../sql/write_check.ts";
-import type { NewEvent, Writer } from "../sql/writer.ts";
+import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
+import { clientOf } from "../../../os/outbox/orm/layers.ts";
+import type { EventName } from "../../../os/outbox/outbox_entries.ts";
+import { BATCH, type Relayed } from "../../../os/outbox/outbox_store.ts";
+import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
+import { NOTE_TIME } from "../../../os/outbox/sql/broker_notes.ts";
+import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
+import {
+  dueOf,
+  MARK_HEADER,
+  markOf,
+  refusalOf,
+  type Row,
+  type Statement,
+} from "../../../os/outbox/sql/rows.ts";
+import {
+  type AdmittedMarks,
+  type LaneLease,
+  SqlOutbox,
+  type SqlOutboxOptions,
+} from "../../../os/outbox/sql/sql_outbox.ts";
+import { type Expressions, PAGE, type Update } from "../../../os/outbox/sql/sql_table.ts";
+import { IS_SCHEDULED, mayNotCreate, outboxTables, tableNames } from "../../../os/outbox/sql/tables.ts";
+import { notWritable, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
+import type { NewEvent, Writer } from "../../../os/outbox/sql/writer.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { borrowFrom, ONLY, withAutocommit } from "./loans.ts";
 import { BY_POSITION, inDatabase, type MysqlConnection, onTransaction } from "./query.ts";

@@ -7,8 +7,14 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { oddRows } from "../sql/rows.ts";
-import { INDEXES, mayNotCreate, outboxTables, postgresIndexes, tableNames } from "../sql/tables.ts";
+import { oddRows } from "../../../os/outbox/sql/rows.ts";
+import {
+  INDEXES,
+  mayNotCreate,
+  outboxTables,
+  postgresIndexes,
+  tableNames,
+} from "../../../os/outbox/sql/tables.ts";
 import { LOCKS, type Place, type PostgresConnection, qualified } from "./query.ts";
 
 const schemaOf = (table: string): string =>

@@ -7,25 +7,30 @@
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { fromBase64 } from "../../../runtime/util/bytes.ts";
-import type { PostgresLayer, PostgresPool } from "../orm/layer_types.ts";
-import { clientOf, hasMethods, layerOfTransaction } from "../orm/layers.ts";
-import type { EventName } from "../outbox_entries.ts";
-import { type Backlog, BATCH, type Found, type Relayed } from "../outbox_store.ts";
-import { BorrowedPool } from "../sql/borrowed_pool.ts";
-import { NOTE_TIME, notesInHandled } from "../sql/broker_notes.ts";
-import { CommitPolls } from "../sql/commit_polls.ts";
-import { timersOf } from "../sql/handled.ts";
-import { MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../sql/rows.ts";
-import { type AdmittedMarks, type LaneLease, SqlOutbox, type SqlOutboxOptions } from "../sql/sql_outbox.ts";
-import { type Expressions, PAGE, pageUpdateOf, type Update } from "../sql/sql_table.ts";
-import { POSTGRES_MARK as MARK } from "../sql/tables.ts";
-import { notWritable, WriteCheck } from "../sql/write_check.ts";
-import type { NewEvent, Writer } from "../sql/writer.ts";
+import type { PostgresLayer, PostgresPool } from "../../../os/outbox/orm/layer_types.ts";
+import { clientOf, hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";
+import type { EventName } from "../../../os/outbox/outbox_entries.ts";
+import { type Backlog, BATCH, type Found, type Relayed } from "../../../os/outbox/outbox_store.ts";
+import { BorrowedPool } from "../../../os/outbox/sql/borrowed_pool.ts";
+import { NOTE_TIME, notesInHandled } from "../../../os/outbox/sql/broker_notes.ts";
+import { CommitPolls } from "../../../os/outbox/sql/commit_polls.ts";
+import { timersOf } from "../../../os/outbox/sql/handled.ts";
+import { MARK_HEADER, markOf, refusalOf, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";
+import {
+  type AdmittedMarks,
+  type LaneLease,
+  SqlOutbox,
+  type SqlOutboxOptions,
+} from "../../../os/outbox/sql/sql_outbox.ts";
+import { type Expressions, PAGE, pageUpdateOf, type Update } from "../../../os/outbox/sql/sql_table.ts";
+import { POSTGRES_MARK as MARK } from "../../../os/outbox/sql/tables.ts";
+import { notWritable, WriteCheck } from "../../../os/outbox/sql/write_check.ts";
+import type { NewEvent, Writer } from "../../../os/outbox/sql/writer.ts";
 import { CallOrder } from "./call_order.ts";
 import { repeatConflicts } from "./conflicts.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { lenderOf, type RunSql } from "./loans.ts";
-import { isPostgres3, trackTransactions } from "./postgres_3.ts";
+import { isPostgres3, trackTransactions } from "../../../os/outbox/orm/postgres_3.ts";
 import { LOCKS, PostgresConnection } from "./query.ts";
 import { findStranded } from "./strays.ts";
 import { addIndexes, advanceSequence, ensureTables, locate, type Tables } from "./tables.ts";

@@ -23,9 +23,9 @@ import { listener, outboxTests, type Transact } from "../../../tests/support/out
 import { DAY, down, numbers, start } from "../../../tests/support/outbox/world.ts";
 import { without } from "../../../tools/programs.ts";
 import { type Server, startServer } from "../../../tools/servers/server.ts";
-import { event, outbox } from "../../mod.ts";
-import { LONGEST_LEASE } from "../outbox_store.ts";
-import { outboxTables } from "../sql/tables.ts";
+import { event, outbox } from "../../../os/mod.ts";
+import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
+import { outboxTables } from "../../../os/outbox/sql/tables.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { PostgresConnection } from "./query.ts";
 

@@ -6,9 +6,9 @@
 
 import { literal } from "../../../runtime/engine/mysql_literal.ts";
 import { isBytes, looseText } from "../../../runtime/util/bytes.ts";
-import type { MysqlQueries } from "../orm/layer_types.ts";
-import { hasMethods, layerOfTransaction } from "../orm/layers.ts";
-import type { Row, Statement } from "../sql/rows.ts";
+import type { MysqlQueries } from "../../../os/outbox/orm/layer_types.ts";
+import { hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";
+import type { Row, Statement } from "../../../os/outbox/sql/rows.ts";
 
 /** A scan of a small table would wait for the rows of open transactions. */
 export const BY_POSITION = "muon_outbox FORCE INDEX (PRIMARY)";

@@ -9,10 +9,10 @@
 
 import { MuonError, withReason } from "../../../runtime/model/errors.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
-import type { EventName } from "../outbox_entries.ts";
-import { type Claim, record, timersOf } from "../sql/handled.ts";
-import { columnsOf, isTimerOf, type Statement } from "../sql/rows.ts";
-import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../sql/writer.ts";
+import type { EventName } from "../../../os/outbox/outbox_entries.ts";
+import { type Claim, record, timersOf } from "../../../os/outbox/sql/handled.ts";
+import { columnsOf, isTimerOf, type Statement } from "../../../os/outbox/sql/rows.ts";
+import { keysToLock, type NewEvent, noOpenTransaction, type Writer } from "../../../os/outbox/sql/writer.ts";
 import type { CallOrder } from "./call_order.ts";
 import { hasState, LOCKS, type PostgresConnection, qualified } from "./query.ts";
 import { sequenceIsBehind, type Tables } from "./tables.ts";

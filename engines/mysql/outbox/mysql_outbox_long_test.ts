@@ -3,4 +3,4 @@ import process from "node:process";
 
 process.env.MUON_TEST_MYSQL = "true";
 await import("./mysql_outbox_test.ts");
-await import("../outbox_settings_test.ts");
+await import("../../../os/outbox/outbox_settings_test.ts");
