@@ -5,18 +5,14 @@
  */
 
 import { PAGE_BYTES } from "../../runtime/broker/pages.ts";
-import {
-  matches,
-  type ScheduledMessage,
-  type ScheduledQuery,
-  soonestOf,
-} from "../../runtime/broker/scheduled.ts";
+import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { EMPTY, text, utf8 } from "../../runtime/util/bytes.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import { BrokerAliases, type BrokerNotes, OVERDUE, type OwnBroker } from "./broker_aliases.ts";
+import { KvTimers } from "./kv_timers.ts";
 import {
   type Backlog,
   BATCH,
@@ -30,7 +26,7 @@ import {
 import type { Kv, KvEntry, KvOptions, KvStep } from "../store/kv.ts";
 import {
   brokerIn,
-  dueIn,
+  commit,
   type EventName,
   eventOf,
   keysOf,
@@ -39,7 +35,6 @@ import {
   OUTBOX,
   prefixOf,
   stepOf,
-  valueOf,
 } from "./outbox_entries.ts";
 
 /** Pause after a watch has failed, in ms. */
@@ -88,6 +83,7 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   readonly #clock: Clock;
   readonly #services: readonly string[];
   readonly #aliases: BrokerAliases;
+  readonly #timers: KvTimers;
   readonly #ending = new Closing();
   /** Revisions of the leases that this process holds. */
   readonly #leases = new Map<string, number>();
@@ -115,6 +111,7 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     this.#clock = clock;
     this.#services = services;
     this.#aliases = new BrokerAliases(this, { broker, clock, log });
+    this.#timers = new KvTimers({ open, clock, aliases: this.#aliases, signal: this.#ending.signal });
   }
 
   async notedIds(own: string): Promise<ReadonlyMap<string, string>> {
@@ -183,9 +180,9 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     await this.#aliases.update({ publishes: true });
     const aliases = this.#aliases.names;
     if (this.#due.next <= this.#clock.wall() || this.#due.stale <= this.#clock.now()) {
-      let next = await this.#admit(kv, broker);
+      let next = await this.#timers.admit(broker);
       for (const alias of aliases) {
-        next = Math.min(next, await this.#admit(kv, alias));
+        next = Math.min(next, await this.#timers.admit(alias));
         await this.takeBack(alias);
       }
       this.#due = { next, stale: this.#clock.now() + SCHEDULED };
@@ -277,17 +274,8 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
         this.#left.set(position, { revision, eventKey: event.key });
       } else await commit(kv, refusal(entry as Read, { ...why, kv }));
     }
-    for (const { position: key, order: revision, event } of postponed) {
-      // The timer may have been set before the broker got its present address.
-      if (brokerIn(key) === this.#ownLane) await this.#cancelInAliases(event!);
-      const keys = keysOf(brokerIn(key), event!);
-      await commit(kv, [
-        { key, value: null, revision },
-        { key: keys.later, value: valueOf(event!) },
-        { key: keys.due(event!.at!), value: EMPTY },
-      ]);
-      this.#due.next = Math.min(this.#due.next, event!.at!);
-    }
+    await this.#timers.postpone(postponed, this.#ownLane);
+    for (const { event } of postponed) this.#due.next = Math.min(this.#due.next, event!.at!);
     for (const { position } of [...published, ...refused.keys(), ...postponed]) {
       if (!this.#left.has(position)) this.#lanes.get(brokerIn(position))?.entries.delete(position);
     }
@@ -310,68 +298,16 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
   }
 
   /** Deletes an event for a broker that is not due yet. Returns whether there was one. */
-  async cancel(broker: string, name: EventName): Promise<boolean> {
-    await this.#aliases.update({ publishes: false });
-    const wasElsewhere = await this.#cancelInAliases(name);
-    return await this.#endTimer(broker, name, { publishes: false }) || wasElsewhere;
-  }
-
-  async #cancelInAliases(name: EventName): Promise<boolean> {
-    const ended = this.#aliases.names.map((alias) => this.#endTimer(alias, name, { publishes: false }));
-    return (await Promise.all(ended)).includes(true);
+  cancel(broker: string, name: EventName): Promise<boolean> {
+    return this.#timers.cancel(broker, name);
   }
 
   findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
-    return soonestOf(this.#timers(), query);
+    return this.#timers.find(query);
   }
 
-  async deliverNow(topic: string, id: string): Promise<boolean> {
-    let found = false;
-    for await (const timer of this.#timers()) {
-      if (!matches(timer, { topic, id })) continue;
-      if (await this.#endTimer(timer.broker, { topic, id }, { publishes: true })) found = true;
-    }
-    return found;
-  }
-
-  /** Returns the events for later of all brokers. */
-  async *#timers(): AsyncGenerator<ScheduledMessage & { readonly broker: string }, void> {
-    const kv = await this.#open();
-    // An event that the relay has not seen yet replaces the event under its second key.
-    const replaced = new Set<string>();
-    for (const prefix of [OUTBOX.lanes, OUTBOX.later]) {
-      for await (const { key, value } of kv.list(prefix, { signal: this.#ending.signal })) {
-        const event = eventOf(value);
-        if (event?.at === undefined || replaced.has(key)) continue;
-        const broker = brokerIn(key);
-        if (prefix === OUTBOX.lanes) replaced.add(keysOf(broker, event).later);
-        yield { topic: event.topic, at: event.at, message: event, broker };
-      }
-    }
-  }
-
-  /** Deletes an event for later. `publishes`: the same commit adds the event to its lane. */
-  async #endTimer(
-    broker: string,
-    name: EventName,
-    { publishes }: { readonly publishes: boolean },
-  ): Promise<boolean> {
-    const kv = await this.#open();
-    const { unseen, later, due } = keysOf(broker, name);
-    for (;;) {
-      // In this order, as the relay moves the event from the first key to the second.
-      const [first, second] = [await kv.get(unseen), await kv.get(later)];
-      if (first === undefined && second === undefined) return false;
-      const at = second && eventOf(second.value)?.at;
-      const event = publishes ? eventOf((first ?? second)!.value) : undefined;
-      const steps = [
-        { key: unseen, value: null, revision: first?.revision ?? 0 },
-        { key: later, value: null, revision: second?.revision ?? 0 },
-        ...at === undefined ? [] : [{ key: due(at), value: null }],
-        ...event === undefined ? [] : [stepOf({ ...event, broker, at: undefined, time: this.#clock.wall() })],
-      ];
-      if (await commit(kv, steps)) return true;
-    }
+  deliverNow(topic: string, id: string): Promise<boolean> {
+    return this.#timers.deliverNow(topic, id);
   }
 
   async backlog(): Promise<Backlog> {
@@ -440,28 +376,6 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     this.#lanes.set(name, lane);
     return lane;
   }
-
-  /** Moves a batch of due events to the lane. Returns when the next is due. */
-  async #admit(kv: Kv, broker: string): Promise<number> {
-    let count = 0;
-    for await (const index of kv.list(prefixOf("due", broker), { routine: true })) {
-      const { at, later } = dueIn(broker, index.key);
-      if (at > this.#clock.wall() || count++ === BATCH) return at;
-      const entry = await kv.get(later);
-      const event = entry && eventOf(entry.value);
-      const steps: KvStep[] = [{ key: index.key, value: null, revision: index.revision }];
-      // Otherwise it has got another time.
-      if (event?.at !== undefined && Math.ceil(event.at) === at) {
-        steps.push(
-          { key: keysOf(broker, event).unseen, revision: 0 },
-          { key: later, value: null, revision: entry!.revision },
-          stepOf({ ...event, broker, at: undefined }),
-        );
-      }
-      await commit(kv, steps);
-    }
-    return Infinity;
-  }
 }
 
 /** Reads the oldest entries of a lane, without those of some topics and keys. Forgets those that are gone. */
@@ -519,14 +433,6 @@ function refusal(
     },
     { key: position, value: null },
   ];
-}
-
-/** Commits as many steps at a time as the store can. Returns `false` if a condition does not hold. */
-async function commit(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
-  for (let at = 0; at < steps.length; at += kv.can.steps) {
-    if (await kv.commit(steps.slice(at, at + kv.can.steps)) === undefined) return false;
-  }
-  return true;
 }
 
 async function hasEntries(kv: Kv, prefix: string, options?: KvOptions): Promise<boolean> {

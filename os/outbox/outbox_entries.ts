@@ -23,7 +23,7 @@ import { ANY_BROKER } from "../../runtime/model/event.ts";
 import { fromBase64, text, toBase64, utf8 } from "../../runtime/util/bytes.ts";
 import type { Heir } from "./outbox_store.ts";
 import { eventFrom, type WaitingEvent } from "./waiting_event.ts";
-import type { KvStep } from "../store/kv.ts";
+import type { Kv, KvStep } from "../store/kv.ts";
 
 /** The prefixes of the keys. */
 export const OUTBOX = {
@@ -121,4 +121,12 @@ export function eventOf(value: Uint8Array): WaitingEvent | undefined {
 export function eventIn({ key, value }: KvStep): WaitingEvent | undefined {
   const mayBePublished = [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later].some((prefix) => key.startsWith(prefix));
   return mayBePublished && value ? eventOf(value) : undefined;
+}
+
+/** Commits as many steps at a time as the store can. Returns `false` if a condition does not hold. */
+export async function commit(kv: Kv, steps: readonly KvStep[]): Promise<boolean> {
+  for (let at = 0; at < steps.length; at += kv.can.steps) {
+    if (await kv.commit(steps.slice(at, at + kv.can.steps)) === undefined) return false;
+  }
+  return true;
 }
