@@ -76,6 +76,8 @@ export class BrokerAliases {
   names: readonly string[] = [];
   readonly #notes: BrokerNotes;
   readonly #options: BrokerAliasesOptions;
+  /** The other brokers and addresses that had events then. */
+  #others: readonly string[] = [];
   /** Whether the process publishes events. Otherwise it asks its broker only if other brokers have events. */
   #publishes = false;
   /** When the next update is due, on the steady clock. */
@@ -105,15 +107,36 @@ export class BrokerAliases {
     await (this.#updating ??= this.#update(broker).finally(() => this.#updating = undefined));
   }
 
-  async #update(broker: OwnBroker): Promise<void> {
-    const { clock, log } = this.#options;
-    const own = broker.name();
-    const noted = await this.#notes.notedIds(own).catch((error): ReadonlyMap<string, string> => {
+  /**
+   * Returns the names that have events now, also those that have got their first event since the last update.
+   *
+   * @throws As {@link BrokerAliases.update}.
+   */
+  async current(): Promise<readonly string[]> {
+    const own = this.#options.broker?.name();
+    if (own === undefined) return [];
+    const noted = await this.#noted(own);
+    if ([...noted.keys()].some((name) => name !== own && !this.#others.includes(name))) {
+      await this.#updating;
+      this.#next = -Infinity;
+    }
+    await this.update({ publishes: false });
+    return this.names.filter((name) => noted.has(name));
+  }
+
+  #noted(own: string): Promise<ReadonlyMap<string, string>> {
+    return this.#notes.notedIds(own).catch((error): ReadonlyMap<string, string> => {
       if (failureOf(error) === "denied" || MuonError.from(error).status === "permission_denied") {
         return new Map();
       }
       throw error;
     });
+  }
+
+  async #update(broker: OwnBroker): Promise<void> {
+    const { clock, log } = this.#options;
+    const own = broker.name();
+    const noted = await this.#noted(own);
     const others = [...noted.keys()].filter((name) => name !== own);
     const isNeeded = others.length > 0 && !noted.has(own);
     let [id, pause] = [noted.get(own), INTERVAL];
@@ -135,6 +158,7 @@ export class BrokerAliases {
       });
     }
     this.names = names;
+    this.#others = others;
     this.#next = clock.now() + pause;
   }
 

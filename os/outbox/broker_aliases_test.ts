@@ -4,10 +4,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { MuonError } from "../../mod.ts";
 import { OWN_PARTS } from "../../runtime/mesh/own_parts.ts";
+import { createVirtualSystem, VirtualClock } from "../../testing.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { DAY, start } from "../../tests/support/outbox/world.ts";
+import { MemoryKv } from "../store/drivers/memory.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
-import { OUTBOX } from "./outbox_entries.ts";
+import { KvOutbox } from "./kv_outbox.ts";
+import { OUTBOX, prefixOf, stepOf } from "./outbox_entries.ts";
 
 const storedId = () => Promise.resolve("1");
 
@@ -46,3 +49,73 @@ test("an account that may not use the notes in a store publishes and cancels by 
   await world.until(() => shop.heard.length === 1);
   assert.equal(await shop.cancel("a", "1"), true);
 });
+
+test("of the settings of a timer that no relay has seen, the last one counts, whichever is read first", async () => {
+  for (const [before, after] of [["one", "other"], ["other", "one"]]) {
+    for (const order of [["one", "other"], ["other", "one"]]) {
+      const { kv, outboxOf, set, settle } = twoAddresses();
+      await set(before, 1_000);
+      await set(after, 2_000);
+      for (const address of order) await settle(address);
+      const timers = await outboxOf("one").findScheduled({ limit: 9, bytes: 999 });
+      assert.deepEqual(timers.map(({ at }) => at), [2_000]);
+      assert.deepEqual(await Array.fromAsync(kv.list(OUTBOX.lanes)), []);
+    }
+  }
+});
+
+test("a timer is not published while its new setting waits at another address", async () => {
+  const { clock, kv, outboxOf, set, settle } = twoAddresses();
+  await set("one", 1_000);
+  await settle("one");
+  await set("other", 9_000);
+  await clock.advance(1_000);
+  await outboxOf("one").look("one");
+  assert.deepEqual(await Array.fromAsync(kv.list(prefixOf("lanes", "one"))), []);
+});
+
+test("a timer that an earlier release has moved is not replaced by an older setting", async () => {
+  const { clock, kv, outboxOf, set, settle } = twoAddresses();
+  await set("one", 500);
+  await settle("one");
+  await set("one", 1_000);
+  await clock.advance(1);
+  await set("other", 2_000);
+  await settle("other", new KvOutbox(() => Promise.resolve(kv), clock));
+  await settle("one");
+  assert.deepEqual((await outboxOf("one").findScheduled({ limit: 9, bytes: 999 })).map(({ at }) => at), [
+    2_000,
+  ]);
+});
+
+function twoAddresses() {
+  const clock = new VirtualClock({ start: 0 });
+  const kv = new MemoryKv(createVirtualSystem({ clock }));
+  const outboxOf = (address) =>
+    new KvOutbox(() => Promise.resolve(kv), clock, { broker: { name: () => address, id: storedId } });
+  return {
+    clock,
+    kv,
+    outboxOf,
+    async set(broker, at) {
+      await outboxOf(broker).noteId(broker, "1");
+      const event = {
+        id: "1",
+        topic: "a",
+        header: {},
+        body: new Uint8Array(),
+        time: clock.wall(),
+        at,
+        broker,
+      };
+      await kv.commit([stepOf(event)]);
+    },
+    async settle(address, outbox = outboxOf(address)) {
+      await outbox.look(address);
+      await outbox.lease(address);
+      const postponed = [...await outbox.oldest(address, new Set())];
+      await outbox.settle({ published: [], refused: new Map(), postponed });
+      await outbox.release(address);
+    },
+  };
+}

@@ -116,12 +116,14 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
 
   async notedIds(own: string): Promise<ReadonlyMap<string, string>> {
     const kv = await this.#open();
-    const options = { signal: this.#ending.signal, routine: true, poll: true };
+    const options = { signal: this.#ending.signal, routine: false, poll: true };
     const ids = new Map<string, string>();
     for await (const { key, value } of kv.list(OUTBOX.brokers, options)) ids.set(brokerIn(key), text(value));
     for (const broker of [...ids.keys()].filter((name) => name !== own)) {
       const left = this.#services.map((service) => leftPrefixOf({ service, broker }));
-      const prefixes = [prefixOf("lanes", broker), prefixOf("due", broker), ...left];
+      // In this order, as a relay moves a timer from its lane to the index.
+      if (await hasEntries(kv, prefixOf("lanes", broker), options)) continue;
+      const prefixes = [prefixOf("due", broker), ...left];
       const found = await Promise.all(prefixes.map((prefix) => hasEntries(kv, prefix, options)));
       if (!found.includes(true)) ids.delete(broker);
     }
@@ -180,9 +182,9 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     await this.#aliases.update({ publishes: true });
     const aliases = this.#aliases.names;
     if (this.#due.next <= this.#clock.wall() || this.#due.stale <= this.#clock.now()) {
-      let next = await this.#timers.admit(broker);
+      let next = await this.#timers.admit(broker, broker);
       for (const alias of aliases) {
-        next = Math.min(next, await this.#timers.admit(alias));
+        next = Math.min(next, await this.#timers.admit(alias, broker));
         await this.takeBack(alias);
       }
       this.#due = { next, stale: this.#clock.now() + SCHEDULED };

@@ -2,6 +2,8 @@
  * The events for later of an outbox in a key-value store. Such a timer is written to its lane. The relay then moves it to an
  * index by time, and back to the lane when it is due.
  *
+ * The keys of a timer have the address of its broker. A topic and an id still name one timer among all addresses of that broker.
+ *
  * @module
  */
 
@@ -13,7 +15,7 @@ import {
 } from "../../runtime/broker/scheduled.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { EMPTY } from "../../runtime/util/bytes.ts";
-import type { Kv, KvStep } from "../store/kv.ts";
+import type { Kv, KvEntry, KvStep } from "../store/kv.ts";
 import type { BrokerAliases } from "./broker_aliases.ts";
 import {
   brokerIn,
@@ -41,6 +43,15 @@ export interface KvTimersOptions {
   readonly signal: AbortSignal;
 }
 
+/** What one address has of a timer. */
+interface Setting {
+  /** Its entry in the lane. It replaces the indexed entry. */
+  readonly unseen: KvEntry | undefined;
+  readonly indexed: KvEntry | undefined;
+  /** The steps that delete both, unless they have changed. None if there is no timer. */
+  readonly deletion: readonly KvStep[];
+}
+
 /** Keeps the timers of an outbox. */
 export class KvTimers {
   readonly #open: () => Promise<Kv>;
@@ -56,36 +67,60 @@ export class KvTimers {
   }
 
   /** Moves the timers that the relay has read from their lanes to the index. */
-  async postpone(entries: readonly OutboxEntry[], ownLane: string): Promise<void> {
+  async postpone(entries: readonly OutboxEntry[], ownBroker: string): Promise<void> {
+    if (entries.length === 0) return;
+    const addresses = await this.#addresses(ownBroker);
+    for (const entry of entries) await this.#index(entry, addresses);
+  }
+
+  /** Of the settings of a timer at several addresses, one commit keeps the last, and deletes the others. */
+  async #index(
+    { position, order: revision, event }: OutboxEntry,
+    addresses: readonly string[],
+  ): Promise<void> {
     const kv = await this.#open();
-    for (const { position: key, order: revision, event } of entries) {
-      // The timer may have been set before the broker got its present address.
-      if (brokerIn(key) === ownLane) await this.#cancelInAliases(event!);
-      const keys = keysOf(brokerIn(key), event!);
-      await commit(kv, [
-        { key, value: null, revision },
+    const address = brokerIn(position);
+    const keys = keysOf(address, event!);
+    const { time = 0 } = event!;
+    for (;;) {
+      const rivals: Setting[] = [];
+      for (const other of addresses) if (other !== address) rivals.push(await settingOf(kv, other, event!));
+      // The revision of an indexed timer is that of its move, which may have come after the write of this timer.
+      const isReplaced = rivals.some(({ unseen, indexed }) =>
+        unseen === undefined
+          ? indexed !== undefined && indexed.revision > revision &&
+            (eventOf(indexed.value)?.time ?? 0) > time
+          : unseen.revision > revision
+      );
+      const steps = isReplaced ? [{ key: keys.later, value: null }] : [
+        ...rivals.flatMap(({ deletion }) => deletion),
         { key: keys.later, value: valueOf(event!) },
         { key: keys.due(event!.at!), value: EMPTY },
-      ]);
+      ];
+      if (await commit(kv, [{ key: position, value: null, revision }, ...steps])) return;
+      if ((await kv.get(position))?.revision !== revision) return;
     }
   }
 
-  /** Moves a batch of due events to the lane. Returns when the next is due. */
-  async admit(broker: string): Promise<number> {
+  /** Moves a batch of due timers of an address to its lane. Returns when the next is due. */
+  async admit(address: string, ownBroker: string): Promise<number> {
     const kv = await this.#open();
+    let addresses: readonly string[] | undefined;
     let count = 0;
-    for await (const index of kv.list(prefixOf("due", broker), { routine: true })) {
-      const { at, later } = dueIn(broker, index.key);
+    for await (const index of kv.list(prefixOf("due", address), { routine: true })) {
+      const { at, later } = dueIn(address, index.key);
       if (at > this.#clock.wall() || count++ === BATCH) return at;
       const entry = await kv.get(later);
       const event = entry && eventOf(entry.value);
       const steps: KvStep[] = [{ key: index.key, value: null, revision: index.revision }];
       // Otherwise it has got another time.
       if (event?.at !== undefined && Math.ceil(event.at) === at) {
+        addresses ??= [...new Set([address, ...await this.#addresses(ownBroker)])];
         steps.push(
-          { key: keysOf(broker, event).unseen, revision: 0 },
+          // A new setting that no relay has seen yet replaces this timer.
+          ...addresses.map((one) => ({ key: keysOf(one, event).unseen, revision: 0 })),
           { key: later, value: null, revision: entry!.revision },
-          stepOf({ ...event, broker, at: undefined }),
+          stepOf({ ...event, broker: address, at: undefined }),
         );
       }
       await commit(kv, steps);
@@ -93,16 +128,17 @@ export class KvTimers {
     return Infinity;
   }
 
-  /** Deletes an event for a broker that is not due yet. Returns whether there was one. */
-  async cancel(broker: string, name: EventName): Promise<boolean> {
-    await this.#aliases.update({ publishes: false });
-    const wasElsewhere = await this.#cancelInAliases(name);
-    return await this.#endTimer(broker, name, { publishes: false }) || wasElsewhere;
+  /** Deletes a timer that is not due yet, at all addresses of a broker. Returns whether there was one. */
+  async cancel(ownBroker: string, name: EventName): Promise<boolean> {
+    let found = false;
+    for (const address of await this.#addresses(ownBroker)) {
+      if (await this.#endTimer(address, name, { publishes: false })) found = true;
+    }
+    return found;
   }
 
-  async #cancelInAliases(name: EventName): Promise<boolean> {
-    const ended = this.#aliases.names.map((alias) => this.#endTimer(alias, name, { publishes: false }));
-    return (await Promise.all(ended)).includes(true);
+  async #addresses(ownBroker: string): Promise<readonly string[]> {
+    return [...await this.#aliases.current(), ownBroker];
   }
 
   /** Returns the next timers that fit a query. */
@@ -143,20 +179,26 @@ export class KvTimers {
     { publishes }: { readonly publishes: boolean },
   ): Promise<boolean> {
     const kv = await this.#open();
-    const { unseen, later, due } = keysOf(broker, name);
     for (;;) {
-      // In this order, as the relay moves the event from the first key to the second.
-      const [first, second] = [await kv.get(unseen), await kv.get(later)];
-      if (first === undefined && second === undefined) return false;
-      const at = second && eventOf(second.value)?.at;
-      const event = publishes ? eventOf((first ?? second)!.value) : undefined;
-      const steps = [
-        { key: unseen, value: null, revision: first?.revision ?? 0 },
-        { key: later, value: null, revision: second?.revision ?? 0 },
-        ...at === undefined ? [] : [{ key: due(at), value: null }],
-        ...event === undefined ? [] : [stepOf({ ...event, broker, at: undefined, time: this.#clock.wall() })],
-      ];
-      if (await commit(kv, steps)) return true;
+      const { unseen, indexed, deletion } = await settingOf(kv, broker, name);
+      if (deletion.length === 0) return false;
+      const event = publishes ? eventOf((unseen ?? indexed)!.value) : undefined;
+      const publication = event && stepOf({ ...event, broker, at: undefined, time: this.#clock.wall() });
+      if (await commit(kv, publication === undefined ? deletion : [...deletion, publication])) return true;
     }
   }
+}
+
+async function settingOf(kv: Kv, address: string, name: EventName): Promise<Setting> {
+  const keys = keysOf(address, name);
+  // In this order, as the relay moves the event from the first key to the second.
+  const [unseen, indexed] = [await kv.get(keys.unseen), await kv.get(keys.later)];
+  if (unseen === undefined && indexed === undefined) return { unseen, indexed, deletion: [] };
+  const at = indexed && eventOf(indexed.value)?.at;
+  const deletion = [
+    { key: keys.unseen, value: null, revision: unseen?.revision ?? 0 },
+    { key: keys.later, value: null, revision: indexed?.revision ?? 0 },
+    ...at === undefined ? [] : [{ key: keys.due(at), value: null }],
+  ];
+  return { unseen, indexed, deletion };
 }

@@ -47,6 +47,29 @@ export function moveTests(create: CreateStorage): void {
     assert.equal(world.logged(/another address of this broker.*redis:\/\/old/), 1);
   });
 
+  test("a timer can be canceled and moved at an address that had no events at the last look", async () => {
+    await using world = await start(create);
+    const [one, other] = [
+      await world.process("one", undefined, withId("1")),
+      await world.process("other", undefined, withId("1")),
+    ];
+    const heard = () => [...one.heard, ...other.heard].filter((word) => !word.startsWith("own")).sort();
+    for (const process of [one, other]) await idle(world, process);
+    for (const id of "123") await one.write("a", `first ${id}`, { id, delay: DAY });
+    assert.equal(await other.cancel("a", "1"), true);
+    assert.equal(await one.cancel("a", "1"), false);
+    await other.write("a", "last 2", { id: "2", delay: 2 * DAY });
+    await other.write("a", "second 3", { id: "3", delay: DAY });
+    await one.write("a", "last 3", { id: "3", delay: 2 * DAY });
+    await one.write("a", "end", { delay: 3 * DAY });
+    for (let day = 1; day <= 3; day++) {
+      await world.clock.advance(1_000);
+      world.clock.block(DAY);
+    }
+    await world.until(() => heard().includes("end") && heard().length >= 3);
+    assert.deepEqual(heard(), ["end", "last 2", "last 3"]);
+  });
+
   test("the events of a key keep their order if the move takes only a moment", async () => {
     await using world = await start(create);
     await leave(world, "old", withId("1"));
