@@ -223,7 +223,7 @@ export class BucketCore implements Bucket<unknown> {
     options: Write,
   ): Promise<Entry<unknown>> {
     const full = this.#key(key);
-    const writing = jsonFor(this.#options.schema, value);
+    const writing = jsonFor(this.#options.schema, value, full);
     const json = isPromise(writing) ? await writing : writing;
     if (json === undefined) {
       throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);

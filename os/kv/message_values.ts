@@ -8,7 +8,7 @@
 
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { isBytes, toBase64 } from "../../runtime/util/bytes.ts";
 import { isJsonValue } from "../../runtime/util/json.ts";
 
@@ -28,8 +28,14 @@ export function isSamePart(a: unknown, b: unknown): boolean {
     Object.keys({ ...a, ...b }).every((key) => isSamePart((a as Parts)[key], (b as Parts)[key]));
 }
 
-/** Returns the JSON of a value for a bucket with a schema; `undefined` as `JSON.stringify` does. */
-export function jsonFor(schema: StandardSchemaV1, value: unknown): string | Promise<string> {
+/**
+ * Returns the JSON of a value for a bucket with a schema; `undefined` as `JSON.stringify` does.
+ *
+ * @param key The key with its bucket, for errors.
+ * @throws {MuonError} `invalid_argument`, if the schema refuses a `NaN` or an infinity, which JSON would turn into `null`.
+ * @throws {TypeError} For a bigint outside of a message.
+ */
+export function jsonFor(schema: StandardSchemaV1, value: unknown, key: string): string | Promise<string> {
   const convert = typeOf(schema)?.objectForm;
   if (convert !== undefined) {
     const json = exactJson(value);
@@ -40,15 +46,19 @@ export function jsonFor(schema: StandardSchemaV1, value: unknown): string | Prom
     return converted === given ? json : exactJson(converted);
   }
   const paths = isJsonValue(value, LIMITS.maxDepth) ? [] : lackingPaths(value, []);
-  return paths.length === 0 ? JSON.stringify(value) : jsonWithMessages(schema, value, paths);
+  return paths.length === 0 ? JSON.stringify(value) : jsonWithMessages(schema, value, { paths, key });
 }
 
 /** Another schema may contain that of a message. Only its result shows that, and where. */
 async function jsonWithMessages(
   schema: StandardSchemaV1,
   value: unknown,
-  paths: readonly Path[],
+  { paths, key }: { readonly paths: readonly Path[]; readonly key: string },
 ): Promise<string> {
+  const parts = paths.map((path) => ({
+    path,
+    part: path.reduce((outer, name) => Object(outer)[name], value),
+  }));
   // Both texts are made now, because the caller may change the value while the schema runs.
   const plain = new Promise<string>((resolve) => resolve(JSON.stringify(value)));
   plain.catch(() => {});
@@ -59,7 +69,25 @@ async function jsonWithMessages(
   } catch {
     // A transform may throw for a form that it does not know.
   }
-  return await plain;
+  const json = await plain.catch((cause) => {
+    const path = parts.find(({ part }) => typeof part === "bigint")?.path;
+    if (path === undefined) throw cause;
+    const problem = `${path.join(".") || "it"} is a bigint, which JSON lacks. Store it as a text or a number`;
+    throw new TypeError(`Cannot store the value of ${key}: ${problem}`, { cause });
+  });
+  const numbers = parts.filter(({ part }) => typeof part === "number");
+  if (numbers.length > 0) {
+    await validate(schema, numbers.reduce(withPart, JSON.parse(json)), `value of ${key}`);
+  }
+  return json;
+}
+
+/** Puts a part back into a value that JSON has changed. */
+function withPart(value: unknown, { path, part }: { readonly path: Path; readonly part: unknown }): unknown {
+  if (path.length === 0) return part;
+  const outer = Object(path.slice(0, -1).reduce((outer, name) => Object(outer)[name], value));
+  if (Object.hasOwn(outer, path.at(-1)!)) outer[path.at(-1)!] = part;
+  return value;
 }
 
 /** As `JSON.stringify`, with the forms for the values that JSON lacks. */

@@ -1,0 +1,50 @@
+/** Numbers that JSON lacks, in buckets and tables. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as z from "zod";
+import { connect } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
+import { kv, table } from "../mod.ts";
+
+for (const declare of [kv, table]) {
+  test(`${declare.name}: a NaN or an infinity that the schema refuses is not stored`, async () => {
+    await using mesh = await connect(inMemory());
+    for (const cents of [z.number().nullable(), z.coerce.number()]) {
+      const invoices = mesh.use(declare("invoices", z.object({ items: z.array(z.object({ cents })) })));
+      const good = { items: [{ cents: 1 }] };
+      await invoices.set("1", good);
+      for (const number of [NaN, Infinity, -Infinity]) {
+        const bad = { items: [{ cents: 1 }, { cents: number }] };
+        const refusal = { status: "invalid_argument", detail: /invoices\/1 .* items\[1\]\.cents: / };
+        await assert.rejects(invoices.set("1", bad), refusal);
+        await assert.rejects(invoices.update("1", () => bad), refusal);
+      }
+      assert.deepEqual(await invoices.get("1"), good);
+    }
+  });
+
+  test(`${declare.name}: every other value is judged as JSON`, async () => {
+    await using mesh = await connect(inMemory());
+    const notes = mesh.use(
+      declare("notes", z.object({ any: z.unknown(), at: z.string(), n: z.number().nullable().catch(null) })),
+    );
+    await notes.set("1", { any: NaN, at: new Date(0), n: Infinity, unknown: NaN });
+    assert.deepEqual(await notes.get("1"), { any: null, at: "1970-01-01T00:00:00.000Z", n: null });
+  });
+
+  test(`${declare.name}: the error for a bigint names its field`, async () => {
+    await using mesh = await connect(inMemory());
+    const orders = mesh.use(declare("orders", z.object({ total: z.object({ cents: z.bigint() }) })));
+    await assert.rejects(orders.set("1", { total: { cents: 1n } }), {
+      name: "TypeError",
+      message: /orders\/1: total\.cents is a bigint/,
+    });
+  });
+}
+
+test("a bucket of numbers refuses NaN as its whole value", async () => {
+  await using mesh = await connect(inMemory());
+  await assert.rejects(mesh.use(kv("sums", z.number().nullable())).set("1", NaN), {
+    status: "invalid_argument",
+  });
+});
