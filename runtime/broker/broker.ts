@@ -22,7 +22,7 @@ export interface Message {
   readonly header: Readonly<Record<string, string>>;
   /** The encoded event. `Content-Type` names the codec. */
   readonly body: Uint8Array;
-  /** Messages with the same key are delivered in order, if the broker supports it. */
+  /** Messages with the same topic and key are delivered in order, if the broker supports it. */
   readonly key?: string | undefined;
 }
 
@@ -233,7 +233,7 @@ export interface BrokerAbilities {
   readonly ack: boolean;
   /** Delivers old messages to a new subscriber. */
   readonly replay: boolean;
-  /** Delivers messages with the same key in order. */
+  /** Delivers messages with the same topic and key in order. */
   readonly ordered: boolean;
   /** Can delay a retry. */
   readonly delay: boolean;

@@ -15,6 +15,7 @@ import type { SubscriptionDefinition } from "../model/definition.ts";
 import { applies, type HasEdition } from "../model/edition.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Handled } from "../server/served.ts";
+import type { Logger } from "../system/log.ts";
 
 /** Handles a delivery. */
 export type HandleDelivery = (delivery: Delivery) => Promise<DeliveryResult>;
@@ -144,5 +145,24 @@ export function deliveryOptionsOf(
     ...(from === undefined ? {} : { from }),
     ...(durable === undefined ? {} : { durable }),
     ...(concurrency === undefined ? {} : { concurrency }),
+  };
+}
+
+/** Returns a function that takes note of deliveries, and warns once for each queue that has keys on several topics. */
+export function keyedTopicsWatcher(log: Logger): (queue: string, delivery: Delivery) => void {
+  /** The topic of each queue's first event with a key; `null` after the warning. */
+  const topics = new Map<string, string | null>();
+  return (queue, { topic, message }) => {
+    if (message.key === undefined) return;
+    const first = topics.get(queue);
+    if (first === undefined) topics.set(queue, topic);
+    else if (first !== null && first !== topic) {
+      topics.set(queue, null);
+      log.warn(
+        "a queue gets events with keys on several topics, but a key keeps the order only within one topic: " +
+          "if their order matters, publish them on one topic",
+        { queue, topics: `${first}, ${topic}` },
+      );
+    }
   };
 }

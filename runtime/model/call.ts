@@ -213,7 +213,7 @@ export interface PublishOptions {
   readonly contentType?: string;
   /** Cancels publishing. */
   readonly signal?: AbortSignal;
-  /** Events with the same key stay in order, if the broker supports it. */
+  /** Events with the same topic and key stay in order, if the broker supports it. */
   readonly key?: string;
   /**
    * Whether to fail with `unavailable` if no subscriber accepts the event. It may then be published again.

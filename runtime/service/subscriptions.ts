@@ -21,6 +21,7 @@ import {
   allOf,
   deliveryOptionsOf,
   FURTHER_METHODS,
+  keyedTopicsWatcher,
   membersOf,
   sharedOptions,
 } from "../events/queue_handlers.ts";
@@ -148,6 +149,7 @@ export class Subscriptions {
       stopping,
     };
     const queues = new Map<string, string>();
+    const noteKey = keyedTopicsWatcher(log);
     // Invalid subscriptions throw here, before any queue is joined.
     const joins = Array.from(membersOf(handled), (methods): () => Promise<Open> => {
       const { definition } = methods[0]!;
@@ -186,8 +188,11 @@ export class Subscriptions {
       const subscribe = (): Promise<Subscription> =>
         broker.subscribe(
           topic,
-          // The broker may deliver inside the async context of another event or of the publisher.
-          (delivery) => this.#handle(run(handle, delivery)),
+          (delivery) => {
+            if (queue !== undefined) noteKey(queue, delivery);
+            // The broker may deliver inside the async context of another event or of the publisher.
+            return this.#handle(run(handle, delivery));
+          },
           deliveryOptionsOf(shared, options.eventRetry),
         );
       const isStored = queue !== undefined && (broker.can.keepsQueues ?? broker.can.durable);
