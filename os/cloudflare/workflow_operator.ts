@@ -60,7 +60,7 @@ async function resultOf(
 ): Promise<unknown> {
   const { method, url } = request;
   const { searchParams, search } = new URL(url);
-  const { service, workflow, limit, ...query } = Object.fromEntries(searchParams);
+  const { service, workflow, limit, noEffect, ...query } = Object.fromEntries(searchParams);
   const { action = query.id === undefined ? "list" : "show" } = query;
   const expected = CHANGES.includes(action) ? "POST" : "GET";
   if (method !== expected) throw ownError("invalid_argument", `The action ${action} needs ${expected}`);
@@ -77,7 +77,7 @@ async function resultOf(
     const searches = Math.ceil(LIMITS.searches / workflows.length);
     return await Promise.all(workflows.map(async ({ ask, ...names }) => ({
       ...names,
-      ...await ask({ action: "summary" }),
+      ...await ask({ action: "summary", limit: Math.ceil(pageSize / 4) }),
       ...await countFailures(ask, { searches, pages: 1, pageSize }),
     })));
   }
@@ -86,7 +86,12 @@ async function resultOf(
     throw ownError("not_found", "Name a workflow of this Worker: ?service=NAME&workflow=METHOD");
   }
   // The inspector checks the fields.
-  const asked = { ...query, action, limit: limit && Number(limit) } as OperatorRequest;
+  const asked = {
+    ...query,
+    action,
+    limit: limit && Number(limit),
+    noEffect: noEffect === "true" || noEffect,
+  } as OperatorRequest;
   if (action === "values") return valuesOf(await found.ask({ ...asked, action: "export" }));
   if (action === "select") return await select(found.ask, asked);
   const isBulk = query.id === undefined && BULK_ACTIONS.some((name) => name === action);

@@ -11,7 +11,7 @@ import type { Caller, Context, Resource } from "../../runtime/model/context.ts";
 import type { Declared } from "../../runtime/model/declared_errors.ts";
 import { type ServiceDefinition, timeoutProblem } from "../../runtime/model/definition.ts";
 import type { ServiceContract } from "../../runtime/model/endpoint.ts";
-import { MuonError, ofCall } from "../../runtime/model/errors.ts";
+import { MuonError, ofCall, valueText } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
 import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
@@ -21,6 +21,7 @@ import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./contract.ts";
 import { memberOf } from "./endpoints.ts";
 import type { OutputOf, RunState, RunStatus } from "./flow.ts";
+import type { NamedRun } from "./inspect/operator_call.ts";
 import type { WorkflowOperation } from "./options.ts";
 
 /** A value and the options of its call. The value may be left out if its type allows `undefined`. */
@@ -72,6 +73,15 @@ export interface FullWorkflowRun<I, R, S> extends WorkflowRun<I, R, S> {
    * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
    */
   retry(options?: Pick<CallOptions, "signal" | "timeout">): Promise<void>;
+  /**
+   * Tries a blocked run again now.
+   *
+   * `noEffect` is for operators, with the same permission as `retry`. It declares that the step which waits for an operator has
+   * not taken effect. The step gets a new `key`, so a method with `once` runs again. Only `signal` and `timeout` then apply.
+   *
+   * @throws {MuonError} With `noEffect`: `failed_precondition`, if no step waits for an operator.
+   */
+  resume(options?: CallOptions & { readonly noEffect?: boolean }): Promise<void>;
 }
 
 type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown
@@ -197,21 +207,30 @@ export function workflows<T>(
       options?: CallOptions,
     ): Promise<never> =>
       await endpoints[memberOf(workflow, operation)]!({ id, ...fields }, actingFor(account, options));
+    const asOperator = async (
+      request: Pick<NamedRun, "action" | "noEffect">,
+      options?: Pick<CallOptions, "signal" | "timeout">,
+    ): Promise<void> => {
+      warnOfNames(options, { names: ["signal", "timeout"], of: request.action });
+      const { changeAsOperator } = await outsideOfTime(
+        caller.use(clockOfCaller),
+        import("./inspect/operator_call.ts"),
+      );
+      const name = typeof service === "string" ? service : service.name;
+      await changeAsOperator(caller, { ...request, service: name, workflow, id, account }, options);
+    };
     return {
       id,
       start: async (input, options) => void await call("start", { input }, withCause(caller, options)),
       send: async (signal, ...[data, options]) => void await call("send", { signal, data }, options),
       cancel: async (options) => void await call("cancel", {}, options),
-      resume: async (options) => void await call("resume", {}, options),
-      retry: async (options) => {
-        warnOfNames(options, { names: ["signal", "timeout"], of: "retry" });
-        const { retryAsOperator } = await outsideOfTime(
-          caller.use(clockOfCaller),
-          import("./inspect/operator_call.ts"),
-        );
-        const name = typeof service === "string" ? service : service.name;
-        await retryAsOperator(caller, { service: name, workflow, id, account }, options);
+      resume: async (options) => {
+        const { noEffect = false, ...others } = options ?? {};
+        if (noEffect === false) await call("resume", {}, options && others);
+        else if (noEffect === true) await asOperator({ action: "resume", noEffect }, others);
+        else throw new TypeError(`noEffect must be true or false: current value is ${valueText(noEffect)}`);
       },
+      retry: (options) => asOperator({ action: "retry" }, options),
       status: (options) => call("status", {}, options),
       result: async (options = {}) => {
         const output = await outputOf(caller, options, (limited) => call("result", {}, limited));

@@ -231,7 +231,7 @@ describe("steps that fail side by side", () => {
   const NAMES = Array.from({ length: 150 }, (_, index) => `ship ${index}`);
 
   /** Each step fails in a commit of its own. */
-  async function failingShop(workOf = () => refusedLogin) {
+  async function failingShop(optionsOf = () => ({})) {
     const state = { isFixed: false, attempts: 0 };
     const world = await shop((flow) =>
       Promise.all(NAMES.map((name, index) =>
@@ -239,8 +239,8 @@ describe("steps that fail side by side", () => {
           state.attempts++;
           await Promise.resolve();
           await world.sleep(index + 1);
-          if (!state.isFixed) workOf(index)();
-        })
+          if (!state.isFixed) refusedLogin();
+        }, optionsOf(index))
       ))
     );
     return Object.assign(world, { steps: state });
@@ -255,8 +255,8 @@ describe("steps that fail side by side", () => {
   });
 
   test("still wait for resume if the node dies while it takes their errors back", async () => {
-    const unknown = () => fail("aborted", { id: "muon.once" });
-    await using world = await failingShop((index) => index === 3 ? unknown : refusedLogin);
+    const optionsOf = (index) => index === 3 ? { retry: { attempts: 1 } } : {};
+    await using world = await failingShop(optionsOf);
     let rewrites = 0;
     world.first.around = (perform, { steps = [] }) => {
       const isRewrite = steps.some(({ key, value, revision }) =>
@@ -268,7 +268,7 @@ describe("steps that fail side by side", () => {
     await world.clock.advance(1_000);
     assert.equal(rewrites, 100);
     await world.deploy((flow) =>
-      Promise.all(NAMES.map((name) => flow.step(name, () => world.steps.attempts++)))
+      Promise.all(NAMES.map((name, index) => flow.step(name, () => world.steps.attempts++, optionsOf(index))))
     );
     await world.clock.advance(2 * MINUTE);
     assert.deepEqual([world.head().state, world.head().due, world.steps.attempts], [
@@ -324,7 +324,7 @@ test("a step does not run again if the method has reacted to its error, and new 
   await using world = await shop(reacting((error) => Promise.reject(error)));
   const { state, reason } = await world.status(world.run, DAY);
   assert.deepEqual([state, attempts], ["blocked", 1]);
-  assert.match(reason, /^The method has gone on after the error of the step "ship"/);
+  assert.match(reason, /^The method has gone on after the error of the step "ship" .* resume cannot repeat/);
   await world.first.stop();
   const { run } = await world.deploy(reacting(() => "told"));
   assert.deepEqual([await world.state(run(), HOUR), attempts, world.effects], ["done", 1, ["charge"]]);
@@ -390,7 +390,7 @@ test("an error that the method has created blocks the run also beside the error 
   await using alone = await shop(() => fail("internal"));
   assert.match(
     (await alone.status(alone.run)).reason,
-    /^The method has thrown an error that is not deliberate: \[internal/,
+    /^The method has thrown an error that is not deliberate: \[internal.* such as failed_precondition$/,
   );
 });
 

@@ -21,6 +21,7 @@ import type { WorkflowOperation } from "./options.ts";
 import { type EngineParts, wakeParent } from "./parts.ts";
 import { decode, encode, encodeValue } from "./replay/facts.ts";
 import { resultOf } from "./result.ts";
+import { withNewKey } from "./retry/new_key.ts";
 import { retryRun } from "./retry/retry.ts";
 import type { Worker } from "./run/worker.ts";
 import { Starter, type StartRequest } from "./start.ts";
@@ -165,6 +166,13 @@ export class Operations {
       if (head.ended !== undefined) throw tooLate(id, head, "cannot be resumed");
       return head.state === "blocked" ? { head: { ...woken(head, now), blocks: undefined } } : undefined;
     });
+  }
+
+  /** For operators: resumes a run whose step has not taken effect, and gives that step a new key. */
+  async resumeWithNewKey({ id }: RunRequest, call: Patience): Promise<void> {
+    await this.#update(id, call, async (head, now) => ({
+      head: { ...woken(await withNewKey(this.#parts.runs, { id, head }), now), blocks: undefined },
+    }));
   }
 
   /** For operators: lets a failed run go on, if it has undone nothing. */

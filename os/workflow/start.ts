@@ -50,6 +50,8 @@ interface Start {
 
 /** How many starts of one id a run remembers, so that a late repeat does not replace a later run. */
 const MOST_CAUSES = 16;
+const DONE_BEFORE =
+  "a start has done nothing, because a run with its id is done: for a new run, put the month, the day or the event into the id";
 
 /** Starts the runs of one workflow. */
 export class Starter {
@@ -99,7 +101,7 @@ export class Starter {
 
   /** Returns the stored id of a run that the start must wait for. */
   #inTurn({ givenId, located, input, fact, cause }: Start, ctx: Context): Promise<string | undefined> {
-    const { workflow: { settings: { perAccount, reuseId } }, gates, runs } = this.#parts;
+    const { workflow: { settings: { perAccount, reuseId } }, gates, runs, log } = this.#parts;
     let causes = cause === undefined ? undefined : [cause];
     const attempt = async (): Promise<string | undefined | typeof CONFLICT> => {
       const { id } = located;
@@ -111,9 +113,13 @@ export class Starter {
         const earlier = head.causes ?? [];
         if (cause !== undefined && earlier.includes(cause, 1)) return;
         if (cause === undefined || cause === earlier[0] || !await hasGivenUp(runs, stored)) {
-          if (head.input === input.digest) return;
-          const text = `The run "${givenId}" was started with another input`;
-          throw new MuonError("already_exists", text, { id: ERROR_ID });
+          if (head.input !== input.digest) {
+            const text = `The run "${givenId}" was started with another input`;
+            throw new MuonError("already_exists", text, { id: ERROR_ID });
+          }
+          const hasOtherCause = cause !== undefined && earlier.length > 0 && cause !== earlier[0];
+          if (hasOtherCause && head.state === "done") log.warn(DONE_BEFORE, { run: givenId });
+          return;
         }
         const state = head.canceled ? "is canceled" : "has failed";
         if (head.parent !== undefined) throw refusal(givenId, `is a child, and ${state}. Use another id`);

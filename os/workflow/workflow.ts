@@ -150,7 +150,7 @@ function partsOf(
   { jobs, edition }: WorkflowOwner,
 ): WorkflowParts {
   const { settings } = declarations.get(scheduler)!;
-  const { name: storedName, version, input, signals, editionRows } = settings;
+  const { name: storedName, version, input, output, signals, editionRows } = settings;
   return {
     scheduler,
     ...storedName !== undefined && { storedName },
@@ -162,6 +162,7 @@ function partsOf(
     workflow: {
       version,
       input,
+      output,
       signals,
       ...{ editionRows } satisfies LeavesRows,
       inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),

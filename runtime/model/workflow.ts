@@ -80,6 +80,8 @@ export interface WorkflowDescription {
   readonly version: number;
   /** JSON Schema of a stored input; `null`: the workflow has no schema. */
   readonly input: Record<string, unknown> | null;
+  /** JSON Schema of a stored output. @default {the workflow has no schema, or an earlier release responds} */
+  readonly output?: Record<string, unknown>;
   /** JSON Schemas of the stored data of its signals, by name. */
   readonly signals: Readonly<Record<string, Record<string, unknown>>>;
 }
@@ -108,6 +110,8 @@ export interface WorkflowDefinition {
   readonly version: number;
   /** Schema of the input. */
   readonly input: AnySchema | undefined;
+  /** Schema of the output. @default {none} */
+  readonly output?: AnySchema | undefined;
   /** Schemas of the signals, by name. */
   readonly signals: Readonly<Record<string, AnySchema>>;
   /** Returns the inspector of the workflow in a service of a process. */

@@ -96,6 +96,7 @@ function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescriptio
       name: storedNameOf(job),
       version: workflow.version,
       input: workflow.input === undefined ? null : jsonSchema(workflow.input, "output").schema,
+      ...workflow.output !== undefined && { output: jsonSchema(workflow.output, "output").schema },
       signals: Object.fromEntries(
         Object.entries(workflow.signals).map(([name, schema]) => [name, jsonSchema(schema, "output").schema]),
       ),

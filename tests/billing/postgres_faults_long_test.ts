@@ -255,6 +255,54 @@ async function recoverYear(): Promise<void> {
   });
 }
 
+/** The refund has the default number of attempts, with short pauses, so that an outage uses them up. */
+function withImpatientRefunds(code: string): string {
+  const options = `{
+    retry: { backoff: 10, maxBackoff: 20 },
+    undo: (ctx, _, { stepKey }) => ctx.use(db).execute(\`INSERT INTO refunds VALUES ('\${stepKey}') ON CONFLICT DO NOTHING\`),
+  }`;
+  const changed = code.replace(
+    /(return error === undefined;\s+}), PATIENT/,
+    (_, end) => `${end}, ${options}`,
+  );
+  assert.notEqual(changed, code);
+  return changed;
+}
+
+/** Asserts that each charge of a canceled run is refunded, although the table of refunds is away and a node dies. */
+async function refundThroughOutage({ release }: Partial<BillingOptions>): Promise<void> {
+  await using project = await billingProject({ day: 150, release });
+  const { database: { primary }, folder, releaseFolder = folder, muon } = project;
+  const count = (rows: string): number => Number(psql(primary, `SELECT count(*) FROM ${rows}`));
+  for (const file of [...new Set([releaseFolder, folder])].map((path) => join(path, "billing.ts"))) {
+    await writeFile(file, withImpatientRefunds(await readFile(file, "utf8")));
+  }
+  let nodes = [await project.startNode("bun", releaseFolder), await project.startNode("node")];
+  const waitFor = (what: string, isReached: () => boolean | Promise<boolean>): Promise<boolean> =>
+    until(isReached, { what, state: () => nodes.map(({ stderr }) => stderr).join("\n"), limit: 180_000 });
+  const runsIn = async (state: string): Promise<{ id: string; reason: string }[]> =>
+    JSON.parse(await muon("workflows", "billing", "subscription", "--state", state, "--json")).runs;
+  const site = await project.startSite();
+  for (const name of "abcd") await subscribe(site, `${name}@example.com`);
+  await waitFor("charges", () => count("charges WHERE invoice LIKE '%/2'") === 4);
+
+  const { runs } = JSON.parse(await muon("workflows", "billing", "subscription", "--json"));
+  await Promise.all(runs.map(({ id }) => muon("workflows", "cancel", "billing", "subscription", id)));
+  await waitFor("the outage", async () => (await runsIn("blocked")).length === 4);
+  await nodes[1].stop("SIGKILL");
+  nodes = [nodes[0], await project.startNode("node")];
+  psql(primary, "CREATE TABLE refunds (key text PRIMARY KEY)");
+  // A node of the release blocks such a run until it is resumed.
+  for (const { id, reason } of await runsIn("blocked")) {
+    if (release === undefined) assert.match(reason, /^An attempt of the undo/);
+    else if (reason.startsWith("The last attempt")) {
+      await muon("workflows", "resume", "billing", "subscription", id);
+    }
+  }
+  await waitFor("the refunds", async () => (await runsIn("canceled")).length === 4);
+  assert.equal(count("charges WHERE key NOT IN (SELECT key FROM refunds)"), 0);
+}
+
 const timeout = 600_000;
 const skip = without("postgres");
 
@@ -280,6 +328,13 @@ test("nobody is charged twice or refunded after a refused login, a restore and a
   skip,
   timeout,
 }, recoverYear);
+
+for (const old of [undefined, release("00c1d0e5")]) {
+  test(`each charge is refunded after an outage during the refunds${old ? `, beside ${old.commit}` : ""}`, {
+    skip: skip || old?.skip,
+    timeout,
+  }, () => refundThroughOutage({ release: old }));
+}
 
 for (const old of releasesSince("eefecb9").map(release)) {
   test(`the same holds with nodes of ${old.commit} among the current ones`, {

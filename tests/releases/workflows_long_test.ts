@@ -5,6 +5,8 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
+import { changeAsOperator } from "../../os/workflow/inspect/operator_call.ts";
+import { lacksNoEffect } from "../../os/workflow/inspect/request.ts";
 import { storedId } from "../../os/workflow/store/run_id.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -40,7 +42,7 @@ async function node(folder, store, { order, pack = () => {}, options = {}, packO
   );
   await service.handle(Shop).start();
   const { order: run, pack: child } = muon.workflows(service, "shop");
-  return { run, child, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() };
+  return { run, child, service, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() };
 }
 
 const reaches = (run, state) =>
@@ -258,4 +260,47 @@ describe("beside a node with the edition, a node of 793fbd99", { skip: old.skip 
     assert.deepEqual(results, ["ok", "permission_denied", "not_found"]);
     assert.deepEqual(effects.slice(3), effects.slice(1, 3).map(([, , key]) => ["new", "refund", key]));
   });
+});
+
+const preview6 = release("00c1d0e5");
+
+test("a node of 00c1d0e5 refuses noEffect, and leaves a run with a new key to newer nodes", {
+  skip: preview6.skip,
+}, async () => {
+  using _ = keepAlive();
+  const effects = [];
+  const code = (name) => ({
+    edition: 2027,
+    async order(_, flow, { MuonError }) {
+      await flow.step("charge", (_, { key }) => {
+        if (effects.push([name, key]) === 1) throw new MuonError("aborted", "Unknown", { id: "muon.once" });
+      }, { undo: (_, __, { stepKey }) => void effects.push([name, stepKey]) });
+      await flow.wait("ready", "go");
+      throw new MuonError("not_found", "Sold out");
+    },
+  });
+  {
+    await using released = await node(preview6.folder, "new-key", code("old"));
+    await released.run("1").start().then(() => reaches(released.run("1"), "blocked"));
+    const refusal = await changeAsOperator(released.service, {
+      action: "resume",
+      noEffect: true,
+      service: "shop",
+      workflow: "order",
+      id: "1",
+    }).catch((error) => error);
+    assert.ok(lacksNoEffect(refusal), refusal);
+  }
+  {
+    await using current = await node(ROOT, "new-key", code("new"));
+    await current.run("1").resume({ noEffect: true }).then(() => reaches(current.run("1"), "waiting"));
+  }
+  await using released = await node(preview6.folder, "new-key", code("old"));
+  await released.run("1").send("go", 1);
+  await sleep(LOOKS);
+  await using current = await node(ROOT, "new-key", code("new"));
+  await reaches(current.run("1"), "failed");
+  assert.deepEqual(effects.map(([name]) => name), ["old", "new", "new"]);
+  assert.notEqual(effects[1][1], effects[0][1]);
+  assert.deepEqual([effects[2][1], (await current.run("1").status()).version], [effects[1][1], 1]);
 });

@@ -47,7 +47,7 @@ export async function changeMany(
     writeNote(io, text);
   };
   const runs = await change.select((count) => progress(`Searching: ${runsText(count)} so far`));
-  if (runs.length > 0 && !isConfirmed) await confirm(io, action, runs.length);
+  if (runs.length > 0 && !isConfirmed) await confirm(io, change, runs.length);
   let summary: Summary = { action, selected: runs.length, ...NO_OUTCOME, left: runs.length };
   try {
     for await (const outcome of change.apply(runs)) {
@@ -60,8 +60,13 @@ export async function changeMany(
   return summary.refused.length === 0 ? 0 : 1;
 }
 
-async function confirm(io: Io, action: BulkAction, count: number): Promise<void> {
-  const what = `${action} ${runsText(count)}${action === "cancel" ? " and undo their steps" : ""}`;
+async function confirm(io: Io, { action, noEffect }: BulkChange, count: number): Promise<void> {
+  const effect = action === "cancel"
+    ? " and undo their steps"
+    : noEffect
+    ? " and repeat their calls with new keys"
+    : "";
+  const what = `${action} ${runsText(count)}${effect}`;
   if (!io.terminal || io.json) {
     throw wrongUse(`This would ${what}. Nothing is changed`, "add --yes to confirm");
   }

@@ -40,6 +40,10 @@ export const FLAGS = {
   after: { type: "string", help: "Continue a list after this id" },
   first: { type: "number", help: `List so many runs (default: ${PAGE_SIZE.usual})` as string },
   yes: { type: "boolean", help: "Change all runs that fit the filter without a question" },
+  no_effect: {
+    type: "boolean",
+    help: "With resume: the blocked step has not taken effect, so it gets a new key",
+  },
   values: { type: "boolean", help: "Also show the input, outputs, signals, errors and result of a run" },
   ...OUT_FLAG,
 } as const;
@@ -76,6 +80,7 @@ export function checkFlags({ action, workflow, id }: Words, flags: Flags): void 
     throw wrongUse(`--${filter} is for a list of runs: name a service and a workflow, and no id`, HELP);
   }
   if (flags.out !== undefined && action !== "export") throw wrongUse("Only export has --out", HELP);
+  if (flags.no_effect && action !== "resume") throw wrongUse("Only resume has --no_effect", HELP);
   if (flags.values && (action !== undefined || id === undefined)) {
     throw wrongUse("--values is for showing one run: write SERVICE WORKFLOW ID", HELP);
   }
@@ -98,11 +103,12 @@ export function checkFlags({ action, workflow, id }: Words, flags: Flags): void 
 }
 
 /** @throws {CommandError} If only an operator may do this, even where guests may change things. */
-export function checkGuest({ action, id }: Words, { values }: Flags): void {
+export function checkGuest({ action, id }: Words, { values, no_effect: noEffect }: Flags): void {
   const next = "run muon itself, as the user who runs the service";
   if (action === "export" || values) {
     throw wrongUse("A journal has all values of its run, so it cannot be exported here", next);
   }
+  if (noEffect) throw wrongUse("A step cannot get a new key here", next);
   if (action === "retry" || (action !== undefined && id === undefined)) {
     throw wrongUse("Runs cannot be retried here, or changed by a filter", next);
   }

@@ -27,20 +27,24 @@ export interface BulkChangeOptions {
   readonly known: KnownWorkflow;
   readonly action: BulkAction;
   readonly criteria: RunCriteria;
+  /** As the field of a request. */
+  readonly noEffect?: true | undefined;
   readonly signal: AbortSignal;
 }
 
 /** One action on many runs. */
 export class BulkChange {
   readonly action: BulkAction;
+  readonly noEffect: true | undefined;
   readonly #line: CommandLine;
   readonly #nodes: WorkflowNodes;
   readonly #criteria: RunCriteria;
   readonly #signal: AbortSignal;
   #known: KnownWorkflow;
 
-  constructor(line: CommandLine, { known, action, criteria, signal }: BulkChangeOptions) {
+  constructor(line: CommandLine, { known, action, criteria, noEffect, signal }: BulkChangeOptions) {
     this.action = action;
+    this.noEffect = noEffect;
     this.#line = line;
     this.#nodes = new WorkflowNodes(line, signal);
     this.#criteria = criteria;
@@ -69,6 +73,7 @@ export class BulkChange {
       const part = await this.#ask({
         ...this.#criteria,
         action: this.action,
+        noEffect: this.noEffect,
         runs,
       }) as unknown as BulkOutcome;
       outcome = sumOfOutcomes([outcome, part]);

@@ -17,6 +17,7 @@ import {
   type Responses,
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
+import { lacksNoEffect } from "../../os/workflow/inspect/request.ts";
 import { ERROR_ID } from "../../os/workflow/replay/facts.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
@@ -130,8 +131,9 @@ export class WorkflowNodes {
         this.#signal.throwIfAborted();
         const error = MuonError.from(thrown);
         if (isTooNew(request, error)) hasOldNode = true;
-        else if (isUnreachable(error)) failures.push(error);
-        else throw error;
+        else if (isUnreachable(error) && (error.notProcessed || isSafeToRepeat(request))) {
+          failures.push(error);
+        } else throw error;
         this.#ranks.set(place.node.id, ++this.#setbacks);
         if (failures.length === MOST_TRIED) break;
       }
@@ -214,9 +216,14 @@ export function isUnreachable({ status }: MuonError): boolean {
 }
 
 /** Whether a node has refused a request because its release does not know it. */
-function isTooNew({ action, protocol }: OperatorRequest, { status, id }: MuonError): boolean {
-  return status === "invalid_argument" &&
-    (action === "orphans" || (protocol !== undefined && id !== ERROR_ID));
+function isTooNew({ action, protocol }: OperatorRequest, error: MuonError): boolean {
+  return error.status === "invalid_argument" &&
+    (action === "orphans" || (protocol !== undefined && error.id !== ERROR_ID) || lacksNoEffect(error));
+}
+
+/** A second node could renew a key that has taken effect meanwhile. Selected runs have marks against that. */
+function isSafeToRepeat({ noEffect, runs }: OperatorRequest): boolean {
+  return !noEffect || runs !== undefined;
 }
 
 function isForAllReleases({ action, ...fields }: OperatorRequest): boolean {

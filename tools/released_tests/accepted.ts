@@ -61,6 +61,14 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "time that an unchanged schedule had missed.",
   },
   {
+    file: "os/workflow/deliberate_errors_test.ts",
+    test: "still wait for resume if the node dies while it takes their errors back",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects that an unknown outcome reaches the method, and is then taken back out of the journal. A catch " +
+      "could charge a second card. The run still waits for resume.",
+  },
+  {
     file: "runtime/registry/gossip/registry_test.ts",
     test: "a caller learns that a node advertises an address that nobody reaches",
     kind: "text of a message",
@@ -99,8 +107,21 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
   },
 ];
 
+const ORDER_BY_KEY = "The help promised an order across topics, which no broker keeps.";
+const NEW_FLAG = "The help lists the new flag --no_effect.";
+const UNDONE = "The advice was to retry a run that has undone a step, which retry refuses.";
+
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  {
+    file: "help.txt",
+    line: 236,
+    isPart: true,
+    was: "same key",
+    now: ["same topic and key"],
+    kind: "text of a message",
+    reason: ORDER_BY_KEY,
+  },
   {
     file: "help.txt",
     line: 482,
@@ -111,5 +132,55 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     ],
     kind: "text of a message",
     reason: "muon check without a file was refused. The help says what it does now.",
+  },
+  {
+    file: "help.txt",
+    line: 802,
+    isPart: true,
+    was: "same key stay",
+    now: ["same topic and key stay"],
+    kind: "text of a message",
+    reason: ORDER_BY_KEY,
+  },
+  {
+    file: "help.txt",
+    line: 802,
+    isPart: true,
+    was: 'a question"},',
+    now: [
+      'a question"},"no_effect":{"type":"boolean","help":"With resume: the blocked step has not taken effect, so it gets a new key"},',
+    ],
+    kind: "text of a message",
+    reason: NEW_FLAG,
+  },
+  {
+    file: "workflows.txt",
+    line: 11,
+    was: "     → muon workflows retry parcels ship --group 25afb74f",
+    now: [
+      "     → muon workflows parcels ship --group 25afb74f   # they have undone steps, so only new runs help",
+    ],
+    kind: "corrected wrong result",
+    reason: UNDONE,
+  },
+  {
+    file: "workflows.txt",
+    line: 14,
+    isPart: true,
+    was: '"isFault":false',
+    now: ['"isFault":false,"hasUndone":true'],
+    kind: "corrected wrong result",
+    reason: UNDONE,
+  },
+  {
+    file: "workflows.txt",
+    line: 299,
+    was: "  --yes           Change all runs that fit the filter without a question",
+    now: [
+      "  --yes           Change all runs that fit the filter without a question",
+      "  --no_effect     With resume: the blocked step has not taken effect, so it gets a new key",
+    ],
+    kind: "text of a message",
+    reason: NEW_FLAG,
   },
 ];

@@ -23,6 +23,8 @@ export interface AcceptedLine extends Excuse {
   readonly line: number;
   /** The text of that line. */
   readonly was: string;
+  /** Whether `was` is only a part of a long line, and `now` has the text in its place. @default {false} */
+  readonly isPart?: true;
   /** The lines in its place. The list is empty if the line is gone. For a new line, list it with the line before it. */
   readonly now: readonly string[];
 }
@@ -72,7 +74,15 @@ function withLines(text: string, accepted: readonly AcceptedLine[]): string {
   const lines = text.split("\n");
   const replaced = new Map<number, readonly string[]>();
   for (const entry of accepted) {
-    const { line, was, now } = entry;
+    const { line, was, now, isPart } = entry;
+    if (isPart) {
+      const parts = lines[line - 1]?.split(was) ?? [];
+      if (parts.length !== 2 || parts[0]!.startsWith("$ ")) {
+        throw wrongEntry(entry, "that line is a command, or does not have the text exactly once");
+      }
+      lines[line - 1] = parts.join(now.join("\n"));
+      continue;
+    }
     if (lines[line - 1] !== was) throw wrongEntry(entry, `that line is ${JSON.stringify(lines[line - 1])}`);
     if (replaced.has(line)) throw wrongEntry(entry, "that line has two entries");
     // The test runs the commands that it finds in the file.

@@ -14,7 +14,15 @@ import type { Head, StoredHead } from "../store/head.ts";
 import { publicId } from "../store/run_id.ts";
 import { type Patience, RunStore } from "../store/run_store.ts";
 import { withoutId } from "./causes.ts";
-import type { BulkAction, BulkOutcome, RunCriteria, RunFilter, SelectedRun, Selection } from "./messages.ts";
+import type {
+  BulkAction,
+  BulkOutcome,
+  OperatorRequest,
+  RunCriteria,
+  RunFilter,
+  SelectedRun,
+  Selection,
+} from "./messages.ts";
 import { NO_OUTCOME, sumOfOutcomes } from "./outcomes.ts";
 import { findRuns, fits } from "./search.ts";
 
@@ -61,12 +69,16 @@ export async function selectRuns(
 export async function changeRuns(
   engine: Engine,
   action: BulkAction,
-  { runs, ...criteria }: RunCriteria & { readonly runs: readonly SelectedRun[] },
+  { runs, noEffect, ...criteria }: RunCriteria & Pick<OperatorRequest, "noEffect"> & {
+    readonly runs: readonly SelectedRun[];
+  },
 ): Promise<BulkOutcome> {
   const outcomes: BulkOutcome[] = [];
   for (let at = 0; at < runs.length; at += AT_ONCE) {
     const some = runs.slice(at, at + AT_ONCE);
-    outcomes.push(...await Promise.all(some.map((run) => changeOne(engine, action, { ...run, criteria }))));
+    outcomes.push(
+      ...await Promise.all(some.map((run) => changeOne(engine, action, { ...run, criteria, noEffect }))),
+    );
   }
   return sumOfOutcomes(outcomes);
 }
@@ -74,7 +86,9 @@ export async function changeRuns(
 async function changeOne(
   { parts, worker }: Engine,
   action: BulkAction,
-  { id, mark, criteria }: SelectedRun & { readonly criteria: RunCriteria },
+  { id, mark, criteria, noEffect }: SelectedRun & Pick<OperatorRequest, "noEffect"> & {
+    readonly criteria: RunCriteria;
+  },
 ): Promise<BulkOutcome> {
   const runs = new SelectedStore(
     parts.runs,
@@ -83,8 +97,9 @@ async function changeOne(
   );
   try {
     const call = { service: parts.workflow.service, remaining: () => Infinity };
-    await new Operations({ ...parts, runs }, worker)[action]({ id }, call);
-    parts.log.info("an operator has changed a run", { run: id, action });
+    const operation = noEffect ? "resumeWithNewKey" : action;
+    await new Operations({ ...parts, runs }, worker)[operation]({ id }, call);
+    parts.log.info("an operator has changed a run", { run: id, action: operation });
     return { ...NO_OUTCOME, done: 1 };
   } catch (error) {
     if (isUnavailable(error)) throw error;
@@ -94,8 +109,8 @@ async function changeOne(
   }
 }
 
-function markOf({ ended, started }: Head): number {
-  return ended ?? started;
+function markOf({ ended, started, newKeys = {} }: Head): number {
+  return Object.values(newKeys).reduce((sum, count) => sum + count, ended ?? started);
 }
 
 /**

@@ -19,6 +19,8 @@ export interface Cause {
   readonly error: string;
   /** The status of the error. @default {the run is blocked, or an earlier release has ended it} */
   readonly status?: Status;
+  /** Whether it is a declared error. @default {false} */
+  readonly isDeclared?: true;
 }
 
 /** Texts in quotes, and words with a digit or an `@`: numbers, ids, times, and addresses of hosts and people. */
@@ -38,9 +40,9 @@ const MOST_COMPARED = 200;
 
 /** Returns the cause in the reason of a run. */
 export function causeOf({ id, head }: StoredHead): Cause {
-  const { step, status, errorAt } = fieldsOf(head);
+  const { step, status, isDeclared, errorAt } = fieldsOf(head);
   const error = withoutId((head.reason ?? "").slice(errorAt, errorAt + MOST_COMPARED * 2), publicId(id));
-  return { step, error, ...status && { status } };
+  return { step, error, ...status && { status }, ...isDeclared && { isDeclared } };
 }
 
 /** Replaces what differs between the errors of one bug with `…`. */
@@ -65,8 +67,8 @@ export function groupOf({ step, error }: Cause): string {
 }
 
 /** Whether a cause is a bug or an outage. */
-export function isFault({ error, status }: Cause): boolean {
-  return !ANSWERS.has(status ?? statusInOldText(error));
+export function isFault({ error, status, isDeclared }: Cause): boolean {
+  return !isDeclared && !ANSWERS.has(status ?? statusInOldText(error));
 }
 
 /** Replaces an id with `…` where it is not a part of a longer word. */

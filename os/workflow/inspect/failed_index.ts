@@ -116,6 +116,7 @@ function groupOfOne(stored: StoredHead, recentFrom: number): FailureGroup {
     recent: latest >= recentFrom ? 1 : 0,
     latest,
     isFault: isFault(cause),
+    ...stored.head.hasUndone && { hasUndone: true },
     ...stored.head.parent && { parent: stored.head.parent.workflow },
   };
 }

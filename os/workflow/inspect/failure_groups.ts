@@ -70,9 +70,10 @@ function largestOf(groups: readonly FailureGroup[]): FailureGroup[] {
 }
 
 function sumOf(groups: readonly FailureGroup[]): FailureGroup {
-  return groups.reduce((sum, { count, recent, latest, isFault, parent }) => ({
+  return groups.reduce((sum, { count, recent, latest, isFault, parent, hasUndone }) => ({
     ...sum,
     ...sum.parent !== parent && { parent: undefined },
+    ...sum.hasUndone && !hasUndone && { hasUndone: undefined },
     count: sum.count + count,
     recent: sum.recent + recent,
     latest: Math.max(sum.latest, latest),

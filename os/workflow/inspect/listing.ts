@@ -7,7 +7,7 @@
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
 import type { EngineParts } from "../parts.ts";
 import { statusOf, type StoredHead, versionIn } from "../store/head.ts";
-import { timeOf } from "../store/keys.ts";
+import { idOf, timeOf } from "../store/keys.ts";
 import { accountOf } from "./addressing.ts";
 import type { FailedIndex } from "./failed_index.ts";
 import { findRuns, fits } from "./search.ts";
@@ -23,6 +23,8 @@ import {
 /** The most heads that a request for a list searches. */
 const MOST_SEARCHED = 2_000;
 const LISTED_TASKS = 3;
+/** How many heads are read at a time. */
+const AT_ONCE = 50;
 
 /** Returns a page of runs. Blocked and failed runs have an index: for another state, the heads are searched. */
 export async function listRuns(
@@ -58,12 +60,25 @@ export async function backlogOf({ runs, system: { clock } }: EngineParts): Promi
   return { blocked: blocked.length, overdue: oldest === undefined ? 0 : now - timeOf(oldest.key) };
 }
 
-/** Returns what needs attention in a workflow. */
-export async function summaryOf(parts: EngineParts): Promise<WorkflowSummary> {
+/**
+ * Returns what needs attention in a workflow.
+ *
+ * @param mostRead How many runs of a higher version are read, to see whether they are only due for their deletion.
+ */
+export async function summaryOf(
+  parts: EngineParts,
+  mostRead: number = MOST_COUNTED,
+): Promise<WorkflowSummary> {
   const { runs, workflow: { settings: { version } } } = parts;
   const [backlog, due] = await Promise.all([
     backlogOf(parts),
     runs.list(runs.keys.of("due"), { limit: MOST_COUNTED }),
   ]);
-  return { version, ...backlog, newer: due.filter(({ value }) => versionIn(value) > version).length };
+  const ids = due.filter(({ value }) => versionIn(value) > version).map(({ key }) => idOf(key));
+  let newer = ids.length;
+  for (let at = 0; at < Math.min(ids.length, mostRead); at += AT_ONCE) {
+    const some = await Promise.all(ids.slice(at, at + AT_ONCE).map((id) => runs.head(id)));
+    newer -= some.filter((stored) => stored === undefined || stored.head.ended !== undefined).length;
+  }
+  return { version, ...backlog, newer };
 }

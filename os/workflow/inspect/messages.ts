@@ -24,8 +24,16 @@ export const PAGE_SIZE = { usual: 50, most: 500 } as const;
 /** An action that can change many runs. */
 export type BulkAction = typeof BULK_ACTIONS[number];
 
+/** The response to the change of one run. */
+export interface Changed {
+  /** Id of the run. */
+  readonly id: string;
+  /** What the operator must beware of now. */
+  readonly warning?: string;
+}
+
 /** The response to each action. A change of several `runs` responds with a {@link BulkOutcome} instead. */
-export interface Responses extends Readonly<Record<BulkAction | "delete", { readonly id: string }>> {
+export interface Responses extends Readonly<Record<BulkAction | "delete", Changed>> {
   /** What needs attention. */
   readonly summary: WorkflowSummary;
   /** The runs that fit a filter. */
@@ -80,6 +88,8 @@ export interface OperatorRequest<A extends Action = Action> extends RunFilter {
   readonly id?: string | undefined;
   /** Without `account`, only a run that nobody owns is meant. @default {or else the only run with the id} */
   readonly exact?: boolean | undefined;
+  /** With `resume`: the step that waits for an operator has not taken effect, and gets a new key. */
+  readonly noEffect?: boolean | undefined;
   /** With `select`: the action for which the runs are chosen. */
   readonly for?: BulkAction | undefined;
   /** In the place of `id`: runs that `select` has returned. Those that no longer fit the filter are skipped. */
@@ -94,7 +104,7 @@ export interface OperatorRequest<A extends Action = Action> extends RunFilter {
 export interface SelectedRun {
   /** Its id in the store. */
   readonly id: string;
-  /** Differs for a later run with that id, and after the run has failed once more. */
+  /** Differs for a later run with that id, and after the run has failed once more or has got a new key. */
   readonly mark: number;
 }
 
@@ -140,6 +150,8 @@ export interface FailureGroup {
   readonly latest: number;
   /** If all these runs are children, the workflow of their parents. Only a parent can be retried. */
   readonly parent?: string | undefined;
+  /** Whether all these runs have undone a step, so that they cannot be retried. @default {false} */
+  readonly hasUndone?: true | undefined;
   /** Whether the error is a bug or an outage, and not an answer such as `not_found`. */
   readonly isFault: boolean;
 }
@@ -172,7 +184,7 @@ export interface RunAccount {
 export interface WorkflowSummary extends WorkflowBacklog {
   /** The version of the code on the node that responds. */
   readonly version: number;
-  /** How many of the {@link MOST_COUNTED} runs that are due first have a higher version. */
+  /** How many of the {@link MOST_COUNTED} runs that are due first have a higher version, and have not ended. */
   readonly newer: number;
 }
 

@@ -10,15 +10,17 @@ import type { ExportedJournal, WorkflowInspector } from "../../../runtime/model/
 import { accountIn } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
 import { exportJournal } from "../replay/exported.ts";
-import { ERROR_ID, type Fact } from "../replay/facts.ts";
+import { ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
+import { labelOf } from "../replay/tasks.ts";
 import { MOST_LISTED } from "../run/heads.ts";
-import { statusOf } from "../store/head.ts";
+import { statusOf, type StoredHead } from "../store/head.ts";
 import { isOwned, publicId } from "../store/run_id.ts";
+import type { RunStore } from "../store/run_store.ts";
 import { accountOf, storedIdOf } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
 import { FailedIndex } from "./failed_index.ts";
 import { backlogOf, listRuns, summaryOf } from "./listing.ts";
-import { BULK_ACTIONS, type BulkAction, type RunDetails } from "./messages.ts";
+import { BULK_ACTIONS, type BulkAction, type Changed, type RunDetails } from "./messages.ts";
 import { orphansOf } from "./orphans.ts";
 import { requestOf, wrongRequest } from "./request.ts";
 import { timeLineOf, withClosedPauses } from "./time_line.ts";
@@ -49,14 +51,17 @@ export function inspectorOf(engine: Engine): WorkflowInspector {
  */
 async function* respond(engine: Engine, failed: FailedIndex, request: unknown): AsyncIterable<unknown> {
   const { parts } = engine;
-  const { action, id, exact, runs, for: purpose, served = [], protocol: _, ...filter } = requestOf(request);
+  const { action, id, exact, runs, noEffect, for: purpose, served = [], protocol: _, ...filter } = requestOf(
+    request,
+  );
+  if (noEffect && action !== "resume") throw wrongRequest("Only resume takes noEffect");
   if (runs !== undefined) {
     const bulk = BULK_ACTIONS.find((name) => name === action);
     if (bulk === undefined || id !== undefined) {
       throw wrongRequest(`Only ${BULK_ACTIONS.join(", ")} take runs, and then no id`);
     }
-    yield await changeRuns(engine, bulk, { ...filter, runs });
-  } else if (action === "summary") yield await summaryOf(parts);
+    yield await changeRuns(engine, bulk, { ...filter, runs, noEffect });
+  } else if (action === "summary") yield await summaryOf(parts, filter.limit);
   else if (action === "list") yield await listRuns(parts, filter, failed);
   else if (action === "index") yield { isComplete: await failed.search() };
   else if (action === "failures") yield await failed.page(filter);
@@ -71,15 +76,15 @@ async function* respond(engine: Engine, failed: FailedIndex, request: unknown): 
       : await storedIdOf(parts.runs, id, filter.account);
     if (action === "show") yield await detailsOf(engine, stored);
     else if (action === "export") yield* journalInParts(engine, stored);
-    else yield await change(engine, action, stored);
+    else yield await change(engine, noEffect ? "resumeWithNewKey" : action, stored);
   }
 }
 
 async function change(
   { parts: { runs, log, workflow: { service } }, operations }: Engine,
-  action: BulkAction | "delete",
+  action: BulkAction | "delete" | "resumeWithNewKey",
   id: string,
-): Promise<{ readonly id: string }> {
+): Promise<Changed> {
   if (action === "resume") {
     // The operation would do nothing, and a person would think that it has ended a wait.
     const { state } = (await runs.existing(id)).head;
@@ -93,9 +98,33 @@ async function change(
       );
     }
   }
+  const warning = action === "delete" ? await warningOfDeletion(runs, await runs.existing(id)) : undefined;
   await operations[action]({ id }, { service, remaining: () => Infinity });
   log.info("an operator has changed a run", { run: id, action });
-  return { id: publicId(id) };
+  if (warning === undefined) return { id: publicId(id) };
+  log.warn("a deleted run must not be started again with the same cause", { run: id, reason: warning });
+  return { id: publicId(id), warning };
+}
+
+/** A provider answers the key of a charge with its old success, also after the refund. */
+async function warningOfDeletion(runs: RunStore, { id, head }: StoredHead): Promise<string | undefined> {
+  // The keys of any other run depend on the time of its start.
+  if ((head.causes ?? head.parent) === undefined) return undefined;
+  const undone = (await runs.journal(id, head)).facts.find((fact): fact is TaskFact =>
+    "name" in fact && (fact.type === "undo" || (fact.type === "call" && fact.kind === "error"))
+  );
+  if (undone === undefined) return undefined;
+  const what = undone.type === "undo"
+    ? `has run ${labelOf(undone)}`
+    : `has a child that may have undone its steps, in ${labelOf(undone)}`;
+  const repeat = head.parent === undefined
+    ? "the same event or request starts it again"
+    : "its parent starts it again";
+  const whose = head.parent === undefined ? "the run" : "a new run of its parent";
+  return `The run "${
+    publicId(id)
+  }" ${what}. If ${repeat}, its steps get the same keys, so a charge that was refunded ` +
+    `counts as paid. For new keys, start ${whose} with a new event id or idempotencyKey, or under another id`;
 }
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {

@@ -1,6 +1,6 @@
 /**
- * Retries a run from a program, in the way of `muon workflows`. There is no endpoint for it, because gateways of earlier releases
- * could expose such an endpoint.
+ * Retries a run from a program, or resumes it with a new key, in the way of `muon workflows`. There are no endpoints for that,
+ * because gateways of earlier releases could expose them.
  *
  * @module
  */
@@ -14,9 +14,14 @@ import { placesOf, recordsOf } from "../../nodes/places.ts";
 import { isUnavailable } from "../../store/kv.ts";
 import { ERROR_ID } from "../replay/facts.ts";
 import { RUN_ID } from "../schemas.ts";
+import type { OperatorRequest } from "./messages.ts";
+import { lacksNoEffect } from "./request.ts";
 
-/** A run of some service. */
-export interface NamedRun extends Readonly<Record<"service" | "workflow" | "id", string>> {
+/** A run of some service, and what to do with it. */
+export interface NamedRun
+  extends
+    Pick<OperatorRequest<"retry" | "resume">, "action" | "noEffect">,
+    Readonly<Record<"service" | "workflow" | "id", string>> {
   /** @default {the run belongs to no account} */
   readonly account: string | undefined;
 }
@@ -27,7 +32,7 @@ const access: Resource<Pick<ResourceContext, "caller" | "registry" | "system">> 
 };
 
 /** Asks one node after the other, until a node responds that knows the action. */
-export async function retryAsOperator(
+export async function changeAsOperator(
   process: Pick<Caller, "use">,
   { service, account, ...run }: NamedRun,
   { signal = new AbortController().signal, timeout = 5_000 }: Pick<CallOptions, "signal" | "timeout"> = {},
@@ -39,7 +44,7 @@ export async function retryAsOperator(
   const { caller, registry, system } = process.use(access);
   const call = {
     endpoint: "Debug.Workflows",
-    input: { action: "retry", exact: true, ...run, ...account !== undefined && { account } },
+    input: { exact: true, ...run, ...account !== undefined && { account } },
     signal,
   };
   let failure: unknown = new MuonError("unavailable", `${service} has no node`, { id: ERROR_ID });
@@ -47,9 +52,12 @@ export async function retryAsOperator(
     try {
       return void await callAsOwner({ caller, system, timeout }, place, call);
     } catch (error) {
-      const { status, id } = MuonError.from(error);
-      const isTooOld = status === "invalid_argument" && id !== ERROR_ID;
-      if (signal.aborted || !(isUnavailable(error) || isTooOld)) throw error;
+      const refusal = MuonError.from(error);
+      const isTooOld = refusal.status === "invalid_argument" &&
+        (refusal.id !== ERROR_ID || lacksNoEffect(refusal));
+      // A second node could renew a key that has taken effect meanwhile.
+      const mayRepeat = isUnavailable(error) && (!run.noEffect || refusal.notProcessed);
+      if (signal.aborted || !(mayRepeat || isTooOld)) throw error;
       failure = error;
     }
   }

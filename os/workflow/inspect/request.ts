@@ -52,6 +52,7 @@ const REQUEST = fields<OperatorRequest>({
   after: optional(STORED_ID),
   limit: optional(integer(1, PAGE_SIZE.most)),
   exact: optional(BOOLEAN),
+  noEffect: optional(BOOLEAN),
   for: optional(oneOf(BULK_ACTIONS)),
   runs: optional(listOf(SELECTED_RUN, MOST_CHANGED)),
   served: optional(listOf(TEXT, 100_000)),
@@ -70,6 +71,12 @@ export function requestOf(input: unknown): OperatorRequest {
     const { detail, details } = MuonError.from(error);
     throw wrongRequest(detail, details);
   }
+}
+
+/** Whether a node has refused a request because its release lacks the field `noEffect`. */
+export function lacksNoEffect({ details = [] }: MuonError): boolean {
+  const issues = details.find(({ type }) => type === "muon.Issues")?.value;
+  return Array.isArray(issues) && issues.some(({ path }) => path === "noEffect");
 }
 
 /** Returns the error for a wrong request. Tools tell it by its `id` from the error of a node that is too old. */

@@ -15,6 +15,8 @@ export interface ReasonFields {
   readonly step?: string | undefined;
   /** The status of the error that has failed the run. @default {the run is blocked} */
   readonly status?: Status | undefined;
+  /** Whether that error is a declared error. @default {it is not, or the release has not noted it} */
+  readonly isDeclared?: true;
   /** The index in the reason at which the error begins. */
   readonly errorAt: number;
 }
@@ -30,6 +32,9 @@ export interface Explanation {
    */
   readonly reasonFields?: ReasonFields & { readonly digest: string } | undefined;
 }
+
+/** Follows the error of a step whose call `once` has refused. A plain `resume` would send the same key. */
+export const NO_EFFECT_ADVICE = ". If the step has not taken effect, resume the run with --no_effect";
 
 /**
  * Returns the explanation for an error.

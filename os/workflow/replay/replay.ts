@@ -115,6 +115,8 @@ export class Replay {
   readonly lateErrors: Uncaught[] = [];
   /** The fact with which the undos have begun. */
   undoing: RunFact | undefined;
+  /** Whether an attempt of an undo is recorded. */
+  hasUndone = false;
   /** Why the stored run is damaged, or does not fit the code. Then not even the undos are known. */
   mismatch: string | undefined;
   /** Called if the method continues by itself, which is a bug. That may happen after its run is parked. */
@@ -178,6 +180,7 @@ export class Replay {
 
   /** An undo is found by its name alone, because the fix for a failed undo may remove it, or add others. */
   #applyToUndo({ kind, name, until }: TaskFact): undefined {
+    this.hasUndone = true;
     const index = this.#undos.findLastIndex((undo) => undo.name === name);
     const undo = this.#undos[index];
     if (undo === undefined) return;

@@ -142,8 +142,14 @@ export function stepOf(name: string, work: Step["work"], options: StepOptions<un
 /** Returns the undo of a step. A step that must not be repeated still needs an undo that outlasts a short outage. */
 export function undoOf(task: Step | Call): Step {
   const step = task.type === "call" ? { ...stepOf(task.name, () => {}), undo: task.undo } : task;
-  const retry = step.retry.attempts >= STORED_RETRY.attempts ? step.retry : STORED_RETRY;
-  return { ...step, type: "undo", retry, failures: 0, until: undefined };
+  const hasFewAttempts = step.retry.attempts < STORED_RETRY.attempts;
+  return {
+    ...step,
+    ...hasFewAttempts && { retry: STORED_RETRY, hasOwnAttempts: false },
+    type: "undo",
+    failures: 0,
+    until: undefined,
+  };
 }
 
 /** @throws {TypeError | RangeError | MuonError} If an argument of `flow.call` is invalid. */

@@ -32,7 +32,9 @@ import {
   type TaskFact,
 } from "../replay/facts.ts";
 import { labelOf, type Step } from "../replay/tasks.ts";
+import type { Head } from "../store/head.ts";
 import { publicId } from "../store/run_id.ts";
+import { isDeliberate } from "./uncaught_faults.ts";
 
 /** The run that an attempt belongs to. */
 export interface AttemptScope {
@@ -48,6 +50,8 @@ export interface AttemptScope {
   readonly onFault: "block" | "fail" | undefined;
   /** Whether the run has the rules of the edition for errors. */
   readonly judgesErrors: boolean;
+  /** As the field of the head. */
+  readonly newKeys: Head["newKeys"];
 }
 
 /** With these, the called service lacks a deploy, or this service lacks valid credentials. */
@@ -93,6 +97,8 @@ export class Attempt implements Carrier {
   blocksRun = false;
   /** Whether that block must last until `resume`, because a call of the step may have taken effect. */
   needsOperator = false;
+  /** Whether `once` has refused a call of the step, because an earlier call may have taken effect. */
+  hasUnknownOutcome = false;
   readonly #scope: AttemptScope;
   readonly #step: Step;
   readonly #ended = Promise.withResolvers<unknown>();
@@ -165,8 +171,9 @@ export class Attempt implements Carrier {
         ...hintFor(thrown),
       });
       if (ctx.span === undefined) recorder?.keep({ ...what, ...end, ms: clock.wall() - began }, traceparent);
+      this.hasUnknownOutcome = hasUnknownOutcome(error);
       this.blocksRun = this.#isBlockedBy(error, hasReturned);
-      this.needsOperator = this.blocksRun && this.#scope.judgesErrors && hasUnknownOutcome(error);
+      this.needsOperator = this.blocksRun && this.#scope.judgesErrors && this.hasUnknownOutcome;
       return {
         ...this.#factOf(error, () => this.#chosenPause(thrown, ctx.log)),
         began,
@@ -179,10 +186,13 @@ export class Attempt implements Carrier {
   }
 
   async #work(ctx: StepContext): Promise<unknown> {
-    const { parts: { workflow }, id, start } = this.#scope;
+    const { parts: { workflow }, id, start, newKeys } = this.#scope;
     const { type, name, work, undo, output, failures } = this.#step;
-    const keyOf = (type: string): string =>
-      digest(workflow.service, workflow.member, id, start.seed ?? start.time, type, name);
+    const keyOf = (type: Step["type"]): string => {
+      const round = newKeys?.[`${type} ${name}`];
+      const task = round === undefined ? [type, name] : [type, name, round];
+      return digest(workflow.service, workflow.member, id, start.seed ?? start.time, ...task);
+    };
     const attempt = { key: keyOf(type), attempt: failures + 1 };
     ctx[CAUSE] = attempt.key;
     return await (type === "step"
@@ -194,9 +204,12 @@ export class Attempt implements Carrier {
   #isBlockedBy(error: MuonError, hasReturned: boolean): boolean {
     const { type, retry, failures, hasOwnAttempts } = this.#step;
     const isLast = failures + 1 >= retry.attempts;
-    if (this.#scope.onFault !== "block" || type === "undo") return false;
-    if (isLast && hasOwnAttempts) return false;
+    if (this.#scope.onFault !== "block" || (isLast && hasOwnAttempts)) return false;
+    // Any other error of an undo is recorded, and the run then waits for `resume`.
+    if (type === "undo") return isLast && isFailure(error) && !this.hasUnknownOutcome;
     if (isFailure(error)) return isLast;
+    // A `catch` would take the error for a refusal, and might charge another card.
+    if (this.#scope.judgesErrors && this.hasUnknownOutcome && !isDeliberate(error)) return true;
     // A value that a schema refuses is seldom an answer: a field is misspelt, or two services have different releases.
     const isMisfit = error.details?.some((detail) => detail.type === "muon.Issues") === true;
     return hasReturned ||

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { declaredOf } from "../../../runtime/model/declared_detail.ts";
 import type { ServiceDefinition } from "../../../runtime/model/definition.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { ownError } from "../../../runtime/model/own_errors.ts";
@@ -32,7 +33,11 @@ export async function concluded(
     const failed = `The run has failed${task === undefined ? "" : ` in ${labelOf(task)}`}`;
     // With a status such as `unavailable`, callers would ask again, and take the node that responds for broken.
     const error = isFailure(reply) ? abortedError(outcome.error, failed, service) : reply;
-    const fields = { step: task?.name, status: outcome.error.status };
+    const fields = {
+      step: task?.name,
+      status: outcome.error.status,
+      ...declaredOf(outcome.error) !== undefined && { isDeclared: true as const },
+    };
     return {
       as: "failed",
       value: encodeError(error),

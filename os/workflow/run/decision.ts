@@ -7,7 +7,7 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
-import { explained } from "../replay/explanation.ts";
+import { explained, NO_EFFECT_ADVICE } from "../replay/explanation.ts";
 import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
 import type { Replay } from "../replay/replay.ts";
 import { isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
@@ -29,7 +29,7 @@ export interface Situation {
   /** The size of the journal. Its `facts` leave out the attempts that are repeated. */
   readonly size: Readonly<Record<"facts" | "entries" | "bytes", number>>;
   /** The attempts that run, or whose facts are not recorded yet, by name. */
-  readonly busy: ReadonlyMap<string, Pick<Attempt, "blocksRun" | "needsOperator">>;
+  readonly busy: ReadonlyMap<string, Pick<Attempt, "blocksRun" | "needsOperator" | "hasUnknownOutcome">>;
   /** Those facts, oldest first. */
   readonly finished: readonly TaskFact[];
   /** What an errand has met that a deploy or an operator must mend. */
@@ -152,20 +152,22 @@ function blockForFault({ replay, head, size, busy, finished, now }: Situation): 
   if (facts.length < faults.length) return { facts };
   if (risky[0] !== undefined) {
     const lead = `Only resume repeats ${labelOf(risky[0])}: `;
-    return { facts, leave: { ...blockedByAttempt(active, risky[0], { lead, now }), due: undefined } };
+    const blocked = blockedByAttempt(active, risky[0], { lead, advice: NO_EFFECT_ADVICE, now });
+    return { facts, leave: { ...blocked, due: undefined } };
   }
-  return {
-    facts,
-    leave: blockedByAttempt(active, fault, { lead: `An attempt of ${labelOf(fault)} has failed: `, now }),
-  };
+  return { facts, leave: blockedByAttempt(active, fault, { now }) };
 }
 
 function blockedByAttempt(
   head: Head,
   attempt: TaskFact,
-  { lead, now }: { readonly lead: string; readonly now: number },
+  { lead = `An attempt of ${labelOf(attempt)} has failed: `, advice = "", now }: {
+    readonly lead?: string;
+    readonly advice?: string;
+    readonly now: number;
+  },
 ): Head {
-  const { reason, reasonFields } = explained(lead, attempt.reason!, { step: attempt.name });
+  const { reason, reasonFields } = explained(lead, attempt.reason! + advice, { step: attempt.name });
   return { ...blockedHead(head, reason!, now), reasonFields };
 }
 
@@ -183,11 +185,18 @@ function blockForCall({ replay, head, callFault, busy, finished, now }: Situatio
 function undo(situation: Situation): Decision {
   const { replay, head, size, busy, finished, now } = situation;
   const [first] = finished;
-  if (
-    first?.type === "undo" && (first.kind === "error" || (first.kind === "retry" && shareOfLimit(size) >= 2))
-  ) {
-    const lead = `The last attempt of ${labelOf(first)} has failed: `;
-    return { facts: [first], leave: { ...blockedByAttempt(head, first, { lead, now }), due: undefined } };
+  if (first?.type === "undo") {
+    const { blocksRun, hasUnknownOutcome } = busy.get(first.name)!;
+    if (first.kind === "error" || (first.kind === "retry" && shareOfLimit(size) >= 2)) {
+      const lead = `The last attempt of ${labelOf(first)} has failed: `;
+      const blocked = blockedByAttempt(head, first, {
+        lead,
+        advice: hasUnknownOutcome ? NO_EFFECT_ADVICE : "",
+        now,
+      });
+      return { facts: [first], leave: { ...blocked, due: undefined } };
+    }
+    if (blocksRun) return { facts: [first], leave: blockedByAttempt(head, first, { now }) };
   }
   const tasks = replay.tasks();
   if (busy.size > 0 && tasks[0]?.type !== "call") return { facts: batchOf(finished) };
@@ -266,13 +275,16 @@ function restart({ replay, head, size, version, format, now }: Situation, value:
 }
 
 function end(
-  { head, size, retention, now }: Situation,
+  { replay: { hasUndone }, head, size, retention, now }: Situation,
   state: RunState,
   { value, reason, reasonFields }: Ending,
 ): Decision {
   return {
     facts: [{ kind: "end", time: now, value, reason }],
-    leave: endedHead(head, { state, reason, reasonFields, ended: now, lastEntry: size.entries, retention }),
+    leave: {
+      ...endedHead(head, { state, reason, reasonFields, ended: now, lastEntry: size.entries, retention }),
+      ...hasUndone && { hasUndone },
+    },
   };
 }
 

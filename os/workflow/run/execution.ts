@@ -272,6 +272,7 @@ export class Execution {
       start: this.#replay.start!,
       onFault: onFaultOf(parts, this.head),
       judgesErrors: judgesErrors(parts, this.head),
+      newKeys: this.head.newKeys,
     }, step);
     this.#busy.set(step.name, attempt);
     void (host.inScope?.(() => attempt.run()) ?? attempt.run()).then((fact) => {

@@ -64,6 +64,7 @@ export function restartedHead(
     takeovers: undefined,
     blocks: undefined,
     notices: undefined,
+    newKeys: undefined,
   };
 }
 

@@ -10,7 +10,7 @@ import { hasUnknownOutcome, isOwnError } from "../../../runtime/model/own_errors
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { isFailure } from "../../responses/failures.ts";
 import type { EngineParts } from "../parts.ts";
-import { explained, type Explanation } from "../replay/explanation.ts";
+import { explained, type Explanation, NO_EFFECT_ADVICE } from "../replay/explanation.ts";
 import { reasonOf, type TaskFact } from "../replay/facts.ts";
 import type { Replay, Uncaught } from "../replay/replay.ts";
 import { isStep, labelOf } from "../replay/tasks.ts";
@@ -43,6 +43,9 @@ export interface Block {
   readonly head: Head;
 }
 
+const HOW_TO_UNDO =
+  ". To fail the run and undo its steps, throw a declared error, or your own MuonError with a status such as failed_precondition";
+
 /** Whether an error is a decision of users' code, and so may undo a run. */
 export function isDeliberate(error: MuonError): boolean {
   return declaredOf(error) !== undefined || !(isFailure(error) || isOwnError(error));
@@ -56,8 +59,8 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
   const entries = entriesIn(journal, head);
   const recorded = new Map(errorsIn(entries).map((fact) => [fact.name, fact]));
   const culprit = task && recorded.get(task.name);
-  const because = (lead: string): Explanation =>
-    explained(lead, culprit?.reason ?? reasonOf(error), { step: task?.name });
+  const because = (lead: string, advice = ""): Explanation =>
+    explained(lead, (culprit?.reason ?? reasonOf(error)) + advice, { step: task?.name });
   const blocked = (open: Replay, { reason, reasonFields }: Explanation): Head => ({
     ...blockedHead(activeHead(head, open, open.tasks()), reason!, now),
     reasonFields,
@@ -67,7 +70,7 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
     const lead = task === undefined
       ? "The method has thrown an error that is not deliberate: "
       : `The method has not caught the error of ${labelOf(task)}: `;
-    return { entries: [], head: blocked(replay, because(lead)) };
+    return { entries: [], head: blocked(replay, because(lead, HOW_TO_UNDO)) };
   }
 
   const factsOf = (some: readonly Uncaught[]): Set<TaskFact> =>
@@ -76,8 +79,10 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
   const trial = await replayed(run, run, entries.flatMap((entry) => rewritten(entry, repeated).facts));
   if (trial.mismatch !== undefined) {
     const lead =
-      `The method has gone on after the error of ${labelOf(culprit)}, which so cannot run again. ` +
-      "Handle the error in the method, or cancel the run: ";
+      `The method has gone on after the error of ${
+        labelOf(culprit)
+      } with another task, as in catch or finally. ` +
+      "So resume cannot repeat the failed step. Deploy a method that handles the error, or cancel the run: ";
     return { entries: [], head: blocked(replay, because(lead)) };
   }
 
@@ -88,9 +93,11 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
   // If this node dies between two commits, the next owner must still find an error that needs an operator.
   const ordered = [...changed.filter((entry) => !hasAny(risky)(entry)), ...changed.filter(hasAny(risky))];
   const [first] = risky;
+  const isUnknown = faults.some(({ error, task }) => task?.name === first?.name && hasUnknownOutcome(error));
+  const advice = isUnknown ? NO_EFFECT_ADVICE : "";
   const explanation = first === undefined
     ? because(`An attempt of ${labelOf(culprit)} has failed: `)
-    : explained(`Only resume repeats ${labelOf(first)}: `, first.reason!, { step: first.name });
+    : explained(`Only resume repeats ${labelOf(first)}: `, first.reason! + advice, { step: first.name });
   return {
     entries: ordered.map((entry) => rewritten(entry, repeated)),
     head: {

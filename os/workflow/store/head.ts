@@ -69,6 +69,8 @@ export interface Head extends Explanation {
   readonly causes?: readonly string[] | undefined;
   /** How often errors in its journal were taken back. A replay from before that is stale. @default {0} */
   readonly rewrites?: number | undefined;
+  /** How often an operator has given a task a new key since the last restart, under `step NAME` or `undo NAME`. */
+  readonly newKeys?: Readonly<Record<string, number>> | undefined;
   /** How often the run has restarted. @default {0} */
   readonly restarts?: number | undefined;
   /** In a run that has restarted, the version at its start. A restore may take the run back there. */
@@ -115,6 +117,8 @@ export interface Head extends Explanation {
   readonly ended?: number | undefined;
   /** The index of the journal's entry that has the fact `end`. */
   readonly lastEntry?: number | undefined;
+  /** Whether it has called an undo before its end. @default {it has not, or the release has not noted it} */
+  readonly hasUndone?: true;
   /** Whether its deletion has begun. For callers, the run is gone. */
   readonly deleting?: true;
 }
@@ -131,6 +135,8 @@ export interface StoredHead {
 
 /** Added to the stored version of a run. Earlier releases ignore `format`, but leave a higher version to other nodes. */
 const VERSION_OFFSETS = { 2: 1e15, 3: 2e15 } as const;
+/** Added as well if the run has new keys. An earlier release would give a step and its undo the old key. */
+const NEW_KEYS_OFFSET = 4e15;
 /** After this many takeovers, the run may be what kills its nodes. A node works on only one such run at a time. */
 export const SUSPECT_TAKEOVERS = 3;
 /** After this many takeovers, the run is blocked until it is resumed. */
@@ -147,7 +153,7 @@ export function encodeHead(head: Head): Uint8Array {
 /** Reads what {@link encodeHead} has written. */
 export function decodeHead(value: Uint8Array): Head {
   const head = decode<Head>(value);
-  return head.format === undefined ? head : { ...head, ...splitVersion(head.version) };
+  return (head.format ?? head.newKeys) === undefined ? head : { ...head, ...splitVersion(head.version) };
 }
 
 /** Returns the value of the keys that list a run as due, blocked or failed. */
@@ -157,18 +163,19 @@ export function indexValue(head: Head): Uint8Array {
 
 /** Returns the version of a run from its {@link indexValue}. */
 export function versionIn(value: Uint8Array): number {
-  const stored = decode<number>(value);
-  return stored > VERSION_OFFSETS[2] ? splitVersion(stored).version : stored;
+  return splitVersion(decode<number>(value)).version;
 }
 
-/** The stored version names the format, because an earlier release may write 2 into the field of a run in format 3. */
-function splitVersion(stored: number): Required<Pick<Head, "version" | "format">> {
-  const format = stored > VERSION_OFFSETS[3] ? 3 : 2;
-  return { version: stored - VERSION_OFFSETS[format], format };
+/** The stored version names the format, because an earlier release may write another format into that field. */
+function splitVersion(stored: number): Pick<Head, "version" | "format"> {
+  const version = stored % NEW_KEYS_OFFSET;
+  const format = ([3, 2] as const).find((format) => version > VERSION_OFFSETS[format]);
+  return format === undefined ? { version } : { version: version - VERSION_OFFSETS[format], format };
 }
 
-function storedVersion({ version, format }: Head): number {
-  return format === undefined ? version : version + VERSION_OFFSETS[format];
+function storedVersion({ version, format, newKeys }: Head): number {
+  return version + (format === undefined ? 0 : VERSION_OFFSETS[format]) +
+    (newKeys === undefined ? 0 : NEW_KEYS_OFFSET);
 }
 
 /** Whether a run has not begun since its start or its retry. Under a limit, only its gate may make it due. */

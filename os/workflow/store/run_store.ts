@@ -148,7 +148,8 @@ export class RunStore {
   replacing(from: Omit<StoredHead, "head"> & { readonly head?: Head }, head: Head | undefined): KvStep[] {
     const before = this.#indexKeys(from.id, from.head);
     const after = this.#indexKeys(from.id, head);
-    const hasSameVersion = head?.version === from.head?.version && head?.format === from.head?.format;
+    const hasSameVersion = head?.version === from.head?.version && head?.format === from.head?.format &&
+      head?.newKeys === from.head?.newKeys;
     const added = hasSameVersion ? after.filter((key) => !before.includes(key)) : after;
     return [
       { ...this.unchanged(from), value: head === undefined ? null : encodeHead(head) },

@@ -170,6 +170,9 @@ function compareWorkflow(
     abandons(`has version ${after.version} now, so no node continues the runs of version ${before.version}`);
   }
   if (after.input !== null) compare("input", before.input ?? {}, after.input);
+  if (before.output !== undefined && after.output !== undefined) {
+    compare("output", before.output, after.output);
+  }
   for (const [signal, schema] of Object.entries(before.signals)) {
     if (Object.hasOwn(after.signals, signal)) compare(`signals.${signal}`, schema, after.signals[signal]!);
     else abandons(`the signal ${signal} is gone, but runs may wait for it or have taken it`);

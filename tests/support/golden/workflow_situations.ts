@@ -4,10 +4,12 @@
  * @module
  */
 
-import { SILENT } from "../../../mod.ts";
+import { MuonError, SILENT } from "../../../mod.ts";
+import { workflows } from "../../../os/mod.ts";
 import { Clubs, startClubs } from "../clubs.ts";
 import { FailingOrders, startOrders } from "../failing_orders.ts";
 import { Parcels, startParcels } from "../parcels.ts";
+import { shopWith } from "../worlds/workflow_world.ts";
 import type { Run } from "./run.ts";
 
 /** Each prepares a run, which has a shop of its own. */
@@ -15,6 +17,19 @@ export const WORKFLOW_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>
   async "a release has a typo"({ shop }) {
     const service = await shop.start((one) => one.handle(FailingOrders), { id: "orders", log: SILENT });
     await startOrders(service, { fails: 12, undoes: 6, declined: 2, blocks: 3, waits: 1 });
+    await shop.clock.advance(1_000);
+  },
+  async "an order is refunded"({ shop }) {
+    const Shop = shopWith(
+      async (_, flow) => {
+        await flow.step("charge", () => {}, { undo() {} });
+        throw new MuonError("failed_precondition", "Sold out");
+      },
+      {},
+      { edition: 2027 },
+    );
+    const service = await shop.start((one) => one.handle(Shop), { id: "refunds", log: SILENT });
+    await workflows<InstanceType<typeof Shop>>(service, "shop").order("1").start();
     await shop.clock.advance(1_000);
   },
   async "accounts have runs"({ shop }) {

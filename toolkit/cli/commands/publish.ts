@@ -19,7 +19,7 @@ export default defineCommand({
   flags: {
     required: { type: "boolean", help: "End with 1 if nobody takes it" },
     metadata: { type: "pairs", help: "Send key=value along; may be repeated" },
-    key: { type: "string", help: "Events with the same key stay in order, where the broker can" },
+    key: { type: "string", help: "Events with the same topic and key stay in order, where the broker can" },
   },
   needs: "mesh",
   changes: true,

@@ -6,6 +6,7 @@ import { type KnownWorkflow, WorkflowNodes } from "../../inspect/workflows.ts";
 import { MuonError } from "../../process/command_line.ts";
 import { changeMany, DONE } from "../change_runs.ts";
 import { CommandError, defineCommand, type Io } from "../command.ts";
+import { writeNote } from "../errors.ts";
 import { writeOutput } from "../output_file.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
@@ -84,6 +85,7 @@ export default defineCommand({
           known,
           action,
           criteria: criteriaOf(flags),
+          noEffect: flags.no_effect || undefined,
           signal: io.signal,
         });
         return await changeMany(io, change, { isConfirmed: flags.yes, clock: line.system.clock });
@@ -125,7 +127,9 @@ async function fillPage({ nodes, known }: Target, filter: ReturnType<typeof filt
 async function actOnRun(
   io: Io,
   { nodes, known }: Target,
-  { action, id, account, values: showsValues, out }: Flags & Pick<Words, "action"> & { readonly id: string },
+  { action, id, account, values: showsValues, no_effect: noEffect, out }: Flags & Pick<Words, "action"> & {
+    readonly id: string;
+  },
 ): Promise<void> {
   if (action === undefined) {
     const run = await nodes.ask(known, { action: "show", id, account });
@@ -137,7 +141,8 @@ async function actOnRun(
   } else if (action === "export") {
     await writeOutput(io, `${jsonLine(await nodes.ask(known, { action, id, account }))}\n`, out);
   } else {
-    await nodes.ask(known, { action, id, account });
-    io.out(`${io.json ? jsonLine({ action, id }) : `${DONE[action]} the run ${clean(id)}`}\n`);
+    const { warning } = await nodes.ask(known, { action, id, account, noEffect: noEffect || undefined });
+    io.out(`${io.json ? jsonLine({ action, id, warning }) : `${DONE[action]} the run ${clean(id)}`}\n`);
+    if (warning !== undefined && !io.json) writeNote(io, `Warning: ${warning}`);
   }
 }

@@ -3,8 +3,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { definitionOf, Method, Service, SILENT } from "../../../mod.ts";
-import { Workflow, workflows } from "../../../os/mod.ts";
+import { definitionOf, Method, MuonError, Service, SILENT } from "../../../mod.ts";
+import { once, Workflow, workflows } from "../../../os/mod.ts";
 import { UNLISTED } from "../../../runtime/model/record/foreign_nodes.ts";
 import { describeService } from "../../../runtime/server/debug.ts";
 import { dataChanges, replay, VirtualFiles } from "../../../testing.ts";
@@ -49,6 +49,67 @@ test("a run is exported, canceled and deleted, past a node that is dead, and not
   await assert.rejects(run("1").result(), { status: "canceled" });
   await cluster.muon("workflows delete shop order 1");
   assert.deepEqual(await json(cluster, "workflows shop order"), { runs: [] });
+});
+
+test("an operator gets runs past once, with the command, a filter or the client, and is warned of a deletion", async () => {
+  await using cluster = new VirtualCluster();
+  const booked = [];
+  @Service("shipping", { edition: 2027 })
+  class Shipping {
+    @Method({ interceptors: [once({ by: () => "shop" })] })
+    book(id) {
+      if (booked.push(id) <= 3) throw new Error("The database has closed the connection");
+    }
+  }
+  const Shop = shopWith(
+    async (_, flow) => {
+      await flow.step(
+        "book",
+        (ctx, { key }) => ctx.client("shipping").book(flow.id, { idempotencyKey: key }),
+        { undo() {} },
+      );
+      throw new MuonError("failed_precondition", "Sold out");
+    },
+    {},
+    { edition: 2027 },
+  );
+  const service = await cluster.start((one) => one.handle(Shop).handle(Shipping), { log: SILENT });
+  const [record] = await service.registry.getService("shop");
+  const nodes = [{ ...record.nodes[0], id: "dead", address: "127.0.0.1:1" }];
+  for (const version of ["0.1.0", "9.0.0"]) {
+    await service.registry.register({ ...record, version, nodes: [{ ...nodes[0], id: version }] }, {
+      ttl: 2 * MINUTE,
+    });
+  }
+  const { order } = workflows(service, "shop");
+  for (const id of "123") await order(id).start();
+  await cluster.clock.advance(MINUTE);
+  assert.match((await cluster.muon("workflows shop order 1")).out, /resume the run with --no_effect/);
+  assert.match((await cluster.muon("workflows cancel shop order 1 --no_effect")).err, /Only resume has/);
+  const stranger = { machine: { files: new VirtualFiles(cluster.clock) } };
+  assert.match(
+    (await cluster.muon("workflows resume shop order 1 --no_effect", stranger)).err,
+    /Only the user/,
+  );
+  assert.equal((await cluster.muon("workflows resume shop order 1 --no_effect")).out, "Resumed the run 1\n");
+  await order("2").resume({ noEffect: true });
+  await cluster.clock.advance(1_000);
+  assert.match(
+    (await cluster.muon("workflows resume shop order --step book --no_effect")).err,
+    /1 run and repeat/,
+  );
+  assert.match(
+    (await cluster.muon("workflows resume shop order --step book --no_effect --yes")).out,
+    /1 of 1 run/,
+  );
+  await cluster.clock.advance(2 * MINUTE);
+  assert.deepEqual(booked.slice(3), ["1", "2", "3"]);
+  assert.match(
+    (await cluster.muon("workflows")).out,
+    /→ muon workflows shop order --group \w+ +# they have undone/,
+  );
+  assert.match((await cluster.muon("workflows delete shop order 1")).err, /^Warning: .* For new keys, /);
+  assert.match((await json(cluster, "workflows delete shop order 2")).warning, /the undo of "book"/);
 });
 
 test("a list goes on over several requests, and quotes the id with which it continues", async () => {
@@ -150,6 +211,10 @@ for (const [flags, isTrusted] of [["", true], [" --sidecar_token 0123456789abcde
         await command("workflows retry shop order 1"),
         isTrusted ? /retried here/ : /not allowed here/,
       );
+      assert.match(
+        await command("workflows resume shop order 1 --no_effect"),
+        isTrusted ? /new key here/ : /not allowed here/,
+      );
       assert.match(await command("call shop orderStatus id=1"), isTrusted ? /started/ : /not exposed/);
       assert.match(
         await command("workflows --timeout 9s cancel shop order 1"),
@@ -211,6 +276,11 @@ test("stored inputs and signals are compared as the outputs of their schemas", (
     changes({ signals: { go: z.string() } }, { signals: { go: z.coerce.number() } }),
     "signals.go is number now, not string",
   );
+  assert.equal(
+    changes({ output: input }, { output: withDefault }),
+    "output.currency is a new required field",
+  );
+  assert.equal(changes({ output: withDefault }, { output: input }), "");
   assert.match(changes({ signals: { go: input } }, {}), /the signal go is gone/);
   assert.match(changes({ input }, { input: input.transform(({ id }) => id) }), /input is not compared/);
   assert.match(dataChanges(described({}), { subscriptions: [] }).breaking[0].reason, /gone or renamed/);

@@ -89,16 +89,19 @@ function failuresText(overview: WorkflowOverview, io: Io): string {
   }`;
 }
 
-/** Returns the command that retries a group of failed runs. For various errors, it also takes the step's other groups. */
+/**
+ * Returns the command that retries a group of failed runs, or that lists them if they cannot be retried. For various errors, it
+ * also takes the step's other groups.
+ */
 export function retryCommand(
   { service, workflow }: WorkflowOverview,
-  { group, step, parent }: FailureGroup,
+  { group, step, parent, hasUndone }: FailureGroup,
 ): string {
-  if (parent !== undefined) {
-    return `muon workflows ${service} ${parent} --state failed   # retry their parents`;
-  }
   const ofStep = step === undefined ? "--state failed" : `--step=${shellWord(step)}`;
-  return `muon workflows retry ${service} ${workflow} ${group === undefined ? ofStep : `--group ${group}`}`;
+  const runs = `${service} ${workflow} ${group === undefined ? ofStep : `--group ${group}`}`;
+  if (hasUndone) return `muon workflows ${runs}   # they have undone steps, so only new runs help`;
+  if (parent === undefined) return `muon workflows retry ${runs}`;
+  return `muon workflows ${service} ${parent} --state failed   # retry their parents`;
 }
 
 /** Returns the command that shows a run. */

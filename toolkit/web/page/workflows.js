@@ -92,7 +92,9 @@ function workflowRow(overview, isChosen) {
  */
 function failuresOf({ service, failed = 0, failures = [] }, choose) {
   const rest = failures.reduce((sum, { count }) => sum - count, failed);
-  const row = (/** @type {FailureGroup} */ { group, step, error, count, latest, isFault, parent }) => {
+  const row = (
+    /** @type {FailureGroup} */ { group, step, error, count, latest, isFault, parent, hasUndone },
+  ) => {
     /** @type {RunCriteria} */
     const filter = group === undefined ? { state: "failed", step } : { state: "failed", group };
     return html`
@@ -103,7 +105,9 @@ function failuresOf({ service, failed = 0, failures = [] }, choose) {
         )}</small></p>
         <div class="actions">
           <button type="button" onClick=${() => choose(filter)}>List</button>
-          ${parent === undefined
+          ${hasUndone
+            ? html`<small>Undone, so they cannot be retried</small>`
+            : parent === undefined
             ? html`<button type="button" onClick=${() => choose(filter, "retry")}>Retry…</button>`
             : html`<a href=${linkTo(service, parent)}>Retry their parents</a>`}
         </div>

@@ -1,0 +1,288 @@
+/** A call that may have taken effect waits for an operator, who can get its run going. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { definitionOf, Method, MuonError, Service } from "../../mod.ts";
+import { DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
+import { once } from "../mod.ts";
+import { joined } from "./inspect/messages.ts";
+import { decode } from "./replay/facts.ts";
+
+const HOUR = 60 * MINUTE;
+const EDITION = { service: { edition: 2027 } };
+
+/** `calls` has the calls that have reached the bank, as `[what, key]`. Those that `failing` lists throw, once for each entry. */
+async function bank(method, { failing = [], options = {}, process = EDITION } = {}) {
+  const world = new WorkflowWorld();
+  const calls = [];
+  @Service("bank", { edition: 2027 })
+  class Bank {
+    @Method({ interceptors: [once({ by: () => "shop" })] })
+    book({ what, key }) {
+      calls.push([what, key]);
+      if (!failing.includes(what)) return;
+      failing.splice(failing.indexOf(what), 1);
+      throw new Error("The connection has broken");
+    }
+  }
+  await world.serve((one) => one.handle(Bank));
+  const node = await world.node((_, flow) => method(flow), options, process);
+  await node.run().start();
+  const ask = async (request) => {
+    const inspector = await definitionOf(node.Shop).jobs[0].workflow.inspect(node.service, "shop");
+    return await joined(inspector.respond(request));
+  };
+  return Object.assign(world, {
+    calls,
+    ask,
+    first: node,
+    run: node.run(),
+    booked: () => calls.map(([what]) => what),
+    declareNoEffect: () => ask({ action: "resume", id: "1", noEffect: true }),
+  });
+}
+
+const book = (what) => (ctx, { key }) => ctx.client("bank").book({ what, key }, { idempotencyKey: key });
+const refund = (ctx, _, { key, stepKey }) =>
+  ctx.client("bank").book({ what: "refund", key: stepKey }, { idempotencyKey: key });
+const charge = (flow) => flow.step("charge", book("charge"), { undo: refund });
+const withBackup = (work, options?) => (flow) =>
+  flow.step("first", work, options).catch(() => flow.step("backup", book("backup")));
+
+async function chargeAndFail(flow) {
+  await charge(flow);
+  throw new MuonError("failed_precondition", "Sold out");
+}
+
+test("no catch gets an unknown outcome, however often the run is resumed", async () => {
+  for (const options of [{}, { retry: { attempts: 9 } }]) {
+    await using world = await bank(withBackup(book("first"), options), { failing: ["first"] });
+    for (let resumes = 0; resumes < 3; resumes++) {
+      const { state, reason } = await world.status(world.run, 2 * HOUR);
+      assert.deepEqual([state, world.booked(), world.head().due], ["blocked", ["first"], undefined]);
+      assert.match(reason, /^Only resume repeats the step "first": .* --no_effect$/);
+      await world.run.resume();
+    }
+  }
+});
+
+test("a catch still gets the last of a step's own attempts, the step's own verdict, and all without the edition", async () => {
+  const verdict = (...args) =>
+    book("first")(...args).catch((cause) => {
+      throw cause.status === "aborted"
+        ? new MuonError("not_found", "The bank has no charge", { cause })
+        : cause;
+    });
+  for (
+    const [method, how] of [
+      [withBackup(book("first"), { retry: { attempts: 2 } })],
+      [withBackup(verdict)],
+      [withBackup(book("first")), { options: { onFault: "fail" } }],
+      [withBackup(book("first")), { options: { onFault: "block" }, process: {} }],
+    ]
+  ) {
+    await using world = await bank(method, { failing: ["first"], ...how });
+    assert.deepEqual([await world.state(world.run, HOUR), world.booked()], ["done", ["first", "backup"]]);
+  }
+});
+
+test("with noEffect, the call runs again, and the undo gets the key that has taken effect", async () => {
+  await using world = await bank(chargeAndFail, { failing: ["charge", "charge"] });
+  for (let round = 0; round < 2; round++) {
+    assert.equal(await world.state(world.run, HOUR), "blocked");
+    await world.declareNoEffect();
+  }
+  const { state, version } = await world.status(world.run, HOUR);
+  assert.deepEqual([state, version, world.booked()], ["failed", 1, ["charge", "charge", "charge", "refund"]]);
+  const keys = world.calls.map(([, key]) => key);
+  assert.deepEqual([new Set(keys).size, keys[3]], [3, keys[2]]);
+});
+
+test("an undo gets a new key, too, also without the edition, and keeps the key of its step", async () => {
+  for (const process of [EDITION, {}]) {
+    await using world = await bank(chargeAndFail, { failing: ["refund"], process });
+    assert.match(
+      (await world.status(world.run, DAY)).reason,
+      /^The last attempt of the undo .* --no_effect$/,
+    );
+    await world.declareNoEffect();
+    const { state, version } = await world.status(world.run, HOUR);
+    assert.deepEqual([state, version, world.booked()], ["failed", 1, ["charge", "refund", "refund"]]);
+    assert.equal(new Set(world.calls.map(([, key]) => key)).size, 1);
+  }
+});
+
+test("only the step that the reason names gets a new key", async () => {
+  await using world = await bank(
+    (flow) => Promise.all(["a", "b"].map((name) => flow.step(name, book(name), { retry: { backoff: 0 } }))),
+    { failing: ["a", "b"] },
+  );
+  await world.clock.advance(HOUR);
+  for (const count of [3, 4]) {
+    const [, name] = /the step "(.)"/.exec((await world.status(world.run)).reason);
+    await world.declareNoEffect();
+    await world.clock.advance(HOUR);
+    assert.deepEqual([world.calls.length, world.booked().at(-1)], [count, name]);
+  }
+  assert.equal(await world.state(world.run), "done");
+});
+
+test("a run that does not wait for an operator refuses noEffect", async () => {
+  const outage = () => Promise.reject(new Error("The provider is away"));
+  for (
+    const [state, method] of [
+      ["blocked", (flow) => flow.step("charge", outage)],
+      ["waiting", (flow) => flow.sleep("long", 9 * DAY)],
+      ["done", charge],
+    ]
+  ) {
+    await using world = await bank(method);
+    assert.equal(await world.state(world.run, DAY), state);
+    await assert.rejects(world.declareNoEffect(), { status: "failed_precondition" });
+    assert.equal(world.head().newKeys, undefined);
+  }
+});
+
+test("only an operator's resume takes noEffect", async () => {
+  await using world = await bank(charge, { failing: ["charge"] });
+  await world.clock.advance(HOUR);
+  await assert.rejects(world.ask({ action: "cancel", id: "1", noEffect: true }), {
+    status: "invalid_argument",
+  });
+  await assert.rejects(world.run.resume({ noEffect: "no" }), TypeError);
+  await world.first.mesh.client("shop").orderResume({ id: "1", noEffect: true }).catch(() => {});
+  await world.run.resume({ noEffect: false });
+  assert.deepEqual([await world.state(world.run, HOUR), world.booked()], ["blocked", ["charge"]]);
+});
+
+test("a repeated request for selected runs renews no key twice", async () => {
+  await using world = await bank(charge, { failing: ["charge", "charge"] });
+  await world.clock.advance(HOUR);
+  const { runs } = await world.ask({ action: "select", for: "resume" });
+  for (const outcome of [{ done: 1, skipped: 0 }, { done: 0, skipped: 1 }]) {
+    assert.deepEqual(await world.ask({ action: "resume", runs, noEffect: true }), {
+      ...outcome,
+      refused: [],
+    });
+    assert.deepEqual([await world.state(world.run, HOUR), world.calls.length], ["blocked", 2]);
+  }
+});
+
+test("earlier releases leave a run with new keys alone, until it restarts", async () => {
+  await using world = await bank(async (flow) => {
+    await charge(flow);
+    await flow.sleep("month", 30 * DAY);
+    return flow.restart();
+  }, { failing: ["charge"] });
+  const stored = () =>
+    ["run/shop/order/1", "due/"].map((key) => decode(world.memory.list(`muon.flow/${key}`)[0].value));
+  await world.clock.advance(HOUR);
+  await world.declareNoEffect();
+  for (const version of [6e15 + 1, 2e15 + 1]) {
+    await world.clock.advance(20 * DAY);
+    assert.deepEqual([stored()[0].version, stored()[1]], [version, version]);
+  }
+});
+
+test("an undo outlasts an outage, with one attempt each hour and the same key", async () => {
+  for (const options of [{}, { retry: { attempts: 1 } }]) {
+    const keys = [];
+    let isAway = true;
+    const undo = (_, __, { key }) =>
+      keys.push(key) && isAway && Promise.reject(new Error("The bank is away"));
+    await using world = await bank(async (flow) => {
+      await flow.step("charge", () => {}, { ...options, undo });
+      throw new MuonError("failed_precondition", "Sold out");
+    });
+    assert.match(
+      (await world.status(world.run, DAY)).reason,
+      /^An attempt of the undo of "charge" has failed/,
+    );
+    const before = keys.length;
+    await world.clock.advance(DAY);
+    assert.equal(keys.length - before, 24);
+    isAway = false;
+    const { state, reason } = await world.status(world.run, HOUR);
+    assert.deepEqual([state, new Set(keys).size], ["failed", 1]);
+    assert.match(reason, /Sold out/);
+  }
+});
+
+test("an undo waits for resume after its own attempts, a permanent error, a wrapped unknown outcome, or without block", async () => {
+  const away = () => Promise.reject(new Error("The bank is away"));
+  const wrapped = (...args) =>
+    refund(...args).catch((cause) => Promise.reject(new Error("No refund", { cause })));
+  for (
+    const [options, how] of [
+      [{ undo: away, retry: { attempts: 20 } }],
+      [{ undo: () => Promise.reject(new MuonError("not_found", "No such charge")) }],
+      [{ undo: wrapped }, { failing: ["refund"] }],
+      [{ undo: away }, { options: { onFault: "fail" } }],
+    ]
+  ) {
+    await using world = await bank(async (flow) => {
+      await flow.step("charge", () => {}, options);
+      throw new MuonError("failed_precondition", "Sold out");
+    }, how);
+    assert.deepEqual([await world.state(world.run, DAY), world.head().due], ["blocked", undefined]);
+  }
+});
+
+test("the deletion of a run that has undone a step warns, if a start could repeat its keys", async () => {
+  const failing = () => Promise.reject(new MuonError("not_found", "Gone"));
+  const options = { pack: { method: (_, flow) => chargeAndFail(flow) } };
+  for (
+    const [method, how, expected] of [
+      [chargeAndFail, {}, /has run the undo of "charge"\. .* a new event id or idempotencyKey/],
+      [(flow) => flow.call("parcel", "pack"), { options }, /has a child that may have undone its steps/],
+      [chargeAndFail, { process: {} }, /^none$/],
+      [(flow) => flow.step("check", failing), {}, /^none$/],
+      [charge, {}, /^none$/],
+    ]
+  ) {
+    await using world = await bank(method, how);
+    await world.clock.advance(HOUR);
+    const { warning } = await world.ask({ action: "delete", id: "1" });
+    assert.match(warning ?? "none", expected);
+    assert.deepEqual([world.head(), world.logged(/a deleted run/).length], [undefined, warning ? 1 : 0]);
+  }
+});
+
+test("a start warns if it finds a run that is done and had another cause", async () => {
+  await using world = await bank((flow) => flow.sleep("a while", MINUTE));
+  const start = async (idempotencyKey) => {
+    await world.first.run("2").start(undefined, { idempotencyKey });
+    return world.logged(/a start has done nothing/).length;
+  };
+  assert.deepEqual([await start("january"), await start("again")], [0, 0]);
+  await world.clock.advance(DAY);
+  assert.deepEqual([await start("january"), await start("february")], [0, 1]);
+});
+
+test("a group of failed runs says whether all have undone a step, and a declared error is no fault", async () => {
+  const errors = { SoldOut: { status: "resource_exhausted" } };
+  await using world = await bank(async (flow) => {
+    if (flow.id === "1") await charge(flow);
+    throw flow.error("SoldOut");
+  }, { options: { errors } });
+  const groups = async () => {
+    await world.clock.advance(MINUTE);
+    return (await world.ask({ action: "failures" })).groups.map((
+      { hasUndone, isFault },
+    ) => [hasUndone, isFault]);
+  };
+  assert.deepEqual(await groups(), [[true, false]]);
+  await world.first.run("2").start();
+  assert.deepEqual(await groups(), [[undefined, false]]);
+});
+
+test("runs that have ended do not wait for a higher version", async () => {
+  await using world = await bank((flow) => flow.sleep("a while", flow.id === "1" ? 0 : DAY), {
+    options: { version: 2 },
+  });
+  await world.first.run("2").start();
+  await world.clock.advance(MINUTE);
+  await world.first.stop();
+  const { Shop, service } = await world.node(() => {}, {}, EDITION);
+  const inspector = await definitionOf(Shop).jobs[0].workflow.inspect(service, "shop");
+  assert.equal((await joined(inspector.respond({ action: "summary" }))).newer, 1);
+});
