@@ -231,7 +231,7 @@ test("an entry accepts one line of a golden file, and must go when the line is a
   const differences = await expectGolden(root, [
     lineOf(1, "$ muon a", ["$ muon a", "added"]),
     lineOf(2, "first", []),
-    lineOf(3, "second", ["changed"]),
+    { ...lineOf(3, "secon", ["change"]), isPart: true },
   ]);
   const afterPrinting = (text) => (writeFileSync(join(root, GOLDEN), text), differences());
   assert.deepEqual(await afterPrinting("$ muon a\nadded\nchanged\nthird\n"), []);
@@ -250,6 +250,8 @@ test("an entry for a golden file must name a line of output", async () => {
     [[lineOf(2, "first\nsecond", [])], /that line is "first"/],
     [[lineOf(2, "first", []), lineOf(2, "first", ["other"])], /two entries/],
     [[lineOf(1, "$ muon a", ["$ muon b"])], /a command must stay/],
+    [[{ ...lineOf(1, "muon a", ["muon b"]), isPart: true }], /is a command/],
+    [[{ ...lineOf(2, "second", []), isPart: true }], /exactly once/],
   ];
   for (const [entries, error] of wrong) {
     await assert.rejects(expectGolden(treeOf({ [GOLDEN]: TRANSCRIPT }), entries), error);
