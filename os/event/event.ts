@@ -14,7 +14,7 @@ export interface NewEvent {
   readonly event: unknown;
   /** Its id. @default {a new UUID} */
   readonly id?: string;
-  /** Events with the same key stay in order. @default {none} */
+  /** Events with the same topic and key stay in order. @default {none} */
   readonly key?: string;
   /** Its metadata. @default {only its trace} */
   readonly metadata?: Readonly<Record<string, string>>;

@@ -32,7 +32,7 @@ export interface RawMessage extends MessageName {
   readonly header: Readonly<Record<string, string>>;
   /** Its body. */
   readonly body: Uint8Array;
-  /** Messages with the same key stay in order. @default {none} */
+  /** Messages with the same topic and key stay in order. @default {none} */
   readonly key?: string;
   /** When it is due, in ms since the epoch. @default {now} */
   readonly at?: number;

@@ -57,7 +57,7 @@ async function jsonWithMessages(
 ): Promise<string> {
   const parts = paths.map((path) => ({
     path,
-    part: path.reduce((outer, name) => Object(outer)[name], value),
+    part: partAt(value, path),
   }));
   // Both texts are made now, because the caller may change the value while the schema runs.
   const plain = new Promise<string>((resolve) => resolve(JSON.stringify(value)));
@@ -76,16 +76,22 @@ async function jsonWithMessages(
     throw new TypeError(`Cannot store the value of ${key}: ${problem}`, { cause });
   });
   const numbers = parts.filter(({ part }) => typeof part === "number");
-  if (numbers.length > 0) {
-    await validate(schema, numbers.reduce(withPart, JSON.parse(json)), `value of ${key}`);
-  }
+  if (numbers.length === 0) return json;
+  // A schema may itself turn `null` into an infinity, which `update` then writes back.
+  const read = Object(await schema["~standard"].validate(JSON.parse(json))).value;
+  const lost = numbers.filter(({ path, part }) => !Object.is(partAt(read, path), part));
+  if (lost.length > 0) await validate(schema, lost.reduce(withPart, JSON.parse(json)), `value of ${key}`);
   return json;
+}
+
+function partAt(value: unknown, path: Path): unknown {
+  return path.reduce((outer, name) => Object(outer)[name], value);
 }
 
 /** Puts a part back into a value that JSON has changed. */
 function withPart(value: unknown, { path, part }: { readonly path: Path; readonly part: unknown }): unknown {
   if (path.length === 0) return part;
-  const outer = Object(path.slice(0, -1).reduce((outer, name) => Object(outer)[name], value));
+  const outer = Object(partAt(value, path.slice(0, -1)));
   if (Object.hasOwn(outer, path.at(-1)!)) outer[path.at(-1)!] = part;
   return value;
 }

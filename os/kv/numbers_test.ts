@@ -32,6 +32,16 @@ for (const declare of [kv, table]) {
     assert.deepEqual(await notes.get("1"), { any: null, at: "1970-01-01T00:00:00.000Z", n: null });
   });
 
+  test(`${declare.name}: an infinity that the schema has made of null can be written back`, async () => {
+    await using mesh = await connect(inMemory());
+    const limit = z.number().nullable().transform((limit) => limit ?? Infinity);
+    const quotas = mesh.use(declare("quotas", z.object({ used: z.number(), limit })));
+    await quotas.set("1", { used: 0, limit: null });
+    await quotas.update("1", (quota) => ({ ...quota, used: 1 }));
+    await assert.rejects(quotas.set("1", { used: 2, limit: NaN }), { status: "invalid_argument" });
+    assert.deepEqual(await quotas.get("1"), { used: 1, limit: Infinity });
+  });
+
   test(`${declare.name}: the error for a bigint names its field`, async () => {
     await using mesh = await connect(inMemory());
     const orders = mesh.use(declare("orders", z.object({ total: z.object({ cents: z.bigint() }) })));

@@ -10,7 +10,8 @@ import { DAY, start } from "../../tests/support/outbox/world.ts";
 import { MemoryKv } from "../store/drivers/memory.ts";
 import { ownBrokerOf } from "./broker_aliases.ts";
 import { KvOutbox } from "./kv_outbox.ts";
-import { OUTBOX, prefixOf, stepOf } from "./outbox_entries.ts";
+import { eventOf, OUTBOX, prefixOf, stepOf } from "./outbox_entries.ts";
+import { BATCH } from "./outbox_store.ts";
 
 const storedId = () => Promise.resolve("1");
 
@@ -64,14 +65,15 @@ test("of the settings of a timer that no relay has seen, the last one counts, wh
   }
 });
 
-test("a timer is not published while its new setting waits at another address", async () => {
+test("timers whose new settings wait at another address are not published, and hold up no other timer", async () => {
   const { clock, kv, outboxOf, set, settle } = twoAddresses();
-  await set("one", 1_000);
-  await settle("one");
-  await set("other", 9_000);
+  const ids = Array.from({ length: BATCH + 1 }, (_, id) => `${id}`);
+  for (const id of [...ids, "unmoved"]) await set("one", 1_000, id).then(() => settle("one"));
+  for (const id of ids) await set("other", 9_000, id);
   await clock.advance(1_000);
   await outboxOf("one").look("one");
-  assert.deepEqual(await Array.fromAsync(kv.list(prefixOf("lanes", "one"))), []);
+  const lane = await Array.fromAsync(kv.list(prefixOf("lanes", "one")));
+  assert.deepEqual(lane.map(({ value }) => eventOf(value).id), ["unmoved"]);
 });
 
 test("a timer that an earlier release has moved is not replaced by an older setting", async () => {
@@ -97,10 +99,10 @@ function twoAddresses() {
     clock,
     kv,
     outboxOf,
-    async set(broker, at) {
+    async set(broker, at, id = "1") {
       await outboxOf(broker).noteId(broker, "1");
       const event = {
-        id: "1",
+        id,
         topic: "a",
         header: {},
         body: new Uint8Array(),

@@ -109,7 +109,7 @@ export class KvTimers {
     let count = 0;
     for await (const index of kv.list(prefixOf("due", address), { routine: true })) {
       const { at, later } = dueIn(address, index.key);
-      if (at > this.#clock.wall() || count++ === BATCH) return at;
+      if (at > this.#clock.wall() || count === BATCH) return at;
       const entry = await kv.get(later);
       const event = entry && eventOf(entry.value);
       const steps: KvStep[] = [{ key: index.key, value: null, revision: index.revision }];
@@ -123,7 +123,8 @@ export class KvTimers {
           stepOf({ ...event, broker: address, at: undefined }),
         );
       }
-      await commit(kv, steps);
+      // Replaced timers stay until a relay has read their new settings, and must not hold up the others.
+      if (await commit(kv, steps)) count++;
     }
     return Infinity;
   }

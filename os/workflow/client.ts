@@ -52,8 +52,15 @@ export interface WorkflowRun<I, R, S> {
    * @throws {MuonError} `failed_precondition`, if the run is done or has failed.
    */
   cancel(options?: CallOptions): Promise<void>;
-  /** Tries a blocked run again now. */
-  resume(options?: CallOptions): Promise<void>;
+  /**
+   * Tries a blocked run again now.
+   *
+   * `noEffect` is for operators, with the permission that `muon workflows` needs. It declares that the step which waits for an operator has
+   * not taken effect. The step gets a new `key`, so a method with `once` runs again. Only `signal` and `timeout` then apply.
+   *
+   * @throws {MuonError} With `noEffect`: `failed_precondition`, if no step waits for an operator.
+   */
+  resume(options?: CallOptions & { readonly noEffect?: boolean }): Promise<void>;
   /** Returns the state of the run, and what it waits for. */
   status(options?: CallOptions): Promise<RunStatus>;
   /**
@@ -73,15 +80,6 @@ export interface FullWorkflowRun<I, R, S> extends WorkflowRun<I, R, S> {
    * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
    */
   retry(options?: Pick<CallOptions, "signal" | "timeout">): Promise<void>;
-  /**
-   * Tries a blocked run again now.
-   *
-   * `noEffect` is for operators, with the same permission as `retry`. It declares that the step which waits for an operator has
-   * not taken effect. The step gets a new `key`, so a method with `once` runs again. Only `signal` and `timeout` then apply.
-   *
-   * @throws {MuonError} With `noEffect`: `failed_precondition`, if no step waits for an operator.
-   */
-  resume(options?: CallOptions & { readonly noEffect?: boolean }): Promise<void>;
 }
 
 type SignalsOf<F> = F extends (input: never, flow: infer W) => unknown

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { definitionOf, Method, MuonError, Service } from "../../mod.ts";
 import { DAY, MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
 import { once } from "../mod.ts";
+import { digest } from "../responses/digest.ts";
 import { joined } from "./inspect/messages.ts";
 import { decode } from "./replay/facts.ts";
 
@@ -54,7 +55,7 @@ async function chargeAndFail(flow) {
 }
 
 test("no catch gets an unknown outcome, however often the run is resumed", async () => {
-  for (const options of [{}, { retry: { attempts: 9 } }]) {
+  for (const options of [{}, { retry: { attempts: 3 } }]) {
     await using world = await bank(withBackup(book("first"), options), { failing: ["first"] });
     for (let resumes = 0; resumes < 3; resumes++) {
       const { state, reason } = await world.status(world.run, 2 * HOUR);
@@ -94,6 +95,7 @@ test("with noEffect, the call runs again, and the undo gets the key that has tak
   const { state, version } = await world.status(world.run, HOUR);
   assert.deepEqual([state, version, world.booked()], ["failed", 1, ["charge", "charge", "charge", "refund"]]);
   const keys = world.calls.map(([, key]) => key);
+  assert.deepEqual(world.head().newKeys, { "step charge": 2 });
   assert.deepEqual([new Set(keys).size, keys[3]], [3, keys[2]]);
 });
 
@@ -133,13 +135,28 @@ test("a run that does not wait for an operator refuses noEffect", async () => {
       ["blocked", (flow) => flow.step("charge", outage)],
       ["waiting", (flow) => flow.sleep("long", 9 * DAY)],
       ["done", charge],
+      ["failed", (flow) => flow.step("charge", () => Promise.reject(new MuonError("not_found", "No card")))],
     ]
   ) {
-    await using world = await bank(method);
+    await using world = await bank(method, { options: { retention: Infinity } });
     assert.equal(await world.state(world.run, DAY), state);
     await assert.rejects(world.declareNoEffect(), { status: "failed_precondition" });
     assert.equal(world.head().newKeys, undefined);
   }
+});
+
+test("a run that waits for a lost child refuses noEffect, and a step keeps its key until it gets a new one", async () => {
+  const options = { pack: { method: (_, flow) => charge(flow) } };
+  await using world = await bank((flow) => flow.call("parcel", "pack", undefined, { id: "parcel" }), {
+    failing: ["charge"],
+    options,
+  });
+  await world.clock.advance(HOUR);
+  const [{ seed }] = decode(world.memory.list("muon.flow/log/shop/pack/parcel/")[0].value);
+  assert.equal(world.calls[0][1], digest("shop", "pack", "parcel", seed, "step", "charge"));
+  await world.first.remove("parcel", "pack");
+  assert.equal(await world.state(world.run, HOUR), "blocked");
+  await assert.rejects(world.declareNoEffect(), { status: "failed_precondition" });
 });
 
 test("only an operator's resume takes noEffect", async () => {
@@ -273,6 +290,29 @@ test("a group of failed runs says whether all have undone a step, and a declared
   assert.deepEqual(await groups(), [[true, false]]);
   await world.first.run("2").start();
   assert.deepEqual(await groups(), [[undefined, false]]);
+});
+
+test("a parent counts as undone if its retry would be refused for a child", async () => {
+  const options = {
+    pack: {
+      method: (input, flow) => input ? charge(flow).then(() => flow.sleep("long", DAY)) : chargeAndFail(flow),
+    },
+  };
+  const fail = () => Promise.reject(new MuonError("not_found", "No"));
+  for (
+    const [method, expected] of [
+      [(flow) => flow.call("parcel", "pack"), true],
+      [
+        (flow) => Promise.all([flow.call("parcel", "pack", true), flow.sleep("a while", MINUTE).then(fail)]),
+        true,
+      ],
+      [(flow) => flow.call("parcel", "pack").catch(() => flow.step("other", fail)), undefined],
+    ]
+  ) {
+    await using world = await bank(method, { options });
+    assert.deepEqual([await world.state(world.run, HOUR), world.head().hasUndone], ["failed", expected]);
+    assert.equal(await world.first.retry("1").catch(() => true), expected);
+  }
 });
 
 test("runs that have ended do not wait for a higher version", async () => {

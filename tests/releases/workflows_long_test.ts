@@ -6,7 +6,6 @@ import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { changeAsOperator } from "../../os/workflow/inspect/operator_call.ts";
-import { lacksNoEffect } from "../../os/workflow/inspect/request.ts";
 import { storedId } from "../../os/workflow/store/run_id.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
@@ -289,7 +288,7 @@ test("a node of 00c1d0e5 refuses noEffect, and leaves a run with a new key to ne
       workflow: "order",
       id: "1",
     }).catch((error) => error);
-    assert.ok(lacksNoEffect(refusal), refusal);
+    assert.match(refusal.detail, /too old for noEffect/);
   }
   {
     await using current = await node(ROOT, "new-key", code("new"));

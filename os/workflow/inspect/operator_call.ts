@@ -58,7 +58,9 @@ export async function changeAsOperator(
       // A second node could renew a key that has taken effect meanwhile.
       const mayRepeat = isUnavailable(error) && (!run.noEffect || refusal.notProcessed);
       if (signal.aborted || !(mayRepeat || isTooOld)) throw error;
-      failure = error;
+      failure = lacksNoEffect(refusal)
+        ? ownError("unimplemented", `The nodes of ${service} are too old for noEffect`)
+        : error;
     }
   }
   throw failure;

@@ -64,6 +64,10 @@ export interface TaskFact {
   readonly digest?: string;
   /** The run that a call has started. */
   readonly child?: ChildRun;
+  /** Whether the child that has given this error has called an undo. Earlier releases do not note it. */
+  readonly hasUndone?: true;
+  /** Whether the failed attempt has left the run to an operator, because a call may have taken effect. */
+  readonly neededOperator?: true;
   /** Why the attempt has failed, for people. */
   readonly reason?: string;
 }

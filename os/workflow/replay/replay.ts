@@ -115,7 +115,7 @@ export class Replay {
   readonly lateErrors: Uncaught[] = [];
   /** The fact with which the undos have begun. */
   undoing: RunFact | undefined;
-  /** Whether an attempt of an undo is recorded. */
+  /** Whether the run, or a child that has ended with it, has called an undo. A retry is then refused. */
   hasUndone = false;
   /** Why the stored run is damaged, or does not fit the code. Then not even the undos are known. */
   mismatch: string | undefined;
@@ -131,6 +131,8 @@ export class Replay {
   /** The undos that have not succeeded, in the order in which the method reached their steps. */
   readonly #undos: Step[] = [];
   readonly #failedTasks = new WeakMap<MuonError, Task>();
+  /** The calls whose children have called an undo. */
+  readonly #undoneCalls = new Set<Task | undefined>();
   readonly #log: Logger;
   /** What `flow.restart` has returned, and the inputs that it got. */
   readonly #restarts = new Map<unknown, Uint8Array>();
@@ -168,6 +170,9 @@ export class Replay {
         return this.#turn(fact, () => void this.#callMethod(decode(fact.value)));
       case "undo":
         this.undoing = fact;
+        this.hasUndone ||= [...this.thrown, ...this.lateErrors].some(({ task }) =>
+          this.#undoneCalls.has(task)
+        );
         return undefined;
       case "end":
         return undefined;
@@ -199,8 +204,10 @@ export class Replay {
     else if (task.type === "call") applyToCall(task, fact);
     else {
       task.until = fact.until ?? Infinity;
-      if (isStep(task)) task.failures++;
-      else if (task.type === "wait") this.#waits.noteBeginning(task);
+      if (isStep(task)) {
+        task.failures++;
+        task.neededOperator ||= fact.neededOperator;
+      } else if (task.type === "wait") this.#waits.noteBeginning(task);
     }
     return undefined;
   }
@@ -211,6 +218,10 @@ export class Replay {
     if (isPause(task)) this.#waits.noteEnd(task, fact);
     else if (task.undo !== undefined && fact.kind === "ok") {
       this.#undos.findLast(({ name }) => name === task.name)!.output = fact.value;
+    }
+    if (fact.hasUndone) {
+      this.#undoneCalls.add(task);
+      this.hasUndone ||= this.undoing !== undefined;
     }
     if (this.outcome?.as === "failed" && fact.kind === "error") {
       this.lateErrors.push({ error: decodeError(fact.value!), task });

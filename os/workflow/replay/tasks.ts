@@ -34,6 +34,8 @@ export interface Step {
   readonly timeout: number;
   /** Number of recorded attempts that have failed. */
   failures: number;
+  /** Whether one of those attempts has left the run to an operator. @default {false} */
+  neededOperator?: boolean | undefined;
   /** The time of the next attempt. @default {now} */
   until?: number | undefined;
   /** The recorded output of the step. */

@@ -178,6 +178,7 @@ export class Attempt implements Carrier {
         ...this.#factOf(error, () => this.#chosenPause(thrown, ctx.log)),
         began,
         reason: reasonOf(thrown),
+        ...this.needsOperator && { neededOperator: true },
       };
     } finally {
       timer?.cancel();
@@ -202,14 +203,17 @@ export class Attempt implements Carrier {
 
   /** @param hasReturned Whether the work has succeeded, so that the error is about its output. */
   #isBlockedBy(error: MuonError, hasReturned: boolean): boolean {
-    const { type, retry, failures, hasOwnAttempts } = this.#step;
+    const { type, retry, failures, hasOwnAttempts, neededOperator } = this.#step;
     const isLast = failures + 1 >= retry.attempts;
-    if (this.#scope.onFault !== "block" || (isLast && hasOwnAttempts)) return false;
+    if (this.#scope.onFault !== "block") return false;
+    // A `catch` would take such an error for a refusal, and might charge another card.
+    const isUnknown = this.#scope.judgesErrors && this.hasUnknownOutcome && !isDeliberate(error);
+    // Otherwise each `resume` would use up an attempt, until the last one throws.
+    if (isLast && hasOwnAttempts) return isUnknown && neededOperator === true;
     // Any other error of an undo is recorded, and the run then waits for `resume`.
     if (type === "undo") return isLast && isFailure(error) && !this.hasUnknownOutcome;
     if (isFailure(error)) return isLast;
-    // A `catch` would take the error for a refusal, and might charge another card.
-    if (this.#scope.judgesErrors && this.hasUnknownOutcome && !isDeliberate(error)) return true;
+    if (isUnknown) return true;
     // A value that a schema refuses is seldom an answer: a field is misspelt, or two services have different releases.
     const isMisfit = error.details?.some((detail) => detail.type === "muon.Issues") === true;
     return hasReturned ||

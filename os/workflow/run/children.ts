@@ -203,7 +203,7 @@ async function resultOf(family: Family, call: Call): Promise<TaskFact | undefine
   const failure = end.state === "failed"
     ? { ...factOf(call, "error", now), value: end.value, reason: stored!.head.reason! }
     : failureOf(call, canceledError(id), now);
-  return { ...failure, child: call.child! };
+  return { ...failure, child: call.child!, ...stored!.head.hasUndone && { hasUndone: true } };
 }
 
 /** Each child gets a notice: it may have ended already. */

@@ -117,7 +117,7 @@ export interface Head extends Explanation {
   readonly ended?: number | undefined;
   /** The index of the journal's entry that has the fact `end`. */
   readonly lastEntry?: number | undefined;
-  /** Whether it has called an undo before its end. @default {it has not, or the release has not noted it} */
+  /** Whether it, or a child that has ended with it, has called an undo. @default {it has not, or the release has not noted it} */
   readonly hasUndone?: true;
   /** Whether its deletion has begun. For callers, the run is gone. */
   readonly deleting?: true;

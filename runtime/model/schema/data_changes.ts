@@ -170,8 +170,8 @@ function compareWorkflow(
     abandons(`has version ${after.version} now, so no node continues the runs of version ${before.version}`);
   }
   if (after.input !== null) compare("input", before.input ?? {}, after.input);
-  if (before.output !== undefined && after.output !== undefined) {
-    compare("output", before.output, after.output);
+  if (after.output !== undefined && isDescribed(after.output)) {
+    compare("output", before.output ?? {}, after.output);
   }
   for (const [signal, schema] of Object.entries(before.signals)) {
     if (Object.hasOwn(after.signals, signal)) compare(`signals.${signal}`, schema, after.signals[signal]!);

@@ -281,6 +281,8 @@ test("stored inputs and signals are compared as the outputs of their schemas", (
     "output.currency is a new required field",
   );
   assert.equal(changes({ output: withDefault }, { output: input }), "");
+  assert.equal(changes({ output: z.void() }, { output: z.void() }), "");
+  assert.match(changes({}, { output: input }), /output is not compared/);
   assert.match(changes({ signals: { go: input } }, {}), /the signal go is gone/);
   assert.match(changes({ input }, { input: input.transform(({ id }) => id) }), /input is not compared/);
   assert.match(dataChanges(described({}), { subscriptions: [] }).breaking[0].reason, /gone or renamed/);
