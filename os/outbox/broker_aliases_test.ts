@@ -90,6 +90,31 @@ test("a timer that an earlier release has moved is not replaced by an older sett
   ]);
 });
 
+test("a new setting replaces an indexed timer, also if the clock of its writer is behind", async () => {
+  const { kv, outboxOf, set, settle } = twoAddresses();
+  await set("one", 1_000);
+  await settle("one");
+  await kv.commit([
+    stepOf({ id: "1", topic: "a", header: {}, body: new Uint8Array(), time: -1, at: 2_000, broker: "other" }),
+  ]);
+  await settle("other");
+  assert.deepEqual((await outboxOf("one").findScheduled({ limit: 9, bytes: 999 })).map(({ at }) => at), [
+    2_000,
+  ]);
+});
+
+test("a timer that is canceled at another address after the relay has read it stays canceled", async () => {
+  const { outboxOf, set } = twoAddresses();
+  await set("one", 1_000);
+  const relayed = outboxOf("one");
+  await relayed.lease("one");
+  const postponed = [...await relayed.oldest("one", new Set())];
+  await relayed.noteId("other", "1");
+  assert.equal(await outboxOf("other").cancel("other", { topic: "a", id: "1" }), true);
+  await relayed.settle({ published: [], refused: new Map(), postponed });
+  assert.deepEqual([postponed.length, await relayed.findScheduled({ limit: 9, bytes: 999 })], [1, []]);
+});
+
 function twoAddresses() {
   const clock = new VirtualClock({ start: 0 });
   const kv = new MemoryKv(createVirtualSystem({ clock }));

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import * as z from "zod";
 import { connect, createService, Service, SILENT, Subscribe, topic } from "../../mod.ts";
 import { event, kv } from "../../os/mod.ts";
-import { simulate } from "../../testing.ts";
+import { finderOfOthers } from "../../runtime/events/other_brokers.ts";
+import { simulate, VirtualClock } from "../../testing.ts";
 import { checkBrokers } from "../../toolkit/cli/check_events.ts";
 
 const [paid, seen, unheard] = ["order.paid", "order.seen", "order.unheard"].map((name) =>
@@ -108,3 +109,39 @@ test("if a registry has chosen a broker that cannot serve a subscriber, the erro
     assert.equal(error.constructor.name, "UsageError");
     assert.match(error.message, /All processes need the same broker/);
   }, { seeds: 1 }));
+
+test("a subscriber counts as elsewhere by its patterns, until it or another subscriber has this broker", async () => {
+  const clock = new VirtualClock();
+  let services = [];
+  const registry = {
+    watch: async function* () {
+      yield { type: "sync", services };
+    },
+  };
+  const find = finderOfOthers(registry, { clock, brokerName: () => "http" });
+  const subscriber = (name, topic, broker) => ({
+    name,
+    nodes: [],
+    endpoints: [{ metadata: { topic, durable_on: broker } }],
+  });
+  const found = async (...records) => {
+    services = [null, ...records];
+    await clock.advance(2);
+    return (await find("order.paid", 1))?.service;
+  };
+  for (
+    const [pattern, expected] of [["order", undefined], ["*.seen", undefined], ["order.*", "a"], [">", "a"]]
+  ) {
+    assert.equal(await found(subscriber("a", pattern, "sqlite")), expected, pattern);
+  }
+  assert.equal(
+    await found(subscriber("a", "order.paid", "sqlite"), subscriber("b", "order.paid", "http")),
+    undefined,
+  );
+  assert.equal(
+    await found(subscriber("a", "order.seen", "sqlite"), subscriber("b", "order.seen", "http")),
+    undefined,
+  );
+  assert.equal(await found(subscriber("c", "order.paid", "sqlite")), "c");
+  assert.equal(await found(subscriber("c", "order.paid", undefined)), undefined);
+});
