@@ -167,15 +167,23 @@ export type ExplainedFit<V, I, O, K extends Kind | undefined, D extends "value" 
     : K extends undefined ? As<D, Nearest<V, Parsed<I>, Wire<O>>>
     : As<D, Shape<Parsed<I>, Wire<O>, K>>;
 
-/** As {@link Fit}, for a method that may declare the errors `E`. */
-export type FitWith<V, I, O, K extends Kind | undefined, E, D extends "value" | "descriptor"> =
-  [DeclaredBy<V>] extends [never] ? [keyof Declarations<E>] extends [never] ? Fit<V, I, O, K, D>
-    : Misfit<
-      "callers would not know the errors: give ctx the type Context & Throws<typeof errors>, or a workflow's flow Flow & Throws<typeof errors>"
-    >
-    : [DeclaredBy<V>, DataOf<Declarations<E>>] extends [DataOf<Declarations<E>>, DeclaredBy<V>]
-      ? Fit<V extends (input: infer P, ctx: never) => infer R ? (input: P, ctx: Context) => R : V, I, O, K, D>
-    : Misfit<"the option errors and Throws<…> of ctx or flow differ: use the same object for both">;
+/** As {@link Fit}, for a method that may declare the errors `E`. `N` names its second parameter, for messages. */
+export type FitWith<
+  V,
+  I,
+  O,
+  K extends Kind | undefined,
+  E,
+  D extends "value" | "descriptor",
+  N extends "ctx" | "flow" = "ctx",
+> = [DeclaredBy<V>] extends [never] ? [keyof Declarations<E>] extends [never] ? Fit<V, I, O, K, D>
+  : Misfit<
+    `callers would not know the errors: give ${N} the type ${N extends "ctx" ? "Context"
+      : "Flow"} & Throws<typeof errors>`
+  >
+  : [DeclaredBy<V>, DataOf<Declarations<E>>] extends [DataOf<Declarations<E>>, DeclaredBy<V>]
+    ? Fit<V extends (input: infer P, ctx: never) => infer R ? (input: P, ctx: Context) => R : V, I, O, K, D>
+  : Misfit<`the option errors and Throws<…> of ${N} differ: use the same object for both`>;
 
 /** As `NoInfer`, but error messages do not show it. Without it, the compiler searches each branch of `T` for the method's type. */
 type Opaque<T> = [T] extends [infer Same] ? Same : never;

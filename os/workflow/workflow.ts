@@ -66,7 +66,7 @@ type SignalsFit<V, S extends Signals> = V extends (input: never, flow: infer F) 
 
 type WorkflowFit<V, I, O, S extends Signals, E, D extends "value" | "descriptor"> =
   [Recorded<Parsed<I>>] extends [Parsed<I>]
-    ? unknown extends SignalsFit<V, S> ? RestartFit<V, FitWith<AsMethod<V>, I, O, "unary", E, D>>
+    ? unknown extends SignalsFit<V, S> ? RestartFit<V, FitWith<AsMethod<V>, I, O, "unary", E, D, "flow">>
     : SignalsFit<V, S>
     : Misfit<
       "the input schema returns an instance of a class, and a journal keeps only data: convert it in the method"
