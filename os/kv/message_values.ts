@@ -55,10 +55,7 @@ async function jsonWithMessages(
   value: unknown,
   { paths, key }: { readonly paths: readonly Path[]; readonly key: string },
 ): Promise<string> {
-  const parts = paths.map((path) => ({
-    path,
-    part: partAt(value, path),
-  }));
+  const parts = paths.map((path) => ({ path, part: partAt(value, path) }));
   // Both texts are made now, because the caller may change the value while the schema runs.
   const plain = new Promise<string>((resolve) => resolve(JSON.stringify(value)));
   plain.catch(() => {});

@@ -55,8 +55,9 @@ export interface WorkflowRun<I, R, S> {
   /**
    * Tries a blocked run again now.
    *
-   * `noEffect` is for operators, with the permission that `muon workflows` needs. It declares that the step which waits for an operator has
-   * not taken effect. The step gets a new `key`, so a method with `once` runs again. Only `signal` and `timeout` then apply.
+   * `noEffect` is for operators, with the permission that `muon workflows` needs. It declares that the step which waits for
+   * an operator has not taken effect. The step gets a new `key`, so a method with `once` runs again. Of the other options,
+   * only `signal` and `timeout` then apply.
    *
    * @throws {MuonError} With `noEffect`: `failed_precondition`, if no step waits for an operator.
    */
@@ -224,7 +225,7 @@ export function workflows<T>(
       cancel: async (options) => void await call("cancel", {}, options),
       resume: async (options) => {
         const { noEffect = false, ...others } = options ?? {};
-        if (noEffect === false) await call("resume", {}, options && others);
+        if (noEffect === false) await call("resume", {}, "noEffect" in Object(options) ? others : options);
         else if (noEffect === true) await asOperator({ action: "resume", noEffect }, others);
         else throw new TypeError(`noEffect must be true or false: current value is ${valueText(noEffect)}`);
       },

@@ -121,10 +121,9 @@ async function warningOfDeletion(runs: RunStore, { id, head }: StoredHead): Prom
     ? "the same event or request starts it again"
     : "its parent starts it again";
   const whose = head.parent === undefined ? "the run" : "a new run of its parent";
-  return `The run "${
-    publicId(id)
-  }" ${what}. If ${repeat}, its steps get the same keys, so a charge that was refunded ` +
-    `counts as paid. For new keys, start ${whose} with a new event id or idempotencyKey, or under another id`;
+  return `The run "${publicId(id)}" ${what}. ` +
+    `If ${repeat}, its steps get the same keys, so a charge that was refunded counts as paid. ` +
+    `For new keys, start ${whose} with a new event id or idempotencyKey, or under another id`;
 }
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {

@@ -78,10 +78,8 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
   const repeated = factsOf(faults);
   const trial = await replayed(run, run, entries.flatMap((entry) => rewritten(entry, repeated).facts));
   if (trial.mismatch !== undefined) {
-    const lead =
-      `The method has gone on after the error of ${
-        labelOf(culprit)
-      } with another task, as in catch or finally. ` +
+    const lead = `The method has gone on after the error of ${labelOf(culprit)} ` +
+      "with another task, as in catch or finally. " +
       "So resume cannot repeat the failed step. Deploy a method that handles the error, or cancel the run: ";
     return { entries: [], head: blocked(replay, because(lead)) };
   }
