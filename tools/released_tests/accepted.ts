@@ -105,6 +105,12 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "The test reads each detail as a Struct. The Structs are unchanged, but the details now follow under their " +
       "own types, by which clients of 793fbd99 look for them.",
   },
+  {
+    file: "toolkit/cli/golden_test.ts",
+    test: "the text of each error in toolkit/ is in a golden file",
+    kind: "private detail",
+    reason: "The test reads the current source, which has texts that the golden files of the release lack.",
+  },
 ];
 
 const ORDER_BY_KEY = "The help promised an order across topics, which no broker keeps.";
