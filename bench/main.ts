@@ -15,7 +15,7 @@ import { ROOT, type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { EarlierCommit } from "./earlier_commit.ts";
 import { headlinesOf, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
-import { SECTIONS } from "./page_sections.ts";
+import { PAGES } from "./page_sections.ts";
 import type { Question, Variant } from "./question.ts";
 import { questions, runsOf } from "./questions.ts";
 import { judge, mark, plain, table } from "./report.ts";
@@ -164,18 +164,20 @@ function show(question: Question, runtime: Runtime, result: RuntimeResult): void
   console.log();
 }
 
-/** Writes docs/project/performance.md and the README's table from all that is kept. */
+/** Writes the pages with figures and the README's table from all that is kept. */
 async function writePage(): Promise<void> {
   const answers = await Promise.all(
     (await questions()).map(async (question) => ({ question, result: await readResult(question.name) })),
   );
-  const path = join(ROOT, "docs/project/performance.md");
-  await writeFile(path, page(SECTIONS, answers));
-  format(path);
+  for (const [name, content] of Object.entries(PAGES)) {
+    const path = join(ROOT, name);
+    await writeFile(path, page(content, answers));
+    format(path);
+  }
   const readme = join(ROOT, "README.md");
   await writeFile(readme, withHeadlines(await readFile(readme, "utf8"), headlinesOf(answers), answers));
   format(readme);
-  console.log("Wrote docs/project/performance.md, and the figures of README.md");
+  console.log(`Wrote ${Object.keys(PAGES).join(", ")}, and the figures of README.md`);
 }
 
 function asRuntime(name: string): Runtime {

@@ -1,5 +1,5 @@
 /**
- * Makes `docs/project/performance.md` from the stored results.
+ * Makes a page with figures from the stored results.
  *
  * @module
  */
@@ -53,29 +53,25 @@ export interface Answer {
   readonly result: Result;
 }
 
-const INTRODUCTION = `# Performance
-
-This page compares muon with other libraries, and with bare code that does the same work. In a clone of the repository,
-\`deno task bench --write\` measures all figures and writes this page, which takes about three hours. The folder \`bench\` has
-the programs, the goals, each round's figures, and the measured commit.
-
-The server and the client run in separate processes, and the client checks every response. Unless the text says otherwise,
-each process has its own core. The compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
-is the figure divided by the table's first row, unless the text names another comparison. Rely on the ratios, because
-absolute times differ between machines, and on a shared machine between runs. A dash means that the program does not run there, or was not measured.`;
+/** A file with figures. */
+export interface Page {
+  /** Its title and first paragraphs, as Markdown. */
+  readonly introduction: string;
+  readonly sections: readonly Section[];
+}
 
 /**
  * Returns the page as Markdown.
  *
  * @throws {TypeError} If a row names a question, a measure or a variant that does not exist.
  */
-export function page(sections: readonly Section[], answers: readonly Answer[]): string {
+export function page({ introduction, sections }: Page, answers: readonly Answer[]): string {
   const parts = sections.flatMap(({ title, tables }) => [
     `## ${title}`,
     commandFor(tables),
     ...tables.flatMap((one) => [...one.text === undefined ? [] : [one.text], table(one, answers)]),
   ]);
-  return `${[INTRODUCTION, ...parts, "## Hardware and versions", ...conditions(answers)].join("\n\n")}\n`;
+  return `${[introduction, ...parts, "## Hardware and versions", ...conditions(answers)].join("\n\n")}\n`;
 }
 
 function commandFor(tables: readonly Table[]): string {

@@ -1,14 +1,25 @@
 /**
- * What `docs/project/performance.md` shows of the results, and how it explains them.
+ * What the pages with figures show of the results, and how they explain them.
  *
  * @module
  */
 import { LIST_STORES, SIZES, SQL_STORES } from "./lists/question.ts";
-import type { Row, Section, Table } from "./page.ts";
+import type { Page, Row, Section, Table } from "./page.ts";
 import type { Who } from "./question.ts";
 import { SERVERS } from "./rest/question.ts";
 import { TYPES } from "./types/question.ts";
 import { GO, LIMITS, MUON } from "./unary/question.ts";
+
+const INTRODUCTION = `# Performance
+
+This page compares muon with other libraries, and with bare code that does the same work. In a clone of the repository,
+\`deno task bench --write\` measures all figures and writes this page, which takes about three hours. The folder \`bench\` has
+the programs, the goals, and the figures for stores, discovery, the compiler and network faults.
+
+The server and the client run in separate processes, and the client checks every response. Unless the text says otherwise,
+each process has its own core. The compared programs take turns for several rounds, and each figure is the median of those rounds. The ratio in parentheses
+is the figure divided by the table's first row, unless the text names another comparison. Rely on the ratios, because
+absolute times differ between machines, and on a shared machine between runs. A dash means that the program does not run there, or was not measured.`;
 
 const OWN: Who = { kind: "muon" };
 const BARE: Who = { kind: "limit" };
@@ -493,15 +504,16 @@ export const DATA_ROWS: readonly Row[] = data.tables.flatMap(({ rows }) => rows)
   by !== undefined
 );
 
-/** The sections of the page. */
-export const SECTIONS: readonly Section[] = [
-  data,
-  calls,
-  startUp,
-  compiler,
-  edge,
-  events,
-  stores,
-  workflows,
-  growth,
-];
+/** The pages with figures, by their paths. The manual has the main tables. */
+export const PAGES: Readonly<Record<string, Page>> = {
+  "docs/project/performance.md": {
+    introduction: INTRODUCTION,
+    sections: [data, calls, startUp, edge, events, workflows],
+  },
+  "bench/figures.md": {
+    introduction: `# Further figures
+
+[Performance](../docs/project/performance.md) has the main figures, and explains how they are measured and how to read them.`,
+    sections: [compiler, stores, growth],
+  },
+};

@@ -4,11 +4,14 @@ import { readFile } from "node:fs/promises";
 import { describe, test } from "node:test";
 import { headlinesOf, withHeadlines } from "./headlines.ts";
 import { page } from "./page.ts";
-import { SECTIONS } from "./page_sections.ts";
+import { PAGES } from "./page_sections.ts";
 import { perCall, type Question } from "./question.ts";
 import { questions, runsOf } from "./questions.ts";
 import { best, figureOf, judge, mark, median, plain, table } from "./report.ts";
 import { readResult, type RuntimeResult } from "./results.ts";
+
+const SECTIONS = Object.values(PAGES).flatMap(({ sections }) => sections);
+const pageOf = (sections, answers) => page({ introduction: "# Toys", sections }, answers);
 
 const nothing = { script: "none.ts" };
 const question: Question = {
@@ -148,7 +151,7 @@ describe("what figures come to", () => {
   test("the page has a column for each runtime, the command and the machine", () => {
     const row = { title: "muon", question: "toy", measure: "cpu", of: "muon" };
     const pageOf = (...rows) =>
-      page([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{ question, result: { bun: result } }]);
+      pageOf([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{ question, result: { bun: result } }]);
     const text = pageOf(row, { ...row, title: "a peer", of: { kind: "peer" }, by: "muon" }, {
       ...row,
       of: "peer z",
@@ -171,7 +174,7 @@ describe("what figures come to", () => {
     const rows = [{ title: "muon", question: "toy", measure: "cpu", of: "muon" }];
     const sections = [{ title: "Toys", tables: [{ head: "µs", rows }] }];
     const pageOf = (rounds) =>
-      page(sections, [{ question, result: { bun: result, node: { ...result, rounds } } }]);
+      pageOf(sections, [{ question, result: { bun: result, node: { ...result, rounds } } }]);
     assert.match(pageOf(1), /\| 2\.50 \| 2\.50 † \|[^]*† .* one round/);
     assert.doesNotMatch(pageOf(3), /†/);
   });
@@ -181,7 +184,7 @@ describe("what figures come to", () => {
     assert.deepEqual(table(question, { ...result, variants })[1], ["muon", "–", "–", "5", ""]);
   });
 
-  test("performance.md shows each question, with the stored results", async () => {
+  test("the pages show each question, with the stored results", async () => {
     const all = await questions();
     const shown = SECTIONS.flatMap(({ tables }) =>
       tables.flatMap(({ rows }) => rows.map((row) => row.question))
@@ -190,10 +193,12 @@ describe("what figures come to", () => {
     const answers = await Promise.all(
       all.map(async (one) => ({ question: one, result: await readResult(one.name) })),
     );
-    const written = await readFile(new URL("../docs/project/performance.md", import.meta.url), "utf8");
     const words = (text) => text.match(/[\p{L}\d.]+/gu);
-    assert.deepEqual(words(written), words(page(SECTIONS, answers)), "run `deno task bench --report`");
-    assert.ok(written.split("\n").length < 400);
+    for (const [name, content] of Object.entries(PAGES)) {
+      const written = await readFile(new URL(`../${name}`, import.meta.url), "utf8");
+      assert.deepEqual(words(written), words(page(content, answers)), "run `deno task bench --report`");
+      assert.ok(written.split("\n").length < 300);
+    }
   });
 
   test("a ratio can name the best of the peers", () => {
@@ -205,7 +210,7 @@ describe("what figures come to", () => {
       by: { kind: "peer" },
       namesBest: true,
     };
-    const text = page([{ title: "Toys", tables: [{ head: "µs", rows: [row] }] }], [{
+    const text = pageOf([{ title: "Toys", tables: [{ head: "µs", rows: [row] }] }], [{
       question,
       result: { bun: result },
     }]);
@@ -278,7 +283,7 @@ describe("what figures come to", () => {
   test("a bound stands for a figure only if its goal is met", () => {
     const rows = [{ title: "muon", question: "toy", measure: "cpu", of: "muon", showsBound: true }];
     const pageOf = (atMost) =>
-      page([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{
+      pageOf([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{
         question: { ...question, goals: [{ says: "", measure: "cpu", divide: "muon", atMost }] },
         result: { bun: result },
       }]);
@@ -289,7 +294,7 @@ describe("what figures come to", () => {
   test("a section's command measures all that the section shows", async () => {
     const answers = (await questions()).map((one) => ({ question: one, result: {} }));
     for (const section of SECTIONS) {
-      const [, names] = page([section], answers).match(/^deno task bench (.+)$/m);
+      const [, names] = pageOf([section], answers).match(/^deno task bench (.+)$/m);
       const measured = (await questions(names.split(" "))).map(({ name }) => name);
       const shown = section.tables.flatMap(({ rows }) => rows.map((row) => row.question));
       assert.deepEqual(shown.filter((name) => !measured.includes(name)), [], section.title);

@@ -125,6 +125,8 @@ export function commit(): string {
       "--",
       ".",
       ":!bench/results",
+      ":!bench/figures.md",
+      ":!bench/network/README.md",
       ":!docs",
       ":!README.md",
     );

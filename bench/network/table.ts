@@ -13,7 +13,7 @@ import { format } from "../results.ts";
 import { columnOf, readResults, type Results } from "./results.ts";
 
 /** The page, from the project's root. */
-export const PAGE = "docs/project/network_faults.md";
+export const PAGE = "bench/network/README.md";
 
 const COLUMNS = LIBRARIES.flatMap((library) => [false, true].map((tls) => columnOf({ library, tls })));
 /** The page's first table, and the paragraph after it. */

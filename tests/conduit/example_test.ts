@@ -51,16 +51,3 @@ for (const file of ["api.test.ts", "services/articles/service.test.ts"]) {
 test("the types hold, apart from those of React's components", LONG, async () => {
   assert.equal(await run(tsc("-p", copy, "--pretty", "false")), "");
 });
-
-test("each snippet of the guide is a part of the file that it names", async () => {
-  const unindented = (text) => text.replaceAll(/^ +/gm, "");
-  const guide = await readFile(join(ROOT, "docs", "guides", "structure.md"), "utf8");
-  const snippets = blocksOf(guide).filter(({ language }) => language !== "text");
-  assert.ok(snippets.length > 0);
-  for (const { code } of snippets) {
-    const [heading, path] = /^\/\/ conduit\/(.+)\n/.exec(code) ??
-      assert.fail(`No file is named in:\n${code}`);
-    const source = unindented(await readFile(join(EXAMPLE, path), "utf8"));
-    assert.ok(source.includes(unindented(code.slice(heading.length))), `The example differs from:\n${code}`);
-  }
-});

@@ -87,7 +87,7 @@ test(
     await project.write("auth.ts", AUTH);
     await project.write("main.ts", MAIN);
     await project.write("web.ts", await blockWith("docs/guides/web_application.md", "auth.handler"));
-    await project.write("tsconfig.json", await blockWith("docs/start.md", "// tsconfig.json"));
+    await project.write("tsconfig.json", await blockWith("docs/guides/install.md", "// tsconfig.json"));
     await project.write("site.json", '{ "extends": "./tsconfig.json", "include": ["main.ts"] }');
     await project.sh("node node_modules/typescript/bin/tsc -p site.json --skipLibCheck");
 

@@ -1,26 +1,23 @@
-/** The application of docs/guides/whole_application.md, as the binary of docs/guides/single_file.md, in Chromium. */
+/** An application with a page, an outbox and a workflow, as the binary of docs/guides/single_file.md, in Chromium. */
 // test: once
 // test: installs
 // test: very heavy
 // test: posix
-import { rm } from "node:fs/promises";
+import { cp, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
+import { ROOT } from "../../tools/runtimes.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { blockWith, Project } from "../support/project.ts";
-
-const block = (text: string) => blockWith("docs/guides/whole_application.md", text);
 
 test("a trial that begins on the page ends after the binary was killed and started again", {
   skip: without("chromium"),
 }, async () => {
   await using project = await Project.of("greeter");
   await project.link(["zod", "vite"]);
-  await project.write("trials.ts", await block("// trials.ts"));
-  await project.write("main.ts", await block("// server.ts"));
-  await project.write("index.html", await block("<title>"));
+  await cp(join(ROOT, "tests/fixtures/trials"), project.folder, { recursive: true });
   await project.sh("node node_modules/vite/bin/vite.js build");
   const [build] = (await blockWith("docs/guides/single_file.md", "--asset")).split("\n");
   await project.sh(build);

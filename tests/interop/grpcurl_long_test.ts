@@ -1,9 +1,9 @@
-/** The real grpcurl against muon, and the guide docs/guides/protobuf.md from an empty folder. Building grpcurl takes minutes. */
+/** The real grpcurl against muon, and the guide docs/guides/grpc.md in a new project. Building grpcurl takes minutes. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { copyFile, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { basename, delimiter, dirname, join } from "node:path";
+import { delimiter, dirname, join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
@@ -17,6 +17,7 @@ import { CartService } from "../fixtures/proto/shop_muon.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";
 import { spawnOn } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
+import { blockWith } from "../support/project.ts";
 import { blocksOf } from "../support/snippets.ts";
 import { buildGo } from "./go.ts";
 
@@ -131,13 +132,12 @@ describe("grpcurl", { skip: without("go") }, () => {
     assert.doesNotMatch(stderr, /Error parsing/);
   });
 
-  test("the guides lead from an empty folder to the output that they show", async () => {
-    const [home, cwd, bin] = [join(folder, "muon"), join(folder, "app"), join(folder, "bin")];
-    for (const path of [home, cwd, bin]) await mkdir(path);
+  test("the guide leads to the output that it shows", async () => {
+    const [cwd, bin] = [join(folder, "app"), join(folder, "bin")];
+    for (const path of [cwd, bin]) await mkdir(path);
     await symlink(binary, join(bin, "grpcurl"));
     await symlink(binaryOf("node"), join(bin, "node"));
-    const { tarball } = await builtPackage();
-    await copyFile(tarball, join(home, basename(tarball)));
+    await symlink(binaryOf("deno"), join(bin, "deno"));
 
     const env = {
       PATH: [bin, ...process.env.PATH!.split(delimiter).filter((path) => !path.startsWith(ROOT))].join(
@@ -149,22 +149,20 @@ describe("grpcurl", { skip: without("go") }, () => {
     const shell = (command: string) =>
       exec("sh", ["-c", command], { cwd, env: { ...process.env, ...env } })
         .then(({ stdout }) => stdout, ({ stdout, stderr }) => assert.fail(`${command}\n${stdout}${stderr}`));
-    const read = async (name: string) => {
-      let text = await readFile(join(ROOT, "docs", "guides", name), "utf8");
-      for (const port of ["50051", "50052", "50053"]) text = text.replaceAll(port, String(await freePort()));
-      return text;
-    };
-    // The second guide needs the packages of the first, and none of its code.
-    const page = `${await read("protobuf.md")}\n\`\`\`sh\nnpx tsc\nrm -r proto *.ts\n\`\`\`\n${await read(
-      "join_grpc.md",
-    )}`;
+    let page = await readFile(join(ROOT, "docs/guides/grpc.md"), "utf8");
+    for (const port of ["50051", "50052"]) page = page.replaceAll(port, String(await freePort()));
+
+    await writeFile(join(cwd, "package.json"), `{ "type": "module" }`);
+    await writeFile(
+      join(cwd, "tsconfig.json"),
+      await blockWith("docs/guides/install.md", "// tsconfig.json"),
+    );
+    await shell(`npm install "${(await builtPackage()).tarball}" zod typescript @types/node tsx`);
 
     await using servers = new AsyncDisposableStack();
     const runLine = async (line: string) => {
-      const [, name, value] = /^export (\w+)=(.*)$/.exec(line) ?? [];
-      if (name !== undefined) return void (env[name] = value);
       // The services run on the runtime of this test.
-      const [script, ...args] = /^npx tsx (.*) &$/.exec(line)?.[1]?.split(" ") ?? [];
+      const [script, ...args] = /^deno run -A (.*) &$/.exec(line)?.[1]?.split(" ") ?? [];
       if (script === undefined) await shell(line);
       else {await servers.use(spawnOn(currentRuntime(), join(cwd, script), { args, cwd, env })).ready(
           /muon: /,

@@ -17,7 +17,7 @@ import { blocksOf } from "../support/snippets.ts";
 import { ownedDatabase } from "../support/sql_databases.ts";
 import { folderWithPackages, generatePrisma, packageFile, PRISMA_CONTRACT } from "./packages.ts";
 
-const GUIDE = "docs/guides/database_layers.md";
+const GUIDE = "docs/guides/outbox.md";
 const blocks = blocksOf(await readFile(join(ROOT, GUIDE), "utf8")).filter((
   { path },
 ) => path);

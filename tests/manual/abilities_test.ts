@@ -54,7 +54,9 @@ describe("brokers", () => {
 
     for (const [flag, [, words]] of Object.entries(excuses)) {
       test(`the reference says what the flag ${flag} excuses ${name} from`, () => {
-        const text = readFileSync(new URL(`../../docs/reference/${page}`, import.meta.url), "utf8");
+        const text = [page, "brokers.md"].map((name) =>
+          readFileSync(new URL(`../../docs/reference/${name}`, import.meta.url), "utf8")
+        ).join();
         assert.ok(text.replaceAll(/\s+/g, " ").includes(words), `${page} lacks the words: ${words}`);
       });
     }

@@ -1,4 +1,4 @@
-/** The tables of docs/reference/defaults.md and contributing/constants.md say what the code says. */
+/** The tables of docs/reference/flags.md and contributing/constants.md say what the code says. */
 // test: once
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -34,7 +34,7 @@ function numberOf(value: string): number {
   return Number(number.replaceAll(",", "")) * UNITS[unit]!;
 }
 
-const rows = await rowsOf("docs/reference/defaults.md");
+const rows = await rowsOf("docs/reference/flags.md");
 
 /** Rows of which the third cell names a constant: `NAME` or `NAME.field`, in a file. */
 const constants = (await rowsOf("contributing/constants.md")).flatMap(
@@ -55,7 +55,7 @@ describe("contributing/constants.md", () => {
   }
 });
 
-describe("docs/reference/defaults.md", () => {
+describe("docs/reference/flags.md", () => {
   test("has the default of each option", () => {
     const groups = { policy: CALL_POLICY, limits: LIMITS, ejection: EJECTION, eventRetry: STORED_RETRY };
     const fields = Object.entries(groups).flatMap(([group, defaults]) =>

@@ -32,10 +32,13 @@ interface Page {
   readonly snippets: readonly { readonly snippet: Snippet; readonly path: string }[];
 }
 
+/** The tutorial needs a project, and has a test of its own. */
+const isRunHere = (name: string): boolean => name.endsWith(".md") && name !== "tutorial.md";
+
 const names = [
   "README.md",
   "CONTRIBUTING.md",
-  ...(await pathsIn(join(ROOT, "docs"))).filter((name) => name.endsWith(".md")).map((
+  ...(await pathsIn(join(ROOT, "docs"))).filter(isRunHere).map((
     name,
   ) => `docs/${name}`),
 ];

@@ -14,7 +14,7 @@ import { snippetsOf } from "../support/snippets.ts";
 const read = (path: string): Promise<string> => readFile(join(ROOT, path), "utf8");
 
 test("the page on the edition has a line for each row", async () => {
-  const page = await read("docs/reference/edition.md");
+  const page = await read("docs/reference/older_programs.md");
   // A table has two lines before its rows.
   const linesIn = (heading: string) => sectionOf(page, heading)!.match(/^\|/gm)!.length - 2;
   const questions = Object.values(ROWS).filter(({ asks }) => asks).length;
@@ -25,16 +25,13 @@ test("the page on the edition has a line for each row", async () => {
   assert.equal(linesIn("What it asks"), questions - 1);
 });
 
-test("the guides set the edition where it matters, and leave its defaults out", async () => {
+test("the guides give each service the edition, and leave its defaults out", async () => {
   const guides = (await pathsIn(join(ROOT, "docs/guides"))).map((name) => `docs/guides/${name}`);
   const filledIn = /onFault: "block"|lane: "service"|, durable: true|auth_expired_streams|public: "routes"/;
-  const concerned = /@Workflow|@Subscribe|\b(?:once|cached|outbox|edge|cloudflare)\(/;
-  for (const page of ["README.md", ...guides]) {
+  for (const page of ["README.md", "docs/start.md", "docs/tutorial.md", ...guides]) {
     for (const { code, line } of snippetsOf(await read(page))) {
       assert.doesNotMatch(code, filledIn, `${page}:${line}`);
-      if (code.includes("@Service(") && concerned.test(code)) {
-        assert.match(code, /edition: /, `${page}:${line}`);
-      }
+      assert.doesNotMatch(code, /@Service\((?![^)]*edition: )/, `${page}:${line}`);
     }
   }
 });

@@ -72,18 +72,13 @@ describe("the pages", () => {
   test("of docs/ speak of earlier releases only where these are the subject", () => {
     const aboutReleases = [
       "docs/guides/upgrading.md",
-      "docs/reference/earlier_releases.md",
       "docs/reference/stored_formats.md",
       "docs/tested.md",
     ];
-    // The index has to name the page "Earlier releases", so the text of a link to it does not count.
-    const linkToPage = /\[[^\]]*\]\([^)]*earlier_releases\.md\)/g;
     const history = /\bpreviews?\s+\d|\b(?:earlier|older|old|previous)\s+releases?\b/gi;
     const found = [...pages]
       .filter(([page]) => page.startsWith("docs/") && !aboutReleases.includes(page))
-      .flatMap(([page, text]) =>
-        (text.replaceAll(linkToPage, "").match(history) ?? []).map((words) => `${page}: ${words}`)
-      );
+      .flatMap(([page, text]) => (text.match(history) ?? []).map((words) => `${page}: ${words}`));
     assert.deepEqual(found, []);
   });
 

@@ -1,8 +1,8 @@
-/** The service of docs/guides/whole_application.md in two processes with one file, as during a deployment. */
+/** A service that follows "Share a SQLite file" of docs/guides/databases.md, in two processes with one file, as during a deployment. */
 // test: heavy
 // test: slow, on bun
 import assert from "node:assert/strict";
-import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -13,7 +13,6 @@ import { realLimit } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { spawnOn } from "../support/processes.ts";
-import { blockWith } from "../support/project.ts";
 
 test("two processes that start together with a new file answer all calls", async () => {
   await using stack = new AsyncDisposableStack();
@@ -22,7 +21,7 @@ test("two processes that start together with a new file answer all calls", async
   // Inside the tree, so that the program finds the package.
   const scratch = stack.adopt(join(ROOT, "tests", `.scratch-shared-file-${process.pid}`), remove);
   const [program, file] = [join(scratch, "main.ts"), join(data, "trials.db")];
-  const service = await blockWith("docs/guides/whole_application.md", "// trials.ts");
+  const service = await readFile(join(ROOT, "tests/fixtures/trials/trials.ts"), "utf8");
   await mkdir(scratch);
   await writeFile(program, `import { run } from "@muon/muon";\n${service}\nawait run(Trials);`);
 

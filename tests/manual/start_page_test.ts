@@ -12,7 +12,7 @@ import process from "node:process";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { without } from "../../tools/programs.ts";
-import { binaryOf, ROOT } from "../../tools/runtimes.ts";
+import { binaryOf, ROOT, RUNTIMES } from "../../tools/runtimes.ts";
 import { repository } from "../support/package.ts";
 import { NEEDS_POSIX } from "../support/systems.ts";
 
@@ -33,7 +33,7 @@ test("docs/start.md leads from an empty folder to a call between two runtimes, a
     const project = join(folder, "hello");
     const env = {
       ...process.env,
-      PATH: [dirname(binaryOf("node")), process.env.PATH].join(delimiter),
+      PATH: [...RUNTIMES.map((runtime) => dirname(binaryOf(runtime))), process.env.PATH].join(delimiter),
       MICRO_REGISTRY_ADDRESS: await mkdtemp(join(folder, "registry-")),
       npm_config_prefer_offline: "true",
     };
@@ -47,9 +47,9 @@ test("docs/start.md leads from an empty folder to a call between two runtimes, a
       const name = /^\/\/ ([\w.]+)\n/.exec(code)?.[1];
       if (name !== undefined) await writeFile(join(project, name), code);
     }
-    assert.equal(await sh("npx tsc"), "", "the page's files have no error of types");
+    await sh("deno check client.ts");
 
-    // npx starts further processes: a group of their own ends them together.
+    // The shell may start the runtime as a further process: a group of their own ends them together.
     const service = spawn("sh", ["-c", serve!], { cwd: project, env, detached: true });
     const ended = once(service, "close");
     try {

@@ -21,7 +21,7 @@ const files = blocksOf(page).filter(({ path }) => path?.startsWith("cart."));
 const lines = async (page: string, text: string) => (await blockWith(page, text)).trim().split("\n");
 const commands = [
   ...await lines("docs/guides/testing.md", "bun test"),
-  (await lines("docs/guides/toolchains.md", "vitest run")).at(-1)!,
+  (await lines("docs/guides/node.md", "vitest run")).at(-1)!,
 ];
 assert.equal(commands.length, 4);
 const { home } = await builtPackage();
@@ -41,7 +41,7 @@ for (const command of commands) {
       await writeFile(join(project, path!), code.replace("node:test", runner));
     }
     if (runner === "vitest") {
-      const config = await blockWith("docs/guides/toolchains.md", "// vitest.config.ts");
+      const config = await blockWith("docs/guides/node.md", "// vitest.config.ts");
       await writeFile(join(project, "vitest.config.ts"), config);
     }
 

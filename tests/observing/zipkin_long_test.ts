@@ -81,10 +81,3 @@ test(
     assert.deepEqual([joined[0].traceId, tree(joined, parent)], [trace, TREE]);
   },
 );
-
-test("the guide has the instrumentation of these processes", () => {
-  const read = (path: string) => readFileSync(new URL(path, import.meta.url), "utf8");
-  assert.ok(
-    read("../../docs/reference/logs_and_traces.md").includes(read("../fixtures/instrumentation.mjs")),
-  );
-});

@@ -50,7 +50,7 @@ test("kafka in the bundles of the guide, and in a binary that lacks its setting"
   await using server = await startServer("kafka");
   const env = { MICRO_BROKER: server.url };
   const [, esbuild] = /npx (esbuild[^]*)--outfile/.exec(
-    await blockWith("docs/guides/single_file.md", "esbuild"),
+    await blockWith("docs/guides/node.md", "npx esbuild"),
   )!;
   await rm(join(project.folder, "tsconfig.json"));
   await project.write("package.json", `{ "type": "module", "dependencies": { "@muon/muon": "*" } }`);

@@ -12,8 +12,7 @@ import { ROOT } from "../../tools/runtimes.ts";
 import { blockWith, Project } from "../support/project.ts";
 
 const USED = ["jose", "croner", "bson", "@msgpack/msgpack", "@deno/kv", "yaml", "smol-toml"];
-const esbuild =
-  /npx (esbuild[^]*)--outfile/.exec(await blockWith("docs/guides/single_file.md", "esbuild"))![1];
+const esbuild = /npx (esbuild[^]*)--outfile/.exec(await blockWith("docs/guides/node.md", "npx esbuild"))![1];
 const BUNDLERS = {
   bun: { build: "bun build --compile main.ts --outfile ../one", run: "./one", outside: [] },
   deno: {

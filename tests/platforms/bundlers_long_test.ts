@@ -12,14 +12,14 @@ import { filesOf, GREETING, LONG_NAME, projectWith, writeFiles } from "./toolcha
 
 const project = await projectWith(["vite@8", "wrangler@4", `esbuild@${manifest.devDependencies.esbuild}`]);
 after(() => project[Symbol.asyncDispose]());
-const viteConfig = (await filesOf("toolchains.md"))["vitest.config.ts"].replace("vitest/config", "vite");
+const viteConfig = (await filesOf("node.md"))["vitest.config.ts"].replace("vitest/config", "vite");
 await writeFiles(project, {
   "client.ts": (await readFile(join(project.folder, "client.ts"), "utf8")).replace("John", LONG_NAME),
   "decorators.config.ts": viteConfig,
   "whole.config.ts": viteConfig.replace("plugins:", "ssr: { noExternal: true }, plugins:"),
   "../out/package.json": `{ "type": "module" }`,
 });
-const esbuild = await blockWith("docs/guides/single_file.md", "npx esbuild");
+const esbuild = await blockWith("docs/guides/node.md", "npx esbuild");
 
 /** Each command builds NAME.ts into the folder OUT. */
 const BUNDLERS = {

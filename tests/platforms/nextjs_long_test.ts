@@ -1,4 +1,4 @@
-/** The files of docs/guides/nextjs.md, with both bundlers of Next.js. */
+/** The files of docs/guides/node.md, with both bundlers of Next.js. */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
@@ -14,7 +14,8 @@ import { blockWith } from "../support/project.ts";
 import { filesOf, LONG_NAME, projectWith, writeFiles } from "./toolchain.ts";
 
 const NEXT = "node node_modules/next/dist/bin/next";
-const { "next.config.js": externalConfig, ...guide } = await filesOf("nextjs.md");
+const { "next.config.js": externalConfig, ...files } = await filesOf("node.md");
+const guide = Object.fromEntries(Object.entries(files).filter(([path]) => path.startsWith("app/")));
 
 /** Uses what muon loads late, and an error from the mesh, which another bundle's copy of muon has created. */
 const PARTS = `import { connect, MuonError } from "@muon/muon";

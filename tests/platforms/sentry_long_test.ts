@@ -1,4 +1,4 @@
-/** The recipe of docs/guides/error_trackers.md, with Sentry's package and a mock of Sentry's server. */
+/** The recipe of docs/guides/logs_and_tracing.md, with Sentry's package and a mock of Sentry's server. */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
@@ -40,7 +40,7 @@ for (const version of ["10", "11.27.0"]) {
   test(`Sentry ${version} gets each error once, with its own user`, async () => {
     await using project = await projectWith([`@sentry/node@${version}`, "typescript@5.9"]);
     await writeFiles(project, {
-      ...await filesOf("error_trackers.md"),
+      ...await filesOf("logs_and_tracing.md"),
       "src/failing_handlers.ts": await readFile(
         new URL("../fixtures/failing_handlers.ts", import.meta.url),
         "utf8",

@@ -1,4 +1,4 @@
-/** The package under the versions and settings of TypeScript that docs/guides/toolchains.md names, and under Jest. */
+/** The package under the versions and settings of TypeScript that docs/guides/node.md names, and under Jest. */
 // test: once
 // test: posix
 import assert from "node:assert/strict";
@@ -13,12 +13,14 @@ import { blockWith } from "../support/project.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";
 import { filesOf, GREETING, projectWith, writeFiles } from "./toolchain.ts";
 
-const guide = await readFile(join(ROOT, "docs", "guides", "toolchains.md"), "utf8");
-const [, lowest] = /types need TypeScript (\S+) or later/.exec(guide);
+const guide = await readFile(join(ROOT, "docs", "guides", "node.md"), "utf8");
+const [, lowest] = /types need TypeScript (\S+) or\s+later/.exec(
+  await readFile(join(ROOT, "README.md"), "utf8"),
+);
 const [, lowestForNodeNext] = /CommonJS project needs TypeScript (\S+) or later/.exec(guide);
 const [, startLine] = /`(if \(require\.main.*)`/.exec(guide);
-const [installJest, runJest] = (await blockWith("docs/guides/toolchains.md", "ts-jest")).trim().split("\n");
-const { "tsconfig.json": commonJsConfig, "jest.config.json": jestConfig } = await filesOf("toolchains.md");
+const [installJest, runJest] = (await blockWith("docs/guides/node.md", "ts-jest")).trim().split("\n");
+const { "tsconfig.json": commonJsConfig, "jest.config.json": jestConfig } = await filesOf("node.md");
 
 const project = await projectWith([
   ...installJest.split("--save-dev ")[1].split(" "),

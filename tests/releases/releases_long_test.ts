@@ -19,7 +19,7 @@ const scratch = await mkdtemp(join(tmpdir(), "muon-releases-"));
 after(() => rm(scratch, { recursive: true }));
 for (const { folder } of releases) await cp(join(ROOT, PEER), join(folder, PEER));
 
-/** Caller, service, and the variables of both. Those with 216e56d are the steps of docs/reference/earlier_releases.md. */
+/** Caller, service, and the variables of both. Those with 216e56d are the steps of docs/guides/upgrading.md. */
 const PAIRS: [string, string, Record<string, string>][] = [
   ["current", "216e56d", { MUON_BROKER: "http" }],
   ["current", "216e56d", { MUON_BROKER: "http", XDG_RUNTIME_DIR: "" }],

@@ -29,13 +29,12 @@ export interface BrokerPin {
   readonly has: readonly ("deadLetters" | "queues")[];
   /** The flags that excuse it, each with its value and the words of the reference that say what the broker lacks. */
   readonly excuses: { readonly [Flag in typeof EXCUSES[number]]?: readonly [value: unknown, words: string] };
-  /** The page in `docs/reference/` that has those words. */
+  /** The page in `docs/reference/` that has those words, unless `brokers.md` has them for several brokers. */
   readonly page: string;
 }
 
 const UNBOUNDED = [false, "`publish` does not fail just because a subscriber is behind"] as const;
 const UNCOUNTED = [false, "`accepted` is always 1"] as const;
-const UNCOUNTED_ON_NATS = [false, "Both report `accepted: 1` for every event"] as const;
 
 /** The brokers, by name. */
 export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
@@ -52,7 +51,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       maxEvent: 126_000,
     },
     has: ["deadLetters"],
-    excuses: { bounded: [false, "With the others, including `cloudflare`, muon does not limit a backlog"] },
+    excuses: { bounded: UNBOUNDED },
     page: "brokers.md",
   },
   googlepubsub: {
@@ -74,7 +73,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       avoidsMember: [false, "Every retry of an event may go to the member that has just failed"],
       suspects: [false, "uses up an attempt of every event that the process had"],
     },
-    page: "brokers/googlepubsub.md",
+    page: "servers/googlepubsub.md",
   },
   http: {
     can: {
@@ -103,8 +102,8 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       uncounted: true,
     },
     has: ["deadLetters", "queues"],
-    excuses: { bounded: UNBOUNDED, counts: UNCOUNTED_ON_NATS },
-    page: "brokers/nats.md",
+    excuses: { bounded: UNBOUNDED, counts: UNCOUNTED },
+    page: "servers/nats.md",
   },
   kafka: {
     can: {
@@ -120,7 +119,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters", "queues"],
     excuses: { bounded: UNBOUNDED, counts: UNCOUNTED },
-    page: "brokers/kafka.md",
+    page: "servers/kafka.md",
   },
   memory: {
     can: {
@@ -155,9 +154,9 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
         "A subscriber whose inbox is full loses the event and logs that, but `publish` does not fail",
       ],
       redelivery: [false, "An event never goes on to another member of its queue"],
-      counts: UNCOUNTED_ON_NATS,
+      counts: UNCOUNTED,
     },
-    page: "brokers/nats.md",
+    page: "servers/nats.md",
   },
   nsq: {
     can: {
@@ -176,7 +175,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       counts: UNCOUNTED,
       lateSuccess: [false, "A success after the reservation has ended does not count"],
     },
-    page: "brokers/nsq.md",
+    page: "servers/nsq.md",
   },
   postgres: {
     can: {
@@ -191,7 +190,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters", "queues"],
     excuses: { bounded: UNBOUNDED },
-    page: "brokers/postgres.md",
+    page: "servers/postgres.md",
   },
   rabbitmq: {
     can: {
@@ -213,7 +212,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       ],
       lateSuccess: [false, "A success after that does not count"],
     },
-    page: "brokers/rabbitmq.md",
+    page: "servers/rabbitmq.md",
   },
   redis: {
     can: {
@@ -228,7 +227,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
     },
     has: ["deadLetters", "queues"],
     excuses: { bounded: UNBOUNDED },
-    page: "brokers/redis.md",
+    page: "servers/redis.md",
   },
   sqlite: {
     can: {

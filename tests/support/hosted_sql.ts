@@ -100,10 +100,9 @@ async function connectOwner(engine: SqlEngine, { url }: Server): Promise<OwnerSe
 }
 
 function documentedPrivileges(dialect: "postgres" | "mysql", part: "store" | "broker"): string[] {
-  const read = (page: string): string => readFileSync(join(ROOT, "docs/reference", page), "utf8");
-  const text = part === "broker"
-    ? read("brokers/postgres.md")
-    : read("stores.md").split("\n## ").find((section) => section.startsWith(`${dialect}\n`))!;
+  const page = readFileSync(join(ROOT, `docs/reference/servers/${dialect}.md`), "utf8");
+  const heading = dialect === "postgres" ? `The ${part}` : "Rights";
+  const text = page.split("\n## ").find((section) => section.startsWith(`${heading}\n`))!;
   return [...text.matchAll(/^GRANT (.+) ON (.+) TO shop;$/gm)].flatMap(([, names, object]) =>
     names!.split(", ").map((name) => `${name} ON ${object}`)
   );

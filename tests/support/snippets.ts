@@ -31,8 +31,6 @@ export function snippetsOf(markdown: string): Snippet[] {
     if (code.startsWith("// db/")) continue;
     // So do the files for Next.js and Sentry, which run in platforms/.
     if (/^\/\/ (app|src)\//.test(code)) continue;
-    // These are parts of an example, with which conduit/example_test.ts compares them.
-    if (code.startsWith("// conduit/")) continue;
     const next = blocks[index + 1];
     const between = markdown.slice(block.index + whole.length, next?.index);
     found.push({

@@ -1,4 +1,4 @@
-/** Compares `docs/reference/micro_cli.md` with the help text of Go Micro's `micro`, and tries each of its rows. */
+/** Compares `contributing/micro_cli.md` with the help text of Go Micro's `micro`, and tries each of its rows. */
 // test: heavy
 import assert from "node:assert/strict";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";
@@ -13,7 +13,7 @@ import { freePort } from "../sidecar/program.ts";
 import { findCommand } from "./commands.ts";
 
 const read = (path: string) => readFileSync(join(ROOT, path), "utf8");
-const rows = read("docs/reference/micro_cli.md").split("\n").filter((line) => /^\| `(?!micro`)/.test(line))
+const rows = read("contributing/micro_cli.md").split("\n").filter((line) => /^\| `(?!micro`)/.test(line))
   .map((line) => line.replaceAll("`", "").split("|").slice(1, -1).map((cell) => cell.trim()));
 const commands = rows.filter(([name]) => !name!.startsWith("-"));
 const flags = rows.filter(([, variable]) => variable!.startsWith("MICRO_"));

@@ -201,7 +201,7 @@ export function sourcesOf(name: string, { route = false }: { readonly route?: bo
   const { type, handler } = namesOf(name);
   const http = route ? ', http: "GET /hello/:name"' : "";
   return {
-    "main.ts": `import { createService, Method, Service } from "@muon/muon";
+    "main.ts": `import { Method, run, Service } from "@muon/muon";
 import * as z from "zod";
 import project from "./${PROJECT_FILE}" with { type: "json" };
 import web from "./web.ts";
@@ -219,7 +219,7 @@ export class ${type} {
 }
 
 // With --public_address 127.0.0.1:8080, this process serves the site itself.
-if (import.meta.main) await createService({ namespace: project.namespace, web }).handle(${type}).run();
+if (import.meta.main) await run(${type}, { namespace: project.namespace, web });
 `,
     "main_test.ts": `import assert from "node:assert/strict";
 import { test } from "node:test";

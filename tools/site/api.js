@@ -16,7 +16,7 @@ const INTRODUCTION = `# API reference
 
 These pages are generated from the doc comments of the source. Most applications import only from
 \`@muon/muon\`, \`@muon/muon/os\` and \`@muon/muon/testing\`. An interface under "${NOT_EXPORTED}" is part of a
-signature, but you cannot import it. [Upgrading](../docs/guides/upgrading.md) lists the deprecated names.`;
+signature, but you cannot import it. [Older programs](../docs/reference/older_programs.md#deprecated-names) lists the deprecated names.`;
 
 const [root, out] = process.argv.slice(2);
 const navigationJson = join(out, "navigation.json");

@@ -15,6 +15,7 @@ import { installTools } from "./install.ts";
 import { llmsText } from "./llms.ts";
 import { navigationOf } from "./navigation.ts";
 import { type Pages, readPages } from "./pages.ts";
+import { redirectsOf } from "./redirects.ts";
 import { sidebarOf, sitePathOf } from "./sidebar.ts";
 
 const TOOLS = join(ROOT, "tools", "site");
@@ -40,6 +41,7 @@ export async function buildSite(base: string): Promise<void> {
     await runOnNode("API reference", join(TOOLS, "api.js"), ROOT, join(source, "api"));
     await runOnNode("pages", join(TOOLS, "render.js"), source);
     await writeFile(join(built, "llms.txt"), llms);
+    for (const [path, html] of redirectsOf(base)) await write(join(built, path), html);
     await checkLinks(built, base);
     // The links of llms.txt lead to these.
     for (const [path, markdown] of pages) {

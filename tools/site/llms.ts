@@ -23,7 +23,7 @@ const ESSENTIALS: readonly Excerpt[] = [
   { page: "docs/guides/services.md", heading: "Write a service and call it" },
   { page: "docs/guides/services.md", heading: "Pass options to a call" },
   { page: "docs/guides/services.md", heading: "Use the context of a handler" },
-  { page: "docs/guides/events_that_are_not_lost.md", heading: "Publish and handle an event" },
+  { page: "docs/guides/events.md", heading: "Publish and handle an event" },
   { page: "docs/guides/workflows.md", heading: "Write a workflow" },
   { page: "README.md", heading: "Main limits" },
 ];

@@ -36,12 +36,12 @@ const SEARCHES = {
   retrying: "guides/retries_and_timeouts",
   timeout: "guides/retries_and_timeouts",
   workflow: "guides/workflows",
-  cache: "guides/caching",
-  caching: "guides/caching",
+  cache: "guides/idempotency_keys",
+  caching: "guides/idempotency_keys",
   login: "guides/login",
   deploy: "index",
   test: "guides/testing",
-  kafka: "reference/brokers/kafka",
+  kafka: "reference/servers/kafka",
   lock: "guides/locks",
   "load balancer": "guides/load_balancing",
   // An unfinished word, and one with a typing error.
@@ -186,8 +186,20 @@ describe("the site", { skip: without("chromium") }, () => {
     assert.deepEqual(missed, []);
   });
 
+  test("redirects the address of a former page, with its heading", async () => {
+    const moves = {
+      "guides/tables.html": "guides/key_value_store.html#tables",
+      "guides/tables.html#queries": "guides/key_value_store.html#queries",
+      "reference/brokers/kafka.html": "reference/servers/kafka.html",
+    };
+    for (const [from, to] of Object.entries(moves)) {
+      await using tab = await open(`docs/${from}`);
+      assert.equal(tab.page.url(), `${site}docs/${to}`);
+    }
+  });
+
   test("shows each cell of a table on a phone's screen, with the name of its column", async () => {
-    for (const path of ["", "docs/reference/workflows.html", "docs/project/performance.html", SAMPLES[3]]) {
+    for (const path of ["", "docs/guides/workflows.html", "docs/project/performance.html", SAMPLES[3]]) {
       await using tab = await open(path, PHONE);
       const cells = await tab.page.$$eval(".vp-doc td:not(:empty)", (all) =>
         all.map((cell) => ({

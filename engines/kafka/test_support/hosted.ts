@@ -11,7 +11,7 @@ import { hostedKafka } from "../../../tools/servers/kafka.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import type { Right } from "./brokers.ts";
 
-const page = readFileSync(new URL("../../../docs/reference/brokers/kafka.md", import.meta.url), "utf8");
+const page = readFileSync(new URL("../../../docs/reference/servers/kafka.md", import.meta.url), "utf8");
 const rows = page.split("### Rights")[1]!.matchAll(/^\| (topic|group) `(.+?)` +\| (.+?) +\|/gm);
 
 /** The rights of the reference page, with one operation each. Their names have the words `TOPIC` and `QUEUE`. */

@@ -9,7 +9,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { startServer } from "../../../tools/servers/server.ts";
 
-const PAGE = readFileSync(new URL("../../../docs/reference/brokers/nats.md", import.meta.url), "utf8");
+const PAGE = readFileSync(new URL("../../../docs/reference/servers/nats.md", import.meta.url), "utf8");
 const TABLE = /### Rights[^|]*([^#]*)/.exec(PAGE)![1]!;
 const RIGHTS = Array.from(TABLE.matchAll(/`(.*?)`/g), ([, subject]) => subject!);
 

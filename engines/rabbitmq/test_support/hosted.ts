@@ -24,7 +24,7 @@ export interface Right {
 
 /** The rights that the manual lists for the queue `mail`. */
 export const DOCUMENTED: readonly Right[] = [
-  ...readFileSync(new URL("../../../docs/reference/brokers/rabbitmq.md", import.meta.url), "utf8")
+  ...readFileSync(new URL("../../../docs/reference/servers/rabbitmq.md", import.meta.url), "utf8")
     .matchAll(/^\| `(\^.+?)` +\|(.+?)\|/gm),
 ].flatMap(([, pattern, names]) =>
   names!.match(/\w+/g)!.map((permission) => ({ permission, pattern: pattern! }))

@@ -15,7 +15,7 @@ import { without } from "../../../tools/programs.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { open, redisHarness } from "../test_support/brokers.ts";
 
-const PAGE = readFileSync(new URL("../../../docs/reference/brokers/redis.md", import.meta.url), "utf8");
+const PAGE = readFileSync(new URL("../../../docs/reference/servers/redis.md", import.meta.url), "utf8");
 const RIGHTS = /`(~muon:[^`]*)`/.exec(PAGE)[1];
 const QUEUE = { queue: "q" };
 const system = await machine();

@@ -133,8 +133,8 @@ describe("contributing/protocol.md", () => {
   });
 });
 
-test("the manual has the limit of a frame", async () => {
-  const page = await readFile(new URL("../../../docs/reference/protocol.md", import.meta.url), "utf8");
+test("protocol.md has the limit of a frame", async () => {
+  const page = await readFile(new URL("../../../contributing/protocol.md", import.meta.url), "utf8");
   const [, slack, limit] = /^\| frame: .* \+ (\d+) KiB +\| ([\d,]+) KiB /m.exec(page)!;
   assert.deepEqual(
     [Number(slack) * 1_024, Number(limit!.replace(",", "")) * 1_024],

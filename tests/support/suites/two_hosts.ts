@@ -18,7 +18,7 @@ import { snippetsOf } from "../snippets.ts";
 export async function callAndPullCable({ outage = 0, ip6 = false } = {}): Promise<void> {
   const guide = await readFile(join(ROOT, "docs/guides/several_hosts.md"), "utf8");
   const env = Object.fromEntries(
-    [...guide.matchAll(/^export (\w+)=(.*)$/gm)].map((
+    [...guide.split("## Namespaces")[0]!.matchAll(/^export (\w+)=(.*)$/gm)].map((
       [, name, value],
     ) => [name, value!.replace("<the key>", KEY)]),
   );
