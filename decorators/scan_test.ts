@@ -3,7 +3,11 @@ import { describe, test } from "node:test";
 import { inspect } from "node:util";
 import { z } from "zod";
 import type { Context } from "../runtime/model/context.ts";
-import { definitionOf, Method, scan, Service, Subscribe, topic } from "./mod.ts";
+import { Method } from "./method.ts";
+import { definitionOf, scan } from "./scan.ts";
+import { Service } from "./service.ts";
+import { Subscribe } from "./subscribe.ts";
+import { topic } from "./topic.ts";
 
 const Name = z.object({ name: z.string() });
 const Text = z.object({ text: z.string() });

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
+import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { MessageSocket } from "../../runtime/system/host.ts";
 import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";

@@ -6,7 +6,7 @@
 
 import type { Socket } from "node:net";
 import process from "node:process";
-import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
+import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
 import type { ByteSocket, ByteSocketEvents } from "../../runtime/system/host.ts";
 import type { DialSocketOptions } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { Socket } from "node:net";
-import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
+import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
 import type { MessageSocket } from "../../runtime/system/host.ts";
 import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";

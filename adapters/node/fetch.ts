@@ -5,7 +5,7 @@
  * @module
  */
 
-import { nodeTlsOptions } from "../../runtime/engine/tls_options.ts";
+import { nodeTlsOptions } from "../../runtime/engine_support/tls_options.ts";
 import { isError } from "../../runtime/model/errors.ts";
 import type {
   Agent,

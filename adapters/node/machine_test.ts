@@ -8,7 +8,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { describe, test } from "node:test";
 import { fileURLToPath } from "node:url";
-import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem, runtime } from "../../tests/support/own_adapter.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { keepAlive } from "../../tests/support/keep_alive.ts";

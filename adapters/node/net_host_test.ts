@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { connect as connectTls } from "node:tls";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { responseOn } from "../../tests/support/raw_http.ts";
-import { testClientCertificates, testMachineHost } from "../../testing/conformance/machine_host.ts";
+import { testClientCertificates, testMachineHost } from "../../tests/support/suites/machine_host.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import { machineClock } from "./clock.ts";
 import { dialWs } from "./dial.ts";

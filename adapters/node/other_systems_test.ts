@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { createFileRegistry } from "../../runtime/registry/file/file.ts";
 import { UserKey } from "../../runtime/system/user_key.ts";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../../tests/support/own_adapter.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { spawnOn, spawnProgram } from "../../tests/support/processes.ts";
 import { imitate, NEEDS_POSIX, systemError } from "../../tests/support/systems.ts";

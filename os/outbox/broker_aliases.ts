@@ -8,7 +8,7 @@
  * @module
  */
 
-import { failureOf } from "../../runtime/engine/errors.ts";
+import { failureOf } from "../../runtime/engine_support/errors.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";

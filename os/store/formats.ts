@@ -7,7 +7,7 @@
  * @module
  */
 
-import type { EngineError } from "../../runtime/engine/errors.ts";
+import type { EngineError } from "../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { untilBeat } from "../../runtime/system/beat.ts";

@@ -7,7 +7,7 @@
  * @module
  */
 
-import { MissingTablesError } from "../../runtime/engine/errors.ts";
+import { MissingTablesError } from "../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { untilBeat } from "../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { NameSelector } from "../client/balanced_addresses.ts";
-import { hostAndPort } from "../engine/address.ts";
+import { hostAndPort } from "../engine_support/address.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { AUTHORITY, UNLISTED } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { BOOLEAN } from "../engine/address.ts";
+import { BOOLEAN } from "../engine_support/address.ts";
 import { SERVER_NAMES, UNKNOWN_PROTOCOL, UNLISTED } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { connect } from "node:tls";
 import { test } from "node:test";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../../tests/support/own_adapter.ts";
 import { CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { jsonLogger } from "../system/log.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { EngineError } from "../../runtime/engine/errors.ts";
+import { EngineError } from "../../runtime/engine_support/errors.ts";
 import { errorReason, givenReason, withReason } from "../../runtime/model/errors.ts";
 import { errorForOutside } from "../../runtime/rest/outside_error.ts";
 import { parseError, stringifyError } from "../../runtime/transport/requests/errors.ts";

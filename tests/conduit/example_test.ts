@@ -2,14 +2,13 @@
 // test: once
 // test: very heavy
 import assert from "node:assert/strict";
-import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import { after, before, test } from "node:test";
 import { pathsIn } from "../../tools/files.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { tsc } from "../../tools/check/steps.ts";
 import { spawnProgram } from "../support/processes.ts";
-import { blocksOf } from "../support/snippets.ts";
 
 const EXAMPLE = join(ROOT, "examples", "conduit");
 const LONG = { timeout: 120_000 };

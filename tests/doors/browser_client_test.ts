@@ -12,7 +12,7 @@ import { promisify } from "node:util";
 import { gzipSync } from "node:zlib";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../support/own_adapter.ts";
 import { cached } from "../../os/mod.ts";
 import { without } from "../../tools/programs.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";

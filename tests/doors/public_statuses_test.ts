@@ -5,7 +5,7 @@ import { after, before, describe, test } from "node:test";
 import { Hono } from "hono";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { EngineError } from "../../runtime/engine/errors.ts";
+import { EngineError } from "../../runtime/engine_support/errors.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
 import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { startMuon } from "../support/command.ts";

@@ -24,7 +24,7 @@ import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registr
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { forEdge } from "../../tools/build/edge.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../support/own_adapter.ts";
 import { type Clock, type Environment, type Greeter, serve } from "../fixtures/edge/greeter.ts";
 import { ShopService } from "../fixtures/proto_shop.ts";
 import { GOOD_VISIT, visitShop } from "../fixtures/shop_page.ts";

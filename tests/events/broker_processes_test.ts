@@ -15,7 +15,7 @@ import { createFileRegistry } from "../../runtime/registry/file/file.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, type Runtime, RUNTIMES } from "../../tools/runtimes.ts";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../support/own_adapter.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
 
 /** Handlers of a subscription that run at a time, where it does not say. */

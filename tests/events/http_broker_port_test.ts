@@ -7,7 +7,7 @@ import type { Host } from "../../runtime/system/host.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
 import { messageOf, testBroker } from "../../testing/conformance/broker.ts";
-import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem, runtime } from "../support/own_adapter.ts";
 
 const system = ownSystem();
 

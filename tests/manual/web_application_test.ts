@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Browser, Page } from "puppeteer-core";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../support/own_adapter.ts";
 import { without } from "../../tools/programs.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { launchChromium } from "../support/chromium.ts";

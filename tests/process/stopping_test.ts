@@ -17,7 +17,7 @@ import {
 } from "../../mod.ts";
 import type { MuonError } from "../../mod.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../support/own_adapter.ts";
 
 /** Long enough that a test which waits for it fails. */
 const NEVER = 600_000;

@@ -6,7 +6,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { createService, type ServiceOptions, SILENT } from "../../mod.ts";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../support/own_adapter.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { GOOD_VISIT } from "../fixtures/shop_page.ts";

@@ -51,7 +51,7 @@ import {
   SILENT,
 } from "../../mod.ts";
 import { keepAbortable } from "../../runtime/system/fetch.ts";
-import { runtime } from "../../testing/conformance/own_adapter.ts";
+import { runtime } from "../support/own_adapter.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 

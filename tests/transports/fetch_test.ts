@@ -12,7 +12,7 @@ import type { TLSSocket } from "node:tls";
 import { connect, createService, type ServiceDefinition, SILENT } from "../../mod.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
-import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem, runtime } from "../support/own_adapter.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 

@@ -16,7 +16,7 @@ import {
 import type { System } from "../../plugin.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { simulate } from "../../testing.ts";
-import { runtime } from "../../testing/conformance/own_adapter.ts";
+import { runtime } from "../support/own_adapter.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";
 import { spawnOn } from "../support/processes.ts";
 

@@ -24,7 +24,7 @@ import { envelope, EnvelopeReader } from "../../runtime/transport/http/envelope.
 import { createHttpTransport } from "../../runtime/transport/http/http.ts";
 import { createMucpTransport } from "../../runtime/transport/mucp/mucp.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
-import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem, runtime } from "../support/own_adapter.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 
 const Name = z.object({ name: z.string(), tags: z.array(z.string()).optional() });

@@ -19,7 +19,7 @@ import {
 } from "../../mod.ts";
 import { fetchOf } from "../../runtime/system/fetch.ts";
 import { createMucpTransport } from "../../runtime/transport/mucp/mucp.ts";
-import { ownSystem } from "../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../support/own_adapter.ts";
 import { testMetadata } from "../../testing/conformance/transport.ts";
 
 const Name = z.object({ name: z.string() });

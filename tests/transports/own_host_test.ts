@@ -5,8 +5,8 @@
 import { dialWs } from "../../adapters/node/dial.ts";
 import { serveNet } from "../../adapters/node/net_host.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
-import { testClientCertificates, testMachineHost } from "../../testing/conformance/machine_host.ts";
-import { ownSystem, runtime } from "../../testing/conformance/own_adapter.ts";
+import { testClientCertificates, testMachineHost } from "../support/suites/machine_host.ts";
+import { ownSystem, runtime } from "../support/own_adapter.ts";
 
 const { platform, clock } = ownSystem();
 const duplex = runtime !== "deno";

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { asksForHelp, nearest } from "../process/command_line.ts";
+import { asksForHelp } from "../../runtime/config/command_line.ts";
+import { nearest } from "../../runtime/util/suggest.ts";
 import { CommandError, type Io, wrongUse } from "../cli/command.ts";
 import { COMMANDS, findCommand } from "../cli/commands.ts";
 import { showCommand } from "../cli/commands/help.ts";

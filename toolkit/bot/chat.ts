@@ -4,7 +4,8 @@
  * @module
  */
 
-import { iterateUntil, redact, untilAborted } from "../process/command_line.ts";
+import { redact } from "../../runtime/system/redact.ts";
+import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
 import type { Io } from "../cli/command.ts";
 import { noStdin } from "../cli/input.ts";
 import { networkReason } from "../process/network_error.ts";

@@ -6,7 +6,8 @@
 
 import { WebSocket } from "ws";
 import { sleep } from "../../plugin.ts";
-import { LIMITS, PushIterator } from "../serving/rest.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
+import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { CommandError } from "../cli/command.ts";
 import { networkReason } from "../process/network_error.ts";
 import { fields } from "../web/stats.ts";

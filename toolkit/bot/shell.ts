@@ -6,7 +6,8 @@
 
 import process from "node:process";
 import { createInterface } from "node:readline";
-import { type CommandLine, iterateUntil } from "../process/command_line.ts";
+import { iterateUntil } from "../../runtime/util/async.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { type Io, wrongUse } from "../cli/command.ts";
 import { candidates } from "../cli/commands/completion.ts";
 import { linesOf } from "../cli/input.ts";

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { type CommandLine, sleep } from "../process/command_line.ts";
+import { sleep } from "../../runtime/system/clock.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import type { Io } from "./command.ts";
 
 /** Time between two looks, in ms. */

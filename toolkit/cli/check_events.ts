@@ -5,7 +5,7 @@
  */
 
 import type { ServiceRecord } from "../../plugin.ts";
-import { failureOf as engineFailureOf } from "../../runtime/engine/errors.ts";
+import { failureOf as engineFailureOf } from "../../runtime/engine_support/errors.ts";
 import { ANY_BROKER, stuckSince } from "../../runtime/model/event.ts";
 import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import {
@@ -15,7 +15,8 @@ import {
   withSeparateStores,
 } from "../../runtime/service/one_host.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
-import type { CommandLine, Health } from "../process/command_line.ts";
+import type { Health } from "../../runtime/server/debug.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { type Asking, readDeadLetters } from "../inspect/dead_letters.ts";
 import { failureOf } from "./errors.ts";
 import type { NodeAnswer } from "./nodes.ts";

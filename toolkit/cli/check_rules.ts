@@ -8,7 +8,8 @@ import { withRules } from "../../os/auth/authenticator.ts";
 import { ruleProblem, scopeProblem } from "../../os/auth/rule_check.ts";
 import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { authOf } from "../gateway/tokens.ts";
 import { readUsage } from "../inspect/resources.ts";
 

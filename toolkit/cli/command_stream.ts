@@ -6,7 +6,9 @@
 
 import type { Clock } from "../../plugin.ts";
 import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
-import { type BareAnswer, LIMITS, utf8 } from "../serving/rest.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
+import type { BareAnswer } from "../../runtime/system/host.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
 import type { Io } from "./command.ts";
 import { type Failure, writeFailure } from "./errors.ts";
 import { type CommandOutput, KEEP_ALIVE, OUTPUT_TYPE } from "./proxy.ts";

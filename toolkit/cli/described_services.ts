@@ -4,7 +4,8 @@
  * @module
  */
 
-import type { CommandLine, Description } from "../process/command_line.ts";
+import type { Description } from "../../runtime/server/debug.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { metadataOf } from "../inspect/unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
 import { describeFile, type DescribeOptions } from "./describe_file.ts";

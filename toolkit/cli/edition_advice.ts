@@ -5,7 +5,7 @@
  */
 
 import { type Row, ROWS } from "../../runtime/model/edition.ts";
-import type { Description } from "../process/command_line.ts";
+import type { Description } from "../../runtime/server/debug.ts";
 import type { Io } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { clean, styleOf } from "./view/style.ts";

@@ -4,8 +4,11 @@
  * @module
  */
 
-import { errorReason } from "../../runtime/model/errors.ts";
-import { MuonError, pathOf, redact, StartError, UsageError } from "../process/command_line.ts";
+import { errorReason, MuonError } from "../../runtime/model/errors.ts";
+import { UsageError } from "../../runtime/config/usage_error.ts";
+import { redact } from "../../runtime/system/redact.ts";
+import { StartError } from "../../runtime/system/start_error.ts";
+import { pathOf } from "../../runtime/transport/http/paths.ts";
 import type { Status } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { CommandError, type Io } from "./command.ts";

@@ -4,7 +4,9 @@
  * @module
  */
 
-import { type CommandLine, MuonError, parseValue } from "../process/command_line.ts";
+import { parseValue } from "../../runtime/config/flag_values.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { eventHistory } from "../../os/event/service.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";

@@ -7,7 +7,8 @@
 
 import { randomBytes } from "node:crypto";
 import { errorReason } from "../../runtime/model/errors.ts";
-import { type CommandLine, redact, type ServiceOverrides } from "../process/command_line.ts";
+import { redact } from "../../runtime/system/redact.ts";
+import type { CommandLine, ServiceOverrides } from "../process/command_line.ts";
 import { errorForOutside, redactedError } from "../serving/outside_error.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Exposure } from "../inspect/exposure.ts";

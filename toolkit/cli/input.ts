@@ -6,7 +6,7 @@
 
 import { Buffer } from "node:buffer";
 import { createReadStream } from "node:fs";
-import { readJson } from "../process/command_line.ts";
+import { readJson } from "../../runtime/util/json.ts";
 import type { ValueRecord } from "../../plugin.ts";
 import { encodingOf, fileJson, fileText } from "../../runtime/util/text_file.ts";
 import { fileReason } from "../process/file_error.ts";

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { asksForHelp, nearest, takesValue } from "../process/command_line.ts";
+import { asksForHelp, takesValue } from "../../runtime/config/command_line.ts";
+import { nearest } from "../../runtime/util/suggest.ts";
 import { COMMON_FLAGS, type Io, PROXY_FLAGS, wrongUse } from "./command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "./commands.ts";
 import { globalTakesValue } from "./global_flags.ts";

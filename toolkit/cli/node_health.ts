@@ -6,7 +6,7 @@
 
 import type { ServiceRecord } from "../../plugin.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
-import type { Health } from "../process/command_line.ts";
+import type { Health } from "../../runtime/server/debug.ts";
 import { eachNode, type NodeAnswer } from "./nodes.ts";
 
 /** What a node said to `Debug.Health`, and its failing checks. */

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { askEach, isWebServer, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 import { type Described, describeRecord } from "../inspect/describe_record.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { BROKER_SERVICE } from "../process/command_line.ts";
+import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
 import type { Registry, ServiceRecord } from "../../plugin.ts";
 
 /**

@@ -8,7 +8,8 @@ import { readFile, stat } from "node:fs/promises";
 import { dirname, join } from "node:path";
 import process from "node:process";
 import { looseText } from "../../runtime/util/bytes.ts";
-import { parseValue, UsageError } from "../process/command_line.ts";
+import { parseValue } from "../../runtime/config/flag_values.ts";
+import { UsageError } from "../../runtime/config/usage_error.ts";
 import { fileReason } from "../process/file_error.ts";
 
 /** Name of the file. */

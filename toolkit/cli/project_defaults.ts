@@ -10,7 +10,8 @@ import type { OwnFlags } from "../../plugin.ts";
 import { variableOf } from "../../runtime/config/unknown_variables.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { didYouMean } from "../../runtime/util/suggest.ts";
-import { FLAGS, UsageError } from "../process/command_line.ts";
+import { FLAGS } from "../../runtime/config/flag_table.ts";
+import { UsageError } from "../../runtime/config/usage_error.ts";
 import { PROJECT_FILE, projectEntry } from "./project.ts";
 
 /** The key for the command's words. Each other key is a flag. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isNamespace } from "../process/command_line.ts";
+import { isNamespace } from "../../runtime/system/namespace.ts";
 import type { OwnPackage } from "./own_package.ts";
 import { PROJECT_FILE } from "./project.ts";
 import { VERSION } from "./version.ts";

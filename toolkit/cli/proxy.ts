@@ -4,7 +4,8 @@
  * @module
  */
 
-import { type CommandLine, isLoopback } from "../process/command_line.ts";
+import { isLoopback } from "../../runtime/system/host_port.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";
 import { CommandError, type Io, type PROXY_FLAGS, wrongUse } from "./command.ts";

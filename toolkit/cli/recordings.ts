@@ -4,7 +4,8 @@
  * @module
  */
 
-import type { CommandLine, RecentRequest } from "../process/command_line.ts";
+import type { RecentRequest } from "../../runtime/model/span.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { processesOf } from "../../os/nodes/places.ts";
 import {
   readRecordings as read,

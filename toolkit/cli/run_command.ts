@@ -5,13 +5,10 @@
  * @module
  */
 
-import {
-  type CommandLine,
-  noteInLogFile,
-  readCommandLine,
-  StartError,
-  UsageError,
-} from "../process/command_line.ts";
+import { UsageError } from "../../runtime/config/usage_error.ts";
+import { noteInLogFile } from "../../runtime/system/log.ts";
+import { StartError } from "../../runtime/system/start_error.ts";
+import { type CommandLine, readCommandLine } from "../process/command_line.ts";
 import type { MeshOptions } from "../../mod.ts";
 import type { OwnFlags, System } from "../../plugin.ts";
 import { checkCommonFlags, COMMON_FLAGS, type Io, PROXY_FLAGS, Terminated } from "./command.ts";

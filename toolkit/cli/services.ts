@@ -4,7 +4,10 @@
  * @module
  */
 
-import { BROKER_SERVICE, type CommandLine, endpointOf, nearest } from "../process/command_line.ts";
+import { endpointOf } from "../../runtime/model/definition.ts";
+import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
+import { nearest } from "../../runtime/util/suggest.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import type { EndpointRecord, Node, Registry, ServiceRecord } from "../../plugin.ts";
 import { CommandError, wrongUse } from "./command.ts";
 import { hasProtocol, isDatabase, UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";

@@ -11,28 +11,25 @@ import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import { ROUTES_PATH } from "../browser/route_form.ts";
 import { TIMEOUT_PATH } from "../browser/silence.ts";
 import { pagePolicyOf } from "../serving/page_policy.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { readRequestBody } from "../../runtime/rest/body.ts";
+import { textOf } from "../../runtime/rest/field_value.ts";
+import { readFields } from "../../runtime/rest/fields.ts";
 import {
   type Answer,
-  type BareRequest,
   type DoorPolicy,
   FrontDoor,
-  isEventSource,
-  joinVary,
-  MuonError,
-  pageHeaders,
   pathOf,
-  pathOfUrl,
-  type ProxyAnswer,
-  readFields,
-  readRequestBody,
-  refuse,
-  type RequestHead,
-  type RouteMatch,
-  ROUTES_ONLY,
-  textOf,
   type Visit,
   wrongMethod,
-} from "../serving/rest.ts";
+} from "../../runtime/rest/front_door.ts";
+import { isEventSource } from "../../runtime/rest/reconnect.ts";
+import { refuse, ROUTES_ONLY } from "../../runtime/rest/rest_server.ts";
+import type { RouteMatch } from "../../runtime/rest/route_table.ts";
+import { pageHeaders } from "../../runtime/system/cors.ts";
+import type { BareRequest, ProxyAnswer, RequestHead } from "../../runtime/system/host.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { notAvailable } from "./absences.ts";
 import { isFromTypedClient, isTagged } from "./by_name.ts";
 import { withDefaults } from "./default_headers.ts";

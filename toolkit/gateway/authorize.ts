@@ -13,7 +13,7 @@ import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { editionIn } from "../../runtime/model/edition.ts";
 import { isValue as isMetadataValue } from "../../runtime/model/metadata.ts";
 import { schemeOf, tokenIn } from "../../runtime/model/token_scheme.ts";
-import { endpointOf } from "../process/command_line.ts";
+import { endpointOf } from "../../runtime/model/definition.ts";
 import { OptionError } from "../process/option_error.ts";
 import type { Exposure } from "../inspect/exposure.ts";
 import { type ApiKey, type FindKey, openKeys } from "./api_keys.ts";

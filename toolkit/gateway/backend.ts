@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { HttpCall } from "../serving/rest.ts";
+import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { Unrouted } from "./handler.ts";
 import type { ExposedMethod } from "./routes.ts";
 import type { SocketCall } from "./sockets.ts";

@@ -5,14 +5,15 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { LARGEST_MESSAGE } from "../../runtime/model/policy.ts";
+import { LARGEST_MESSAGE, type Limits } from "../../runtime/model/policy.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
 import { isInterruption } from "../../runtime/rest/reconnect.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
 import type { Repeat } from "../browser/route_form.ts";
 import { TIMEOUT_PATH } from "../browser/silence.ts";
-import { jsonForOutputs, jsonWithin, type Limits, refusal } from "../serving/rest.ts";
+import { refusal } from "../../runtime/rest/errors.ts";
+import { jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
 import { type GatewayHandler, servingGet } from "./handler.ts";
 import type { ExposedMethod } from "./routes.ts";
 import { tag, untag } from "../browser/tagged_json.ts";

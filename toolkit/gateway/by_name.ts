@@ -6,11 +6,13 @@
 
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
-import type { Reading } from "../../runtime/rest/body.ts";
+import { isJson, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
 import { isWrittenFor } from "../../runtime/rest/written_request.ts";
 import { ROUTES_PATH } from "../browser/route_form.ts";
 import { TAGGED_JSON } from "../browser/tagged_json.ts";
-import { type BareRequest, isJson, jsonIn, pathOf, type RequestBody } from "../serving/rest.ts";
+import { pathOf } from "../../runtime/rest/front_door.ts";
+import { jsonIn } from "../../runtime/rest/input.ts";
+import type { BareRequest } from "../../runtime/system/host.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Who calls by name: the typed client of a page, a program at a sidecar, or any other client of a gateway. */

@@ -6,7 +6,9 @@
 
 import type { Clock } from "../../plugin.ts";
 import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
-import { errorText, type MessageSocket, utf8 } from "../serving/rest.ts";
+import { errorText } from "../../runtime/rest/errors.ts";
+import type { MessageSocket } from "../../runtime/system/host.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
 
 /**
  * Returns a socket that repeats a check while it is open. A refusal is its last message. Nothing passes after that, even

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { BareAnswer } from "../serving/rest.ts";
+import type { BareAnswer } from "../../runtime/system/host.ts";
 
 /** A key survives the copies that handlers make of an answer. */
 const DEFAULTS = Symbol("muon.defaultHeaders");

@@ -10,19 +10,14 @@ import type { Clock } from "../../plugin.ts";
 import { endOfEndless, isEndOfEndless, ONE_STREAM } from "../../runtime/model/endless.ts";
 import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
-import {
-  headersForRoute,
-  isStream,
-  jsonForOutputs,
-  jsonWithin,
-  LIMITS,
-  type Limits,
-  MappedStream,
-  Shape,
-  statusOf,
-  withNativeTypes,
-  withoutInternal,
-} from "../serving/rest.ts";
+import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
+import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
+import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import { statusOf } from "../../runtime/rest/errors.ts";
+import { jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
+import { headersForRoute, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import { isStream } from "../../runtime/util/async.ts";
+import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { errorForOutside, LOGGED } from "../serving/outside_error.ts";
 import { RETRY_AFTER } from "./absences.ts";
 import { taggedJson, withProgress } from "./browser_calls.ts";

@@ -7,17 +7,16 @@
 import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import {
-  type BareAnswer,
-  type BareRequest,
-  Cors,
-  type Limits,
-  limitsOf,
-  type MessageSocket,
-  type ProxyAnswer,
-  type RequestHead,
-  responseOf,
-} from "../serving/rest.ts";
+import { type Limits, limitsOf } from "../../runtime/model/policy.ts";
+import { Cors } from "../../runtime/system/cors.ts";
+import type {
+  BareAnswer,
+  BareRequest,
+  MessageSocket,
+  ProxyAnswer,
+  RequestHead,
+} from "../../runtime/system/host.ts";
+import { responseOf } from "../../runtime/system/response.ts";
 import { type Exposure, exposureOf } from "../inspect/exposure.ts";
 import { Admission, type AdmissionOptions } from "./admission.ts";
 import { methodTimeouts } from "./browser_calls.ts";

@@ -5,9 +5,10 @@
  */
 
 import type { Clock } from "../../plugin.ts";
-import { onlyReads } from "../../runtime/rest/body.ts";
+import { onlyReads, type RequestBody } from "../../runtime/rest/body.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import type { BareAnswer, BareRequest, Limits, ProxyAnswer, RequestBody } from "../serving/rest.ts";
+import type { Limits } from "../../runtime/model/policy.ts";
+import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import type { Catalog } from "../inspect/catalog.ts";
 import type { Absences } from "./absences.ts";
 import type { Account } from "./authorize.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { BareAnswer, ProxyAnswer } from "../serving/rest.ts";
+import type { BareAnswer, ProxyAnswer } from "../../runtime/system/host.ts";
 import type { Unrouted } from "./handler.ts";
 
 /** Responds to a request that nothing else serves; `undefined`: it does not serve the request either. */

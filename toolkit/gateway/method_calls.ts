@@ -5,27 +5,17 @@
  */
 
 import type { Clock } from "../../plugin.ts";
-import { withRetryIfEndless } from "../../runtime/rest/reconnect.ts";
+import { isEventSource, withRetryIfEndless } from "../../runtime/rest/reconnect.ts";
 import type { Page } from "../../runtime/system/cors.ts";
 import { ENDLESS_HEADER } from "../browser/route_form.ts";
-import {
-  type Answer,
-  type Arrival,
-  type BareRequest,
-  CallHeaders,
-  headersWithCookieToken,
-  isEventSource,
-  isPromise,
-  type Limits,
-  type MessageSocket,
-  refuse,
-  type RequestHead,
-  requestWithCookieToken,
-  RestServer,
-  type RouteMatch,
-  type Visit,
-  withoutInternal,
-} from "../serving/rest.ts";
+import type { Limits } from "../../runtime/model/policy.ts";
+import { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
+import type { Answer, Arrival, Visit } from "../../runtime/rest/front_door.ts";
+import { refuse, RestServer, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import type { RouteMatch } from "../../runtime/rest/route_table.ts";
+import type { BareRequest, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
+import { CallHeaders } from "../../runtime/transport/http/headers.ts";
+import { isPromise } from "../../runtime/util/async.ts";
 import type { Admission } from "./admission.ts";
 import type { Called } from "./authorize.ts";
 import type { Backend } from "./backend.ts";

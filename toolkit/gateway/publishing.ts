@@ -6,7 +6,12 @@
 
 import { type Mesh, MuonError } from "../../mod.ts";
 import { Metadata } from "../../plugin.ts";
-import { encodeAccount, eventCredentials, isCredential, VOUCHED } from "../process/command_line.ts";
+import {
+  encodeAccount,
+  eventCredentials,
+  isCredential,
+  VOUCHED,
+} from "../../runtime/events/event_credentials.ts";
 import type { Account } from "./authorize.ts";
 import { verifyPublishers } from "./tokens.ts";
 

@@ -5,7 +5,9 @@
  * @module
  */
 
-import { type BareRequest, pathOfUrl, type RequestHead, Shape } from "../serving/rest.ts";
+import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import type { BareRequest, RequestHead } from "../../runtime/system/host.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 const NAME = "access_token";

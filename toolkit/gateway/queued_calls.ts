@@ -9,7 +9,8 @@ import { MuonError, system as systemOfRuntime } from "../../mod.ts";
 import type { Clock } from "../../plugin.ts";
 import { CallQueue } from "../../runtime/server/overload/call_queue.ts";
 import type { QueuedCall } from "../../runtime/server/overload/waiting_calls.ts";
-import type { BareRequest, HttpCall } from "../serving/rest.ts";
+import type { BareRequest } from "../../runtime/system/host.ts";
+import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { ExposedMethod } from "./routes.ts";
 import type { InTurn } from "./site/site.ts";
 

@@ -5,7 +5,7 @@
  */
 
 import { OptionError } from "../process/option_error.ts";
-import type { Rate } from "../serving/rest.ts";
+import type { Rate } from "../../runtime/util/rate_limit.ts";
 
 const PERIODS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_600_000 };
 

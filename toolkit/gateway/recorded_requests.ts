@@ -6,9 +6,10 @@
 
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
 import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
-import type { Peer } from "../../runtime/system/host.ts";
+import type { BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
-import { type Arrival, type BareRequest, isPromise } from "../serving/rest.ts";
+import type { Arrival } from "../../runtime/rest/front_door.ts";
+import { isPromise } from "../../runtime/util/async.ts";
 import type { Admission } from "./admission.ts";
 import type { Passed } from "./handler.ts";
 

@@ -6,17 +6,10 @@
 
 import type { EndpointRecord, Node, ServiceRecord, Weight } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import {
-  HTTP_DOWNLOAD,
-  type HttpRoute,
-  parseHttpRoute,
-  type RestTarget,
-  type RouteMatch,
-  routeOptions,
-  RouteTable,
-  sameRequests,
-  type Schema,
-} from "../serving/rest.ts";
+import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
+import type { Schema } from "../../runtime/rest/input.ts";
+import { type RestTarget, routeOptions } from "../../runtime/rest/rest_server.ts";
+import { type RouteMatch, RouteTable, sameRequests } from "../../runtime/rest/route_table.ts";
 import type { Catalog } from "../inspect/catalog.ts";
 import type { Exposure } from "../inspect/exposure.ts";
 import { schemaOf } from "../inspect/value_schema.ts";

@@ -5,20 +5,16 @@
  */
 
 import type { Metadata, Peer } from "../../mod.ts";
-import {
-  errorText,
-  inputOf,
-  type Limits,
-  MappedStream,
-  type MessageSocket,
-  MuonError,
-  PushIterator,
-  refusal,
-  utf8,
-} from "../serving/rest.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Limits } from "../../runtime/model/policy.ts";
+import { errorText, refusal } from "../../runtime/rest/errors.ts";
+import { inputOf } from "../../runtime/rest/input.ts";
+import type { MessageSocket } from "../../runtime/system/host.ts";
+import { EMPTY, utf8 } from "../../runtime/util/bytes.ts";
+import { MappedStream } from "../../runtime/util/map_stream.ts";
+import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { type ExposedMethod, takesStream } from "./routes.ts";
 import { isEndOfEndless } from "../../runtime/model/endless.ts";
-import { EMPTY } from "../../runtime/util/bytes.ts";
 
 /** Bytes that may wait to be sent before the next value is read. */
 const WINDOW = 262_144;

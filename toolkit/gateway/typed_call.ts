@@ -10,16 +10,12 @@ import { isObject } from "../../runtime/model/record/record.ts";
 import { onlyReads } from "../../runtime/rest/body.ts";
 import { isWrittenFor } from "../../runtime/rest/written_request.ts";
 import { type CallNote, STALE_ROUTE, TAGGED_OUTPUT, textsOf } from "../browser/route_form.ts";
-import {
-  type BareAnswer,
-  type BareRequest,
-  joinVary,
-  MuonError,
-  pathOf,
-  pathOfUrl,
-  refuse,
-  type Visit,
-} from "../serving/rest.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { pathOf, type Visit } from "../../runtime/rest/front_door.ts";
+import { refuse } from "../../runtime/rest/rest_server.ts";
+import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { notAvailable } from "./absences.ts";
 import type { Backend } from "./backend.ts";
 import { ErrorWithFacts } from "./browser_calls.ts";

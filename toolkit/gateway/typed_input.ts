@@ -7,23 +7,17 @@
  */
 
 import { isObject } from "../../runtime/model/record/record.ts";
-import type { Reading } from "../../runtime/rest/body.ts";
-import { wrongField } from "../../runtime/rest/errors.ts";
+import { isJson, type Reading, type RequestBody } from "../../runtime/rest/body.ts";
+import { refusal, unsupported, wrongField } from "../../runtime/rest/errors.ts";
 import type { InputTarget, RequestParts } from "../../runtime/rest/input.ts";
 import { checkSpellings } from "../../runtime/rest/path_spelling.ts";
 import { type CallNote, TAGS_IN_BODY, textsOf } from "../browser/route_form.ts";
 import { tag } from "../browser/tagged_json.ts";
-import {
-  isJson,
-  jsonWithin,
-  MuonError,
-  readFields,
-  refusal,
-  type RequestBody,
-  textOf,
-  unsupported,
-  utf8,
-} from "../serving/rest.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { textOf } from "../../runtime/rest/field_value.ts";
+import { readFields } from "../../runtime/rest/fields.ts";
+import { jsonWithin } from "../../runtime/rest/json.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
 import { untagged } from "./browser_calls.ts";
 
 /** A note whose `http` is only the route. */

@@ -6,7 +6,7 @@
 
 import type { Weight } from "../../plugin.ts";
 import { preferReady } from "../../runtime/model/record/readiness.ts";
-import { Shape } from "../serving/rest.ts";
+import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import type { ExposedMethod } from "./routes.ts";
 
 /** Weight of the other versions. Not 0: where a route gives the chosen version 0, that must still decide. */

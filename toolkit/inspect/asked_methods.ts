@@ -5,7 +5,7 @@
  */
 
 import type { Description, ServiceRecord } from "../../plugin.ts";
-import { type Clock, sleep } from "../process/command_line.ts";
+import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { isUnlisted, whyUnlisted, withMethods } from "./unlisted_methods.ts";
 import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
 

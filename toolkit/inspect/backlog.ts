@@ -19,7 +19,8 @@ import {
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
 import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { fileIn } from "../../runtime/system/namespace.ts";
-import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";
 
 type Line = Pick<CommandLine, "broker" | "mesh" | "system">;

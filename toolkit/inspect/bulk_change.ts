@@ -16,7 +16,8 @@ import {
 } from "../../os/workflow/inspect/messages.ts";
 import { NO_OUTCOME, sumOfOutcomes } from "../../os/workflow/inspect/outcomes.ts";
 import { sleep } from "../../runtime/system/clock.ts";
-import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { isUnreachable, type KnownWorkflow, WorkflowNodes } from "./workflows.ts";
 
 /** The pauses before a request is repeated with the nodes that are registered then, in ms. */

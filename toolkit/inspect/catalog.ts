@@ -4,7 +4,9 @@
  * @module
  */
 
-import { applyChange, BROKER_SERVICE, type Clock, sleep } from "../process/command_line.ts";
+import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
+import { applyChange } from "../../runtime/model/record/record_set.ts";
+import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import type { Mesh } from "../../mod.ts";
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
 import { EDITION } from "../../runtime/model/edition.ts";

@@ -4,15 +4,10 @@
  * @module
  */
 
-import {
-  type CommandLine,
-  type LetterList,
-  listLetters,
-  MuonError,
-  redriveLetters,
-  type Redriven,
-  removeLetters,
-} from "../process/command_line.ts";
+import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { LetterList, Redriven } from "../../runtime/model/event.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import { askEach, isOnEdge, processesOf } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { Description, Node, ServiceRecord } from "../../plugin.ts";
-import { nodesByEndpoints } from "../process/command_line.ts";
+import { nodesByEndpoints } from "../../runtime/model/record/node_endpoints.ts";
 
 /** What the nodes of a record say. */
 export interface NodesDescription {

@@ -6,7 +6,8 @@
 
 import { toNode } from "../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import type { CommandLine, Description } from "../process/command_line.ts";
+import type { Description } from "../../runtime/server/debug.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { describeNodes } from "./describe_nodes.ts";
 import { withMethods } from "./unlisted_methods.ts";
 

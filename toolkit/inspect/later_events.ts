@@ -15,7 +15,8 @@ import {
 } from "../../runtime/events/later_events.ts";
 import type { LaterList, ScheduledQuery } from "../../runtime/model/event.ts";
 import { redact } from "../../runtime/system/redact.ts";
-import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { withOwnStore } from "./backlog.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";
 

@@ -5,7 +5,8 @@
  */
 
 import { isOnEdge } from "../../os/nodes/places.ts";
-import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import type { ResourceReport, ServiceRecord } from "../../plugin.ts";
 

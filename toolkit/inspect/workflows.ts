@@ -23,7 +23,8 @@ import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
 import { CommandError } from "../process/command_error.ts";
 import { describeRecord, type LineWithTimeout } from "./describe_record.ts";
-import { type CommandLine, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { isUnlisted } from "./unlisted_methods.ts";
 
 /** A workflow that some nodes run. */

@@ -6,7 +6,7 @@
  */
 
 import type { EndpointDescription, EndpointRecord } from "../../plugin.ts";
-import { MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import {
   choicesOf,
   type Fields,
@@ -18,7 +18,8 @@ import {
   resolved,
   type Schema,
 } from "../inspect/json_schema.ts";
-import { Shape, withNativeTypes } from "../serving/rest.ts";
+import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
+import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { schemaOf } from "../inspect/value_schema.ts";
 
 /** The arguments of a tool. */

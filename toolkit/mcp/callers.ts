@@ -15,7 +15,8 @@ import {
   identifyAndRemember,
   metadataOf,
 } from "../gateway/authorize.ts";
-import { refuse, responseOf } from "../serving/rest.ts";
+import { refuse } from "../../runtime/rest/rest_server.ts";
+import { responseOf } from "../../runtime/system/response.ts";
 import { McpServer } from "./protocol.ts";
 import { Tools, type ToolsOptions } from "./tools.ts";
 

@@ -5,8 +5,8 @@
  */
 
 import { randomUUID } from "node:crypto";
-import { MuonError } from "../process/command_line.ts";
-import { readBody } from "../serving/rest.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { readBody } from "../../runtime/util/body.ts";
 import { CODES, MAX_MESSAGE, type McpServer } from "./protocol.ts";
 
 const SESSION = "mcp-session-id";

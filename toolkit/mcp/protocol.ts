@@ -8,10 +8,10 @@
 import { MAX_BATCH } from "../../runtime/transport/mucp/json_rpc_2.ts";
 import { VERSION } from "../cli/version.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { readJson } from "../process/command_line.ts";
+import { readJson } from "../../runtime/util/json.ts";
 import { isObject } from "../inspect/json_schema.ts";
 import { errorForOutside } from "../serving/outside_error.ts";
-import { utf8 } from "../serving/rest.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
 import type { Tools } from "./tools.ts";
 
 /** The version without `initialize`, in which each request names its version. */

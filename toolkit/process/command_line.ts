@@ -238,45 +238,6 @@ export async function readCommandLine<const F extends OwnFlags>(
   return line;
 }
 
-export { advertisedAddress } from "../../runtime/config/address.ts";
-export { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
-export { asksForHelp, takesValue } from "../../runtime/config/command_line.ts";
-export { FLAGS, seconds } from "../../runtime/config/flag_table.ts";
-export { parseValue } from "../../runtime/config/flag_values.ts";
-export { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
-export { UsageError } from "../../runtime/config/usage_error.ts";
-export { checkServiceName, endpointOf, handlerOf } from "../../runtime/model/definition.ts";
-export { MuonError } from "../../runtime/model/errors.ts";
-export { nodesByEndpoints } from "../../runtime/model/record/node_endpoints.ts";
-export { BROKER_SERVICE, parseRecord } from "../../runtime/model/record/record.ts";
-export { applyChange } from "../../runtime/model/record/record_set.ts";
-export type { ProtoSource } from "../../runtime/protobuf/print.ts";
-export { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
-export type { ExplainRequest, Recent, RecentRequest, RecordedLine, Span } from "../../runtime/model/span.ts";
-export type { Description, Health, Stats } from "../../runtime/server/debug.ts";
-export { formatDecision } from "../../runtime/selector/decision.ts";
-export type { LetterList, Redriven } from "../../runtime/model/event.ts";
-export { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
-export {
-  ACCOUNT_HEADER,
-  CARRIED,
-  encodeAccount,
-  eventCredentials,
-  hasCredentials,
-  isCredential,
-  VOUCHED,
-} from "../../runtime/events/event_credentials.ts";
-export { listenTls } from "../../runtime/service/tls.ts";
-export { type Clock, sleep } from "../../runtime/system/clock.ts";
-export { isNamespace } from "../../runtime/system/namespace.ts";
-export { redact } from "../../runtime/system/redact.ts";
-export { StartError } from "../../runtime/system/start_error.ts";
-export { pathOf, routeOf } from "../../runtime/transport/http/paths.ts";
-export { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
-export { readJson } from "../../runtime/util/json.ts";
-export { noteInLogFile } from "../../runtime/system/log.ts";
-export { nearest } from "../../runtime/util/suggest.ts";
-
 /** The text of `--help` on the flags that choose the registry, the broker and the rest. */
 export async function flagsHelp(): Promise<string> {
   const [{ helpText }, { platform }] = await Promise.all([

@@ -15,10 +15,12 @@
  */
 
 import { createHash, timingSafeEqual } from "node:crypto";
-import { isLoopback, MuonError } from "../process/command_line.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { isLoopback } from "../../runtime/system/host_port.ts";
 import { httpStatus, type Status } from "../../mod.ts";
 import { PAGE_HEADERS, withPagePolicy } from "./page_policy.ts";
-import { type BareAnswer, Cors, pageHeaders } from "./rest.ts";
+import { Cors, pageHeaders } from "../../runtime/system/cors.ts";
+import type { BareAnswer } from "../../runtime/system/host.ts";
 
 /** How long a browser remembers the token, in s. */
 const REMEMBERED = 30 * 24 * 3600;

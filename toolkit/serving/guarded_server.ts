@@ -4,24 +4,26 @@
  * @module
  */
 
-import { givenReason, withReason } from "../../runtime/model/errors.ts";
-import {
-  type CommandLine,
-  isLoopback,
-  listenTls,
-  MuonError,
-  parseAddress,
-  StartError,
-} from "../process/command_line.ts";
+import { givenReason, MuonError, withReason } from "../../runtime/model/errors.ts";
+import { listenTls } from "../../runtime/service/tls.ts";
+import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
+import { StartError } from "../../runtime/system/start_error.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import type { Peer } from "../../mod.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
-import type { Protocol } from "../../runtime/system/host.ts";
+import type {
+  BareAnswer,
+  BareRequest,
+  MessageSocket,
+  Protocol,
+  ProxyAnswer,
+  RequestHead,
+} from "../../runtime/system/host.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { checkedOption, OptionError } from "../process/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
 import { LOGGED } from "./outside_error.ts";
-import type { BareAnswer, BareRequest, MessageSocket, ProxyAnswer, RequestHead } from "./rest.ts";
 
 /** Fewest characters of a token. */
 const SHORTEST_TOKEN = 16;

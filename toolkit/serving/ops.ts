@@ -9,11 +9,13 @@ import { registeredTelemetry } from "../../runtime/tracing/recorder.ts";
 import type { Host, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
 import { METRICS_CONTENT_TYPE } from "../../runtime/util/metrics_text.ts";
 import { checkedOption } from "../process/option_error.ts";
-import { type CommandLine, isLoopback, parseAddress, StartError } from "../process/command_line.ts";
+import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
+import { StartError } from "../../runtime/system/start_error.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { observed, type RouteOf } from "./request_observer.ts";
 import { requestSpans } from "./request_spans.ts";
 import { RequestStats } from "./request_stats.ts";
-import { pathOfUrl } from "./rest.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
 
 /** The flag of every command that keeps running. */
 export const STATS_ADDRESS = {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareAnswer } from "./rest.ts";
+import type { BareAnswer } from "../../runtime/system/host.ts";
 
 /**
  * Headers of every response that has none of its own by that name: a page runs only its own files, and no other page can

@@ -5,7 +5,7 @@
  */
 
 import type { BareRequest, Peer, Protocol } from "../../runtime/system/host.ts";
-import { pathOfUrl } from "./rest.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
 
 /** Names the route of a request, such as `GET /orders/:id`; `undefined` if it has none. */
 export type RouteOf = (method: string, path: string) => string | undefined;

@@ -5,7 +5,11 @@
  */
 
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import { type BareAnswer, JSON_CODEC, LIMITS, readBody, utf8 } from "../serving/rest.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
+import { JSON_CODEC } from "../../runtime/rest/json.ts";
+import type { BareAnswer } from "../../runtime/system/host.ts";
+import { readBody } from "../../runtime/util/body.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
 import { wrongUse } from "../cli/command.ts";
 import { type Guest, runAsGuest } from "../cli/guest.ts";
 import { streamCommand } from "../cli/command_stream.ts";

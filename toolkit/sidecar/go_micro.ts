@@ -6,33 +6,29 @@
  */
 
 import { randomUUID } from "node:crypto";
+import { parseValue } from "../../runtime/config/flag_values.ts";
 import {
   ACCOUNT_HEADER,
-  type CommandService,
   eventCredentials,
   hasCredentials,
   isCredential,
-  parseValue,
-} from "../process/command_line.ts";
+} from "../../runtime/events/event_credentials.ts";
+import type { CommandService } from "../process/command_line.ts";
 import { type Broker, Metadata, MuonError, type Registry } from "../../plugin.ts";
-import {
-  type BareAnswer,
-  errorText,
-  isTransport,
-  JSON_CODEC,
-  LIMITS,
-  type MessageSocket,
-  PushIterator,
-  readBody,
-  utf8,
-} from "../serving/rest.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
+import { errorText } from "../../runtime/rest/errors.ts";
+import { JSON_CODEC } from "../../runtime/rest/json.ts";
+import type { BareAnswer, MessageSocket } from "../../runtime/system/host.ts";
+import { isTransport } from "../../runtime/transport/http/headers.ts";
+import { readBody } from "../../runtime/util/body.ts";
+import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
+import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import type { EventPublisher } from "../cli/command.ts";
 import { checkedRecord } from "../cli/record.ts";
 import { allServices, findService } from "../cli/services.ts";
 import { headersOf } from "../gateway/handlers/seed_request.ts";
 import { redactedError } from "../serving/outside_error.ts";
 import { publishingAs } from "../gateway/publishing.ts";
-import { toBase64 } from "../../runtime/util/bytes.ts";
 
 const READING = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
 const EMPTY: BareAnswer = { status: 200, headers: {}, body: null };

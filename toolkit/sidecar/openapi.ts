@@ -5,7 +5,8 @@
  * @module
  */
 
-import { endpointOf, pathOf, routeOf } from "../process/command_line.ts";
+import { endpointOf } from "../../runtime/model/definition.ts";
+import { pathOf, routeOf } from "../../runtime/transport/http/paths.ts";
 import type { ServiceDefinition } from "../../mod.ts";
 import type { AnySchema } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";

@@ -7,20 +7,17 @@
  * @module
  */
 
-import {
-  ACCOUNT_HEADER,
-  CARRIED,
-  type CommandLine,
-  type CommandService,
-  handlerOf,
-  SERVICE_DEFAULTS,
-  type ServiceOverrides,
-  untilAborted,
-} from "../process/command_line.ts";
+import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
+import { ACCOUNT_HEADER, CARRIED } from "../../runtime/events/event_credentials.ts";
+import { handlerOf } from "../../runtime/model/definition.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+import type { CommandLine, CommandService, ServiceOverrides } from "../process/command_line.ts";
 import { type Context, MuonError, type ServiceDefinition } from "../../mod.ts";
 import { type DeliveryResult, type ServiceRecord, sleep } from "../../plugin.ts";
 import { UNREADY } from "../../runtime/model/record/readiness.ts";
-import { encodeValue, isTransport, JSON_CODEC } from "../serving/rest.ts";
+import { JSON_CODEC } from "../../runtime/rest/json.ts";
+import { encodeValue } from "../../runtime/transport/header_values.ts";
+import { isTransport } from "../../runtime/transport/http/headers.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
 import { networkReason } from "../process/network_error.ts";
 

@@ -12,25 +12,20 @@
  * @module
  */
 
-import { type CommandService, eventCredentials, redact } from "../process/command_line.ts";
+import { eventCredentials } from "../../runtime/events/event_credentials.ts";
+import { redact } from "../../runtime/system/redact.ts";
+import type { CommandService } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
-import {
-  type Arrival,
-  type BareAnswer,
-  Cors,
-  errorText,
-  FrontDoor,
-  type IncomingCall,
-  JSON_CODEC,
-  LIMITS,
-  type MessageSocket,
-  refuse,
-  type RequestHead,
-  responseOf,
-  RestServer,
-  type RestTarget,
-  utf8,
-} from "../serving/rest.ts";
+import { LIMITS } from "../../runtime/model/policy.ts";
+import { errorText } from "../../runtime/rest/errors.ts";
+import { type Arrival, FrontDoor } from "../../runtime/rest/front_door.ts";
+import { JSON_CODEC } from "../../runtime/rest/json.ts";
+import { refuse, RestServer, type RestTarget } from "../../runtime/rest/rest_server.ts";
+import { Cors } from "../../runtime/system/cors.ts";
+import type { BareAnswer, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
+import { responseOf } from "../../runtime/system/response.ts";
+import type { IncomingCall } from "../../runtime/transport/transport.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { Catalog } from "../inspect/catalog.ts";

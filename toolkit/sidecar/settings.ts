@@ -5,7 +5,9 @@
  */
 
 import { readFile } from "node:fs/promises";
-import { advertisedAddress, type CommandLine, isLoopback, parseAddress } from "../process/command_line.ts";
+import { advertisedAddress } from "../../runtime/config/address.ts";
+import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";

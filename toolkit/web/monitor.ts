@@ -4,12 +4,9 @@
  * @module
  */
 
-import {
-  BROKER_SERVICE,
-  type CachedRegistry,
-  type CommandLine,
-  createCachedRegistry,
-} from "../process/command_line.ts";
+import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
+import { type CachedRegistry, createCachedRegistry } from "../../runtime/registry/cache.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { redactedError } from "../serving/outside_error.ts";
 import type { Mesh } from "../../mod.ts";
 import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";

@@ -7,7 +7,7 @@
 
 import type { RecordedValues } from "../../runtime/model/span.ts";
 import { jsonText } from "../cli/view/json.ts";
-import { readJson } from "../process/command_line.ts";
+import { readJson } from "../../runtime/util/json.ts";
 import type { PayloadView } from "./model.ts";
 import { fields } from "./stats.ts";
 

@@ -4,12 +4,15 @@
  * @module
  */
 
-import { BROKER_SERVICE, type CommandLine, readJson } from "../process/command_line.ts";
+import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
+import { readJson } from "../../runtime/util/json.ts";
+import type { CommandLine } from "../process/command_line.ts";
 import { httpStatus, MuonError } from "../../mod.ts";
 import { recordsOf } from "../../os/nodes/places.ts";
 import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
 import { valuesOf } from "../../os/workflow/inspect/values.ts";
-import { looseText, readBody } from "../serving/rest.ts";
+import { readBody } from "../../runtime/util/body.ts";
+import { looseText } from "../../runtime/util/bytes.ts";
 import { CommandError } from "../cli/command.ts";
 import { toNode } from "../cli/nodes.ts";
 import { findNode, findService } from "../cli/services.ts";

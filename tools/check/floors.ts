@@ -10,7 +10,7 @@
  * | 3 | `decorators/`, `deprecated/` |
  * | 2 | the folders of `runtime/` that make a mesh or a service from the concepts: {@link COMPOSITION} |
  * | 1 | `runtime/registry`, `selector`, `transport`, `broker`, `codec`, `plugin`: the concepts |
- * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2`, `runtime/engine` |
+ * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2`, `runtime/engine_support` |
  * | leaf | `adapters/`: imported only by `preset.ts`, and `adapters/workers/` by `edge.ts` |
  *
  * Floors 2 and 5 have layers of their own: {@link LAYERS}.
@@ -49,7 +49,7 @@ const LAYERS = [COMPOSITION, STORAGE];
 
 /** The parts that an engine's folder can have, and the folder whose place each part takes. */
 const ENGINE_PARTS: ReadonlyMap<string, string> = new Map([
-  ["client", "runtime/engine"],
+  ["client", "runtime/engine_support"],
   ["broker", "runtime/broker"],
   ["registry", "runtime/registry"],
   ["transport", "runtime/transport"],
@@ -73,7 +73,7 @@ const TOOLKIT_LIBRARY = /^toolkit\/(?:gateway|serving|inspect)\//;
 const TOOLKIT_PROGRAM = /^toolkit\/(?:cli|web)\//;
 
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
-const SHARED = new Set(["model", "system", "util", "http2", "engine"]);
+const SHARED = new Set(["model", "system", "util", "http2", "engine_support"]);
 const ENTRIES = new Set([
   "mod.ts",
   "preset.ts",
@@ -170,7 +170,7 @@ export function climbs(
   if (engineOf(to) !== undefined && engineOf(to) !== engineOf(from)) {
     if (engineOf(from) !== undefined) {
       return no(
-        "no engine imports another; what engines share belongs in runtime/engine or beside their interface",
+        "no engine imports another; what engines share belongs in runtime/engine_support or beside their interface",
       );
     }
     const isOutbox = from === OUTBOX_TABLE && folderOf(to) === "os/outbox";

@@ -189,7 +189,7 @@ import { readFile } from "node:fs/promises"; //! packages
 console.log(createBroker, polled, store, readFile);
 `,
   "engines/redis/client/redis.ts": `
-import { address } from "../../../runtime/engine/address.ts";
+import { address } from "../../../runtime/engine_support/address.ts";
 import { broker } from "../broker/redis.ts"; //! floors
 console.log(address, broker);
 `,

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { bufferOf } from "../../../runtime/engine/node_streams.ts";
+import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";

@@ -4,10 +4,10 @@
  * @module
  */
 
-import { type Address, hostAndPort, parseAddress, TEXT } from "../../../runtime/engine/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import { readNamedFile } from "../../../runtime/engine/files.ts";
-import { rotatingCertificates, withCertificates } from "../../../runtime/engine/rotation.ts";
+import { type Address, hostAndPort, parseAddress, TEXT } from "../../../runtime/engine_support/address.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { readNamedFile } from "../../../runtime/engine_support/files.ts";
+import { rotatingCertificates, withCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";

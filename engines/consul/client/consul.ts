@@ -10,16 +10,16 @@ import {
   parseAddress,
   type Server,
   TEXT,
-} from "../../../runtime/engine/address.ts";
-import type { EngineError, Failure } from "../../../runtime/engine/errors.ts";
-import { type Environment, fileOfVariable } from "../../../runtime/engine/files.ts";
+} from "../../../runtime/engine_support/address.ts";
+import type { EngineError, Failure } from "../../../runtime/engine_support/errors.ts";
+import { type Environment, fileOfVariable } from "../../../runtime/engine_support/files.ts";
 import {
   HttpCluster,
   type HttpRequest,
   type HttpResponse,
   type HttpWait,
-} from "../../../runtime/engine/http.ts";
-import { reloadingFetch, rotating, rotatingCertificates } from "../../../runtime/engine/rotation.ts";
+} from "../../../runtime/engine_support/http.ts";
+import { reloadingFetch, rotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { fetchOf, withServerNames } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";

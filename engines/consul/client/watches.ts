@@ -5,8 +5,8 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine/errors.ts";
-import { SharedWatch } from "../../../runtime/engine/shared_watch.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
+import { SharedWatch } from "../../../runtime/engine_support/shared_watch.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { ConsulClient, ConsulResponse } from "./consul.ts";
 

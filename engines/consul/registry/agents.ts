@@ -5,7 +5,7 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { sameRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import type { RecordWriter } from "../../../runtime/registry/followed.ts";
 import { byNode, keyOf } from "../../../runtime/registry/registration.ts";

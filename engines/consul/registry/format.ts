@@ -6,7 +6,7 @@
  * @module
  */
 
-import { hostAndPort } from "../../../runtime/engine/address.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { isObject, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import { checkRegistration } from "../../../runtime/registry/registration.ts";

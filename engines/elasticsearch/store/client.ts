@@ -4,16 +4,16 @@
  * @module
  */
 
-import { type Address, BOOLEAN, parseAddress, TEXT } from "../../../runtime/engine/address.ts";
-import type { EngineError, Failure } from "../../../runtime/engine/errors.ts";
-import { readNamedFile } from "../../../runtime/engine/files.ts";
+import { type Address, BOOLEAN, parseAddress, TEXT } from "../../../runtime/engine_support/address.ts";
+import type { EngineError, Failure } from "../../../runtime/engine_support/errors.ts";
+import { readNamedFile } from "../../../runtime/engine_support/files.ts";
 import {
   HttpCluster,
   type HttpRequest,
   type HttpResponse,
   type HttpWait,
-} from "../../../runtime/engine/http.ts";
-import { reloadingFetch, rotatingCertificates } from "../../../runtime/engine/rotation.ts";
+} from "../../../runtime/engine_support/http.ts";
+import { reloadingFetch, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";

@@ -4,14 +4,14 @@
  * @module
  */
 
-import { type AddressForm, parseAddress } from "../../../runtime/engine/address.ts";
-import { type Failure, failureOf } from "../../../runtime/engine/errors.ts";
+import { type AddressForm, parseAddress } from "../../../runtime/engine_support/address.ts";
+import { type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import {
   HttpCluster,
   type HttpRequest,
   type HttpResponse,
   type HttpWait,
-} from "../../../runtime/engine/http.ts";
+} from "../../../runtime/engine_support/http.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import {
   decodePair,
   encodeRange,

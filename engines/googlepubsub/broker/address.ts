@@ -5,7 +5,7 @@
  */
 
 import { ENVELOPE_RULE, type EnvelopeRule, envelopeRuleOf } from "../../../runtime/broker/native.ts";
-import { type AddressForm, BOOLEAN, parseAddress } from "../../../runtime/engine/address.ts";
+import { type AddressForm, BOOLEAN, parseAddress } from "../../../runtime/engine_support/address.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 

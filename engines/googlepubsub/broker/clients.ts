@@ -5,7 +5,7 @@
  */
 
 import type * as Package from "@google-cloud/pubsub";
-import { type Environment, fileOfVariable } from "../../../runtime/engine/files.ts";
+import { type Environment, fileOfVariable } from "../../../runtime/engine_support/files.ts";
 
 type ClientOptions = ConstructorParameters<typeof Package.v1.PublisherClient>[0];
 

@@ -10,7 +10,7 @@ import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { pipeline } from "../../../runtime/broker/pipeline.ts";
-import { EngineError } from "../../../runtime/engine/errors.ts";
+import { EngineError } from "../../../runtime/engine_support/errors.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";

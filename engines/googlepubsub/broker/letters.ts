@@ -13,7 +13,7 @@ import {
   type LetterStore,
   type StoredLetter,
 } from "../../../runtime/broker/stored_letters.ts";
-import { EngineError } from "../../../runtime/engine/errors.ts";
+import { EngineError } from "../../../runtime/engine_support/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { looseText, plainBytes, utf8 } from "../../../runtime/util/bytes.ts";
 import type { Names } from "./address.ts";

@@ -5,9 +5,9 @@
  */
 
 import type * as Package from "@google-cloud/pubsub";
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import type { Environment } from "../../../runtime/engine/files.ts";
-import { throttled } from "../../../runtime/engine/rotation.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import type { Environment } from "../../../runtime/engine_support/files.ts";
+import { throttled } from "../../../runtime/engine_support/rotation.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";

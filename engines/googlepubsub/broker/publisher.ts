@@ -6,7 +6,7 @@
 
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { writeNative } from "../../../runtime/broker/native.ts";
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";

@@ -18,7 +18,7 @@ import {
   parseAddress,
   type Server,
   TEXT,
-} from "../../../runtime/engine/address.ts";
+} from "../../../runtime/engine_support/address.ts";
 
 /** The address without `--broker_address`. */
 export const DEFAULT_ADDRESS = "127.0.0.1:9092";

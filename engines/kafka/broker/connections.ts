@@ -8,9 +8,9 @@
  */
 
 import type * as Package from "@platformatic/kafka";
-import { hostAndPort } from "../../../runtime/engine/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import { withCertificates } from "../../../runtime/engine/rotation.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { withCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { loadPackage, PackageError, rethrow } from "../../../runtime/system/packages.ts";

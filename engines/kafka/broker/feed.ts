@@ -5,7 +5,7 @@
  */
 
 import { Changes } from "../../../runtime/broker/changes.ts";
-import { hostAndPort } from "../../../runtime/engine/address.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { isError } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { type Cluster, pauseAfter, type Topic } from "./cluster.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Failure, reasonOf } from "../../../runtime/engine/errors.ts";
+import { type Failure, reasonOf } from "../../../runtime/engine_support/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import type { OAuthClient } from "./address.ts";

@@ -4,11 +4,16 @@
  * @module
  */
 
-import { type AddressForm, hostAndPort, parseAddress, TEXT } from "../../../runtime/engine/address.ts";
-import { type EngineError, type Failure, failureOf } from "../../../runtime/engine/errors.ts";
-import { readNamedFile } from "../../../runtime/engine/files.ts";
-import { HttpCluster, type HttpResponse, type Judgement } from "../../../runtime/engine/http.ts";
-import { reloadingFetch, rotating, rotatingCertificates } from "../../../runtime/engine/rotation.ts";
+import {
+  type AddressForm,
+  hostAndPort,
+  parseAddress,
+  TEXT,
+} from "../../../runtime/engine_support/address.ts";
+import { type EngineError, type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
+import { readNamedFile } from "../../../runtime/engine_support/files.ts";
+import { HttpCluster, type HttpResponse, type Judgement } from "../../../runtime/engine_support/http.ts";
+import { reloadingFetch, rotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
 import { errorReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { sleep } from "../../../runtime/system/clock.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../../../tests/support/own_adapter.ts";
 import { KubernetesClient } from "./kubernetes.ts";
 
 const REFUSALS = {

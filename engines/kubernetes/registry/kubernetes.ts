@@ -5,8 +5,8 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine/errors.ts";
-import { SharedWatch } from "../../../runtime/engine/shared_watch.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
+import { SharedWatch } from "../../../runtime/engine_support/shared_watch.ts";
 import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { hostAndPort } from "../../../runtime/engine/address.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import { timeToSend } from "../../../runtime/engine/silence.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { timeToSend } from "../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import { deadlineIn } from "../../../runtime/mesh/phases.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";

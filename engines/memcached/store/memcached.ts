@@ -14,7 +14,12 @@ import {
   type KvStep,
   throwIfAborted,
 } from "../../../os/store/kv.ts";
-import { type AddressForm, BOOLEAN, hostAndPort, parseAddress } from "../../../runtime/engine/address.ts";
+import {
+  type AddressForm,
+  BOOLEAN,
+  hostAndPort,
+  parseAddress,
+} from "../../../runtime/engine_support/address.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { ownerOf } from "../../../runtime/selector/rendezvous.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";

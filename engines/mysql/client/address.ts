@@ -4,9 +4,9 @@
  * @module
  */
 
-import { parseAddress, TEXT } from "../../../runtime/engine/address.ts";
-import { type Environment, readNamedFile } from "../../../runtime/engine/files.ts";
-import { rotatingCertificates, withCertificates } from "../../../runtime/engine/rotation.ts";
+import { parseAddress, TEXT } from "../../../runtime/engine_support/address.ts";
+import { type Environment, readNamedFile } from "../../../runtime/engine_support/files.ts";
+import { rotatingCertificates, withCertificates } from "../../../runtime/engine_support/rotation.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 
 const USAGE = "mysql://user:password@host:port/database";

@@ -4,8 +4,8 @@
  * @module
  */
 
-import { codeOf, isConnectionLimit } from "../../../runtime/engine/mysql_errors.ts";
-import { bufferOf } from "../../../runtime/engine/node_streams.ts";
+import { codeOf, isConnectionLimit } from "../../../runtime/engine_support/mysql_errors.ts";
+import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { MysqlAddress } from "./address.ts";
 

@@ -4,15 +4,15 @@
  * @module
  */
 
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
 import {
   BINLOG_ADVICE,
   codeOf,
   failureOf,
   needsRowLogging,
   NOT_PERFORMED,
-} from "../../../runtime/engine/mysql_errors.ts";
-import { afterSilence, type TransferOptions } from "../../../runtime/engine/silence.ts";
+} from "../../../runtime/engine_support/mysql_errors.ts";
+import { afterSilence, type TransferOptions } from "../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";

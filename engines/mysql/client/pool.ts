@@ -7,7 +7,7 @@
  * @module
  */
 
-import { isConnectionLimit } from "../../../runtime/engine/mysql_errors.ts";
+import { isConnectionLimit } from "../../../runtime/engine_support/mysql_errors.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { Connection, Connector } from "./connection.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { NOW } from "../../../runtime/engine/mysql_literal.ts";
+import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../../runtime/util/fnv.ts";
 import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";

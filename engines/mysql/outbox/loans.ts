@@ -4,7 +4,7 @@
  * @module
  */
 
-import { BINLOG_ADVICE, needsRowLogging } from "../../../runtime/engine/mysql_errors.ts";
+import { BINLOG_ADVICE, needsRowLogging } from "../../../runtime/engine_support/mysql_errors.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
 import type { Loan } from "../../../os/outbox/sql/borrowed_pool.ts";

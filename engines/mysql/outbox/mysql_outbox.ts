@@ -6,7 +6,7 @@
  * @module
  */
 
-import { literal } from "../../../runtime/engine/mysql_literal.ts";
+import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";

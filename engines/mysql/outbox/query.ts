@@ -4,7 +4,7 @@
  * @module
  */
 
-import { literal } from "../../../runtime/engine/mysql_literal.ts";
+import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { isBytes, looseText } from "../../../runtime/util/bytes.ts";
 import type { MysqlQueries } from "../../../os/outbox/orm/layer_types.ts";
 import { hasMethods, layerOfTransaction } from "../../../os/outbox/orm/layers.ts";

@@ -11,7 +11,7 @@
  * @module
  */
 
-import { NOW } from "../../../runtime/engine/mysql_literal.ts";
+import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
 import { type Claim, type HandledRow, type HandledRows, record } from "../../../os/outbox/sql/handled.ts";
 import { columnsOf, isTimerOf, type Row, type Statement } from "../../../os/outbox/sql/rows.ts";

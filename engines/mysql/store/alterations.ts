@@ -8,7 +8,7 @@
  * @module
  */
 
-import { codeOf } from "../../../runtime/engine/mysql_errors.ts";
+import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Query } from "../client/connection.ts";
 import type { MysqlLink } from "../client/mysql.ts";

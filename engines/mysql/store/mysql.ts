@@ -7,7 +7,7 @@
 import { loadMysql, MysqlLink } from "../client/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
 import { Connector, type Mysql, type Query } from "../client/connection.ts";
-import { literal } from "../../../runtime/engine/mysql_literal.ts";
+import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { MysqlPool, type Workload } from "../client/pool.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";

@@ -6,7 +6,7 @@
 
 import type { KvEntry, KvListOptions } from "../../../os/store/kv.ts";
 import { bytesIn, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
-import { literal } from "../../../runtime/engine/mysql_literal.ts";
+import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { ALIVE, COLUMNS, entryOf, KEY, REMAINING, type Row } from "./table.ts";
 
 /** Returns some columns of the first rows of a query. */

@@ -8,9 +8,9 @@
  */
 
 import type { MysqlLink } from "../client/mysql.ts";
-import { codeOf } from "../../../runtime/engine/mysql_errors.ts";
-import { literal } from "../../../runtime/engine/mysql_literal.ts";
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
+import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { looseText, toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import type { DbCondition, DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
 import { type Dialect, headStartOf, inTable, isList, searchSql } from "../../../os/store/sql_search.ts";

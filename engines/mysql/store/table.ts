@@ -8,9 +8,9 @@
  */
 
 import type { KvEntry } from "../../../os/store/kv.ts";
-import { creationAdvice, MissingTablesError } from "../../../runtime/engine/errors.ts";
-import { BINLOG_ADVICE, codeOf } from "../../../runtime/engine/mysql_errors.ts";
-import { NOW } from "../../../runtime/engine/mysql_literal.ts";
+import { creationAdvice, MissingTablesError } from "../../../runtime/engine_support/errors.ts";
+import { BINLOG_ADVICE, codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
+import { NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
 import { plainBytes, text } from "../../../runtime/util/bytes.ts";
 import type { Query } from "../client/connection.ts";

@@ -12,7 +12,7 @@ import { LOCKS } from "../../../os/store/fence.ts";
 import { type KvChange, type KvEntry, LAST } from "../../../os/store/kv.ts";
 import { PAGE } from "../../../os/store/ranges.ts";
 import { WatchSession } from "../../../os/store/watches.ts";
-import { literal } from "../../../runtime/engine/mysql_literal.ts";
+import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { text } from "../../../runtime/util/bytes.ts";
 import type { Query } from "../client/connection.ts";

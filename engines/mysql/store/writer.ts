@@ -7,9 +7,9 @@
 import { byUtf8, type KvOptions, type KvStep } from "../../../os/store/kv.ts";
 import { bytesIn } from "../../../os/store/ranges.ts";
 import { isTransient } from "../../../os/store/transient_keys.ts";
-import { failureOf } from "../../../runtime/engine/errors.ts";
-import { codeOf } from "../../../runtime/engine/mysql_errors.ts";
-import { literal, NOW } from "../../../runtime/engine/mysql_literal.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
+import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
+import { literal, NOW } from "../../../runtime/engine_support/mysql_literal.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Query } from "../client/connection.ts";

@@ -7,7 +7,7 @@
 
 import type { JetStreamApiError, StreamConfig } from "@nats-io/jetstream";
 import type { MsgHdrs } from "@nats-io/transport-node";
-import { EngineError, type Failure, failureOf } from "../../../runtime/engine/errors.ts";
+import { EngineError, type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { isError, messageOf, type MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";

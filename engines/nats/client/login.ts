@@ -5,9 +5,9 @@
  */
 
 import type { Authenticator, NodeConnectionOptions } from "@nats-io/transport-node";
-import type { Address } from "../../../runtime/engine/address.ts";
-import { type Environment, fileOfVariable, readNamedFile } from "../../../runtime/engine/files.ts";
-import { rotating, rotatingCertificates } from "../../../runtime/engine/rotation.ts";
+import type { Address } from "../../../runtime/engine_support/address.ts";
+import { type Environment, fileOfVariable, readNamedFile } from "../../../runtime/engine_support/files.ts";
+import { rotating, rotatingCertificates } from "../../../runtime/engine_support/rotation.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";

@@ -20,13 +20,13 @@ import {
   hostAndPort,
   parseAddress,
   TEXT,
-} from "../../../runtime/engine/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import type { Environment } from "../../../runtime/engine/files.ts";
+} from "../../../runtime/engine_support/address.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import type { Environment } from "../../../runtime/engine_support/files.ts";
 import { type Authenticators, type Login, loginOf } from "./login.ts";
 import { surviveEarlyAlerts } from "./early_alerts.ts";
 import { NatsSocket } from "./socket.ts";
-import { withCertificates } from "../../../runtime/engine/rotation.ts";
+import { withCertificates } from "../../../runtime/engine_support/rotation.ts";
 
 /** What muon uses of the packages. */
 interface Library extends Authenticators {

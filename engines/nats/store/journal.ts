@@ -13,7 +13,7 @@
 import { LAYOUT_MARKER } from "../../../os/store/formats.ts";
 import type { KvAbilities, KvMigrateOptions, KvMigration, KvOptions } from "../../../os/store/kv.ts";
 import { type Backend, type Swap, type Versioned, withRevision } from "../../../os/store/versioned.ts";
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { concat, looseText, text, utf8 } from "../../../runtime/util/bytes.ts";
 
 const JOURNAL = "muon.journal";

@@ -6,7 +6,7 @@
  */
 
 import type { KV, KvEntry as NatsEntry, Kvm } from "@nats-io/kv";
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { CODES, JetStreamApi } from "../client/jetstream.ts";
 import { connectNats, isNatsDown, type Nats } from "../client/nats.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";

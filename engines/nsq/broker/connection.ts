@@ -5,9 +5,9 @@
  * @module
  */
 
-import { type Address, hostAndPort, type Server } from "../../../runtime/engine/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import { bufferOf, type Socket, writeTogether } from "../../../runtime/engine/node_streams.ts";
+import { type Address, hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { bufferOf, type Socket, writeTogether } from "../../../runtime/engine_support/node_streams.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";

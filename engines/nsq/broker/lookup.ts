@@ -4,8 +4,8 @@
  * @module
  */
 
-import { hostAndPort, type Server } from "../../../runtime/engine/address.ts";
-import { EngineError, reasonOf } from "../../../runtime/engine/errors.ts";
+import { hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
+import { EngineError, reasonOf } from "../../../runtime/engine_support/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 
 /** How long nsqlookupd may take to respond, in ms. */

@@ -23,8 +23,8 @@ import {
   COUNT,
   parseAddress,
   TEXT,
-} from "../../../runtime/engine/address.ts";
-import { failureOf } from "../../../runtime/engine/errors.ts";
+} from "../../../runtime/engine_support/address.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";

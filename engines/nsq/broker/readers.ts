@@ -4,7 +4,7 @@
  * @module
  */
 
-import { hostAndPort, type Server } from "../../../runtime/engine/address.ts";
+import { hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { type Access, Connection, nsqError, type Subscribe } from "./connection.ts";

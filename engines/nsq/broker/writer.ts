@@ -5,8 +5,8 @@
  */
 
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import type { Server } from "../../../runtime/engine/address.ts";
-import { EngineError, failureOf } from "../../../runtime/engine/errors.ts";
+import type { Server } from "../../../runtime/engine_support/address.ts";
+import { EngineError, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { type Access, Connection, failureIn, nsqError } from "./connection.ts";

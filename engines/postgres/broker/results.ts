@@ -4,7 +4,7 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import type { Server } from "./server.ts";
 

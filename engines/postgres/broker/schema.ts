@@ -5,7 +5,7 @@
  */
 
 import type { PostgresSession } from "../client/postgres.ts";
-import { creationAdvice } from "../../../runtime/engine/errors.ts";
+import { creationAdvice } from "../../../runtime/engine_support/errors.ts";
 import { explainDenial, findPlace, type PlaceOptions, refusal, SCHEMA_LOCK } from "../client/place.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";

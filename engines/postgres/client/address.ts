@@ -7,9 +7,13 @@
 
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { settingsText } from "../../../runtime/util/text_file.ts";
-import { type AddressForm, hostAndPort, parseAddress } from "../../../runtime/engine/address.ts";
-import { type Environment, readNamedFile } from "../../../runtime/engine/files.ts";
-import { rotating, rotatingCertificates, withCertificates } from "../../../runtime/engine/rotation.ts";
+import { type AddressForm, hostAndPort, parseAddress } from "../../../runtime/engine_support/address.ts";
+import { type Environment, readNamedFile } from "../../../runtime/engine_support/files.ts";
+import {
+  rotating,
+  rotatingCertificates,
+  withCertificates,
+} from "../../../runtime/engine_support/rotation.ts";
 import { isDenied, withCure } from "../../../runtime/system/system_error.ts";
 import { StartError } from "../../../runtime/system/start_error.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { creationAdvice, EngineError, MissingTablesError } from "../../../runtime/engine/errors.ts";
+import { creationAdvice, EngineError, MissingTablesError } from "../../../runtime/engine_support/errors.ts";
 import type { PostgresSession } from "./postgres.ts";
 
 /** Makes processes change the schema one after another: `IF NOT EXISTS` alone fails in a race. The number is "muon". */

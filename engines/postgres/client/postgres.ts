@@ -4,9 +4,9 @@
  * @module
  */
 
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import { PendingWork } from "../../../runtime/engine/pending_work.ts";
-import type { TransferOptions } from "../../../runtime/engine/silence.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { PendingWork } from "../../../runtime/engine_support/pending_work.ts";
+import type { TransferOptions } from "../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { redact } from "../../../runtime/system/log.ts";

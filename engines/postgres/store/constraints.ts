@@ -7,7 +7,7 @@
 import type { DbField, DbFilter } from "../../../os/store/db.ts";
 import { columnsOf, inTable, searchSql } from "../../../os/store/sql_search.ts";
 import type { Constraint, Constraints } from "../../../os/store/sql_unique.ts";
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import {
   buildIndex,
   explainLongTexts,

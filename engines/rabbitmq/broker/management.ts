@@ -4,9 +4,13 @@
  * @module
  */
 
-import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine/address.ts";
-import type { Failure } from "../../../runtime/engine/errors.ts";
-import { HttpCluster, type HttpClusterOptions, type HttpResponse } from "../../../runtime/engine/http.ts";
+import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine_support/address.ts";
+import type { Failure } from "../../../runtime/engine_support/errors.ts";
+import {
+  HttpCluster,
+  type HttpClusterOptions,
+  type HttpResponse,
+} from "../../../runtime/engine_support/http.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import type { QueueSettings } from "./policies.ts";
 

@@ -6,7 +6,7 @@
 
 import type { Options, Replies } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { type Failure, failureOf } from "../../../runtime/engine/errors.ts";
+import { type Failure, failureOf } from "../../../runtime/engine_support/errors.ts";
 import { givenReason, MuonError, withReason } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { codeOf, CODES, type RabbitMq } from "../client/rabbitmq.ts";

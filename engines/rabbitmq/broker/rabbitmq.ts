@@ -16,7 +16,7 @@ import {
   type MessageFormat,
 } from "../../../runtime/broker/native.ts";
 import { pipeline } from "../../../runtime/broker/pipeline.ts";
-import { TEXT } from "../../../runtime/engine/address.ts";
+import { TEXT } from "../../../runtime/engine_support/address.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";

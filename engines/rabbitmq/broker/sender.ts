@@ -6,7 +6,7 @@
 
 import type { ConfirmChannel, Message as AmqpMessage } from "amqplib";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { bufferOf } from "../../../runtime/engine/node_streams.ts";
+import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { codeOf, CODES, failureIn, type RabbitMq, RECONNECT } from "../client/rabbitmq.ts";

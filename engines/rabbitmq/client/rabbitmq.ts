@@ -5,9 +5,9 @@
  */
 
 import type { Channel, ChannelModel, ConfirmChannel } from "amqplib";
-import { type Address, parseAddress, type Server } from "../../../runtime/engine/address.ts";
-import { EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import { type Socket, writeTogether } from "../../../runtime/engine/node_streams.ts";
+import { type Address, parseAddress, type Server } from "../../../runtime/engine_support/address.ts";
+import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { type Socket, writeTogether } from "../../../runtime/engine_support/node_streams.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";

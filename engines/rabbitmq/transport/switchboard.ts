@@ -9,7 +9,7 @@
  */
 
 import type { Channel, Message } from "amqplib";
-import { bufferOf } from "../../../runtime/engine/node_streams.ts";
+import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import type { TransportSocket } from "../../../runtime/transport/sockets/socket_transport.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";

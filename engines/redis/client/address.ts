@@ -13,8 +13,8 @@ import {
   parseAddress,
   type Server,
   TEXT,
-} from "../../../runtime/engine/address.ts";
-import { isIpHost, nodeTlsOptions } from "../../../runtime/engine/tls_options.ts";
+} from "../../../runtime/engine_support/address.ts";
+import { isIpHost, nodeTlsOptions } from "../../../runtime/engine_support/tls_options.ts";
 import { withServerNames } from "../../../runtime/system/fetch.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 

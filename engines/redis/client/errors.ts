@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Failure } from "../../../runtime/engine/errors.ts";
+import type { Failure } from "../../../runtime/engine_support/errors.ts";
 import { isError, messageOf, MuonError } from "../../../runtime/model/errors.ts";
 
 /** Before version 7, Redis puts a text and a dash before the error of a script. */

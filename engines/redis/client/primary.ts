@@ -8,7 +8,7 @@
  */
 
 import type { Redis } from "ioredis";
-import { hostAndPort } from "../../../runtime/engine/address.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Node } from "./address.ts";
 

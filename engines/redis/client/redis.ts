@@ -10,14 +10,14 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
 import { loadPackage, PackageError, rethrow } from "../../../runtime/system/packages.ts";
-import { hostAndPort } from "../../../runtime/engine/address.ts";
-import { certificateAdvice, EngineError, type Failure } from "../../../runtime/engine/errors.ts";
-import { bufferOf } from "../../../runtime/engine/node_streams.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
+import { certificateAdvice, EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
+import { bufferOf } from "../../../runtime/engine_support/node_streams.ts";
 import { RedisAddress } from "./address.ts";
 import { adviceFor, isFinal, isReply, isTemporary } from "./errors.ts";
 import { askCluster, askSentinel, fieldsOf, Primary, type Question } from "./primary.ts";
-import type { TransferOptions } from "../../../runtime/engine/silence.ts";
-import { Transfers } from "../../../runtime/engine/transfers.ts";
+import type { TransferOptions } from "../../../runtime/engine_support/silence.ts";
+import { Transfers } from "../../../runtime/engine_support/transfers.ts";
 
 /** How long a command waits for a connection, if it does not say, in ms. */
 const PATIENCE = 5_000;

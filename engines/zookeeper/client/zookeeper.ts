@@ -8,8 +8,8 @@
  */
 
 import type * as Library from "node-zookeeper-client";
-import { type Address, hostAndPort, type Server } from "../../../runtime/engine/address.ts";
-import { EngineError, type Failure, reasonOf } from "../../../runtime/engine/errors.ts";
+import { type Address, hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
+import { EngineError, type Failure, reasonOf } from "../../../runtime/engine_support/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { looseText } from "../../../runtime/util/bytes.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EngineError } from "../../../runtime/engine/errors.ts";
+import { EngineError } from "../../../runtime/engine_support/errors.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import type { RecordWriter } from "../../../runtime/registry/followed.ts";
 import { byNode, keyOf, parseStored, SHARED_ID } from "../../../runtime/registry/registration.ts";

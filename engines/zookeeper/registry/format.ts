@@ -5,7 +5,7 @@
  * @module
  */
 
-import { hostAndPort } from "../../../runtime/engine/address.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { isObject, type ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { foreignRecord } from "../../../runtime/registry/foreign.ts";
 import { hashOf } from "../../../runtime/registry/stored/format.ts";

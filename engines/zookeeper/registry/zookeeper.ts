@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine/address.ts";
+import { type Address, type AddressForm, parseAddress } from "../../../runtime/engine_support/address.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import {
   type Ensemble,
@@ -12,7 +12,7 @@ import {
   type ZooKeeperConnection,
   ZooKeeperSession,
 } from "../client/zookeeper.ts";
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";

@@ -11,7 +11,7 @@ import { type InSequence, RefusedMessage } from "../../../runtime/broker/broker.
 import { OCCURRENCE_HEADER } from "../../../runtime/broker/event_identity.ts";
 import { PROTOBUF } from "../../../runtime/codec/codec.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
-import { timeToSend } from "../../../runtime/engine/silence.ts";
+import { timeToSend } from "../../../runtime/engine_support/silence.ts";
 import { decodeEvent, metadataOf } from "../../../runtime/events/event_codec.ts";
 import { ACCOUNT_HEADER, hasCredentials, VOUCHED } from "../../../runtime/events/event_credentials.ts";
 import { partsOf } from "../../../runtime/mesh/own_parts.ts";

@@ -9,7 +9,7 @@
  * @module
  */
 
-import { afterSilence, LOOK, type SilenceOptions } from "../../../runtime/engine/silence.ts";
+import { afterSilence, LOOK, type SilenceOptions } from "../../../runtime/engine_support/silence.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { failureOf } from "../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";

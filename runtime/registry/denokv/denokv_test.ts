@@ -7,7 +7,7 @@ import process from "node:process";
 import { describe, test } from "node:test";
 import { openDenoKv } from "../../../adapters/deno/kv.ts";
 import { machineClock } from "../../../adapters/node/clock.ts";
-import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../../../tests/support/own_adapter.ts";
 import { openNpmKv } from "../../../adapters/node/kv.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
 import { until } from "../../../testing/conformance/real_time.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { COUNT, hostAndPort, parseAddress, TEXT } from "../../engine/address.ts";
+import { COUNT, hostAndPort, parseAddress, TEXT } from "../../engine_support/address.ts";
 import { FOREIGN_OPTIONS } from "../foreign.ts";
 
 const USAGE =

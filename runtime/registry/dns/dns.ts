@@ -4,7 +4,7 @@
  * @module
  */
 
-import { hostAndPort } from "../../engine/address.ts";
+import { hostAndPort } from "../../engine_support/address.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { ServiceRecord } from "../../model/record/record.ts";
 import { definePlugin } from "../../plugin/plugin.ts";

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EngineError } from "../../engine/errors.ts";
+import { EngineError } from "../../engine_support/errors.ts";
 import { messageOf } from "../../model/errors.ts";
 import type { Dns, SrvRecord } from "../../system/dns.ts";
 import type { Skipped } from "../skipped.ts";

@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { machineClock } from "../../../adapters/node/clock.ts";
-import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../../../tests/support/own_adapter.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
 import { manualTime, POLL } from "../../../tests/support/manual_time.ts";
 import { keepAlive } from "../../../tests/support/keep_alive.ts";

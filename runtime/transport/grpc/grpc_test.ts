@@ -1,4 +1,4 @@
-import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../../../tests/support/own_adapter.ts";
 import { testTransport } from "../../../testing/conformance/transport.ts";
 import { createGrpcTransport } from "./grpc.ts";
 

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { ownSystem, runtime } from "../../../testing/conformance/own_adapter.ts";
+import { ownSystem, runtime } from "../../../tests/support/own_adapter.ts";
 import { concat, text, utf8 } from "../../util/bytes.ts";
 import type { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";

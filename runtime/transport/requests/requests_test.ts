@@ -6,7 +6,7 @@ import { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import { utf8 } from "../../util/bytes.ts";
 import type { ClientStream, IncomingCall } from "../transport.ts";
-import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../../../tests/support/own_adapter.ts";
 import { parseError, stringifyError } from "./errors.ts";
 import type { RequestHandler, RequestTransport } from "./request_transport.ts";
 import { type TransportContext, transportOverRequests } from "./requests.ts";

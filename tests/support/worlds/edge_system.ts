@@ -16,7 +16,7 @@ import { auth, osCredentials } from "../../../os/mod.ts";
 import { type OsPart, serveOs } from "../../../os/services.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";
 import { lineLogger, SILENT } from "../../../runtime/system/log.ts";
-import { ownSystem } from "../../../testing/conformance/own_adapter.ts";
+import { ownSystem } from "../own_adapter.ts";
 
 /** The secret of the edge. */
 export const SECRET = "0123456789abcdef";

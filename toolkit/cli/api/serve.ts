@@ -4,10 +4,11 @@
  * @module
  */
 
-import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
+import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import type { Mesh } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { CALL_POLICY } from "../../../runtime/model/policy.ts";
+import { CALL_POLICY, type Limits, limitsOf } from "../../../runtime/model/policy.ts";
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
@@ -22,7 +23,7 @@ import { rpc } from "../../gateway/handlers/rpc.ts";
 import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
 import { staticFiles } from "../../gateway/handlers/static_files.ts";
 import { routeNames } from "../../gateway/route_name.ts";
-import { type Limits, limitsOf, parseOrigin } from "../../serving/rest.ts";
+import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";
 import { apiAuthorize } from "../auth_flags.ts";

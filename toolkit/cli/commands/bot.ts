@@ -1,5 +1,6 @@
 /** `muon bot` */
-import { type CommandLine, MuonError } from "../../process/command_line.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import type { OwnFlags } from "../../../plugin.ts";
 import { Bot, BOT_NAMESPACE } from "../../bot/bot.ts";
 import { serveChat } from "../../bot/chat.ts";

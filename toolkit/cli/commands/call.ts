@@ -1,5 +1,9 @@
 /** `muon call`, also as `query` and `stream` */
-import { formatDecision, MuonError, nearest, redact, untilAborted } from "../../process/command_line.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { formatDecision } from "../../../runtime/selector/decision.ts";
+import { redact } from "../../../runtime/system/redact.ts";
+import { untilAborted } from "../../../runtime/util/async.ts";
+import { nearest } from "../../../runtime/util/suggest.ts";
 import type { Mesh } from "../../../mod.ts";
 import { isOsService, WARNING } from "../../../os/auth/auth.ts";
 import { osCredentials } from "../../../os/auth/credentials.ts";

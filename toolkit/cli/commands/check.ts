@@ -1,5 +1,6 @@
 /** `muon check` */
-import type { CommandLine, Description, Stats } from "../../process/command_line.ts";
+import type { Description, Stats } from "../../../runtime/server/debug.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import { breakingChanges, type EndpointDescription, type ServiceRecord } from "../../../plugin.ts";
 import { type DataChange, dataChanges } from "../../../runtime/model/schema/data_changes.ts";
 import { isVoid, type Schema } from "../../inspect/json_schema.ts";

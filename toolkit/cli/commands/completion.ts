@@ -1,5 +1,6 @@
 /** `muon completion` */
-import { BROKER_SERVICE, type CommandLine } from "../../process/command_line.ts";
+import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import { COMMON_FLAGS, defineCommand, type Word, wrongUse } from "../command.ts";
 import { COMMANDS, findCommand } from "../commands.ts";
 import { allServices, memberOf, methodsOf } from "../services.ts";

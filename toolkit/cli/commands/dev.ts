@@ -2,7 +2,7 @@
 import { relative } from "node:path";
 import process from "node:process";
 import { setTimeout as delay } from "node:timers/promises";
-import { isLoopback, parseAddress } from "../../process/command_line.ts";
+import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
 import { checked, defineCommand, interrupted, type Io, wrongUse } from "../command.ts";
 import { EditionHint } from "../dev/edition_hint.ts";
 import { findEntries, NAME_ENTRIES, requireEntries } from "../dev/entries.ts";

@@ -1,5 +1,5 @@
 /** `muon doctor` */
-import type { Stats } from "../../process/command_line.ts";
+import type { Stats } from "../../../runtime/server/debug.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import {
   brokerFailure,

@@ -1,5 +1,6 @@
 /** `muon events` */
-import type { LetterList, Stats } from "../../process/command_line.ts";
+import type { LetterList } from "../../../runtime/model/event.ts";
+import type { Stats } from "../../../runtime/server/debug.ts";
 import { processesOf } from "../../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { type Backlog, readBacklog } from "../../inspect/backlog.ts";

@@ -1,5 +1,6 @@
 /** `muon help` */
-import { flagsHelp, nearest } from "../../process/command_line.ts";
+import { nearest } from "../../../runtime/util/suggest.ts";
+import { flagsHelp } from "../../process/command_line.ts";
 import { type Command, COMMON_FLAGS, defineCommand, type Io, PROXY_FLAGS, wrongUse } from "../command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "../commands.ts";
 import { commandFlagLines, flagLines } from "../view/flag_lines.ts";

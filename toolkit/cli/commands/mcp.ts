@@ -1,5 +1,6 @@
 /** `muon mcp` */
-import { type CommandLine, iterateUntil } from "../../process/command_line.ts";
+import { iterateUntil } from "../../../runtime/util/async.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import { Catalog } from "../../inspect/catalog.ts";
 import { exposureOf } from "../../inspect/exposure.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";

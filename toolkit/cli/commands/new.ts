@@ -1,7 +1,7 @@
 /** `muon new` */
 import { mkdir, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { checkServiceName } from "../../process/command_line.ts";
+import { checkServiceName } from "../../../runtime/model/definition.ts";
 import { fileReason } from "../../process/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";

@@ -1,5 +1,7 @@
 /** `muon os` */
-import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../process/command_line.ts";
+import { SERVICE_DEFAULTS } from "../../../runtime/config/options.ts";
+import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import type { Service } from "../../../mod.ts";
 import { OS_PARTS, type OsPart, serveDiscoveryReader, serveOs } from "../../../os/services.ts";
 import { checked, defineCommand, wrongUse } from "../command.ts";

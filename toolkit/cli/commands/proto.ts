@@ -2,7 +2,7 @@
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { basename, join } from "node:path";
-import type { ProtoSource } from "../../process/command_line.ts";
+import type { ProtoSource } from "../../../runtime/protobuf/print.ts";
 import { buf, FOUND_PROBLEMS } from "../../codegen/buf.ts";
 import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
 import { describeFile } from "../describe_file.ts";

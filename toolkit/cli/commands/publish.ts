@@ -1,7 +1,7 @@
 /** `muon publish` */
 import { type Mesh, MuonError } from "../../../mod.ts";
 import { Metadata } from "../../../plugin.ts";
-import { encodeAccount } from "../../process/command_line.ts";
+import { encodeAccount } from "../../../runtime/events/event_credentials.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { readInput } from "../input.ts";

@@ -1,9 +1,11 @@
 /** `muon sidecar` */
-import { type CommandLine, isLoopback, parseAddress, SERVICE_DEFAULTS } from "../../process/command_line.ts";
+import { SERVICE_DEFAULTS } from "../../../runtime/config/options.ts";
+import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import { MuonError } from "../../../mod.ts";
 import { routedIfStored } from "../../../os/router/for_tools.ts";
 import { sleep } from "../../../plugin.ts";
-import { parseOrigin } from "../../serving/rest.ts";
+import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { Catalog } from "../../inspect/catalog.ts";
 import { exposureOf } from "../../inspect/exposure.ts";
 import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";

@@ -1,5 +1,5 @@
 /** `muon stats` */
-import type { Stats } from "../../process/command_line.ts";
+import type { Stats } from "../../../runtime/server/debug.ts";
 import { again, WATCH } from "../again.ts";
 import { defineCommand } from "../command.ts";
 import { eachNode, isAlive, type NodeAnswer, reasonOf } from "../nodes.ts";

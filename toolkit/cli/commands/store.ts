@@ -5,7 +5,7 @@ import type { Db, DbField } from "../../../os/store/db.ts";
 import { isName } from "../../../os/store/names.ts";
 import type { Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
-import { parseValue } from "../../process/command_line.ts";
+import { parseValue } from "../../../runtime/config/flag_values.ts";
 import { type BackupOptions, backupSource, streamBackup, writeBackup } from "../../store/backup_file.ts";
 import { chosenSource } from "../../store/chosen_source.ts";
 import { isStoreUrl, OpenedStores } from "../../store/opened_stores.ts";

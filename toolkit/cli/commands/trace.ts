@@ -1,5 +1,5 @@
 /** `muon trace` */
-import type { RecordedLine, Span } from "../../process/command_line.ts";
+import type { RecordedLine, Span } from "../../../runtime/model/span.ts";
 import type { Place } from "../../../os/nodes/places.ts";
 import { linesOf, type NodeSpan, spansOf } from "../../../os/nodes/recordings.ts";
 import type { Node } from "../../../plugin.ts";

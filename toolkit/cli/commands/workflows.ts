@@ -3,7 +3,7 @@ import { CHANGES, type ListedRun, PAGE_SIZE, type RunPage } from "../../../os/wo
 import { valuesOf } from "../../../os/workflow/inspect/values.ts";
 import { BulkChange } from "../../inspect/bulk_change.ts";
 import { type KnownWorkflow, WorkflowNodes } from "../../inspect/workflows.ts";
-import { MuonError } from "../../process/command_line.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
 import { changeMany, DONE } from "../change_runs.ts";
 import { CommandError, defineCommand, type Io } from "../command.ts";
 import { writeNote } from "../errors.ts";

@@ -5,7 +5,8 @@
  */
 
 import { relative } from "node:path";
-import type { CommandLine, Description } from "../../process/command_line.ts";
+import type { Description } from "../../../runtime/server/debug.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "../command.ts";
 import { adviceFor } from "../edition_advice.ts";
 import { writeNote } from "../errors.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { Node, Registry } from "../../../plugin.ts";
-import { BROKER_SERVICE } from "../../process/command_line.ts";
+import { BROKER_SERVICE } from "../../../runtime/model/record/record.ts";
 
 /** Returns a node of the process with this id, if the process is registered. */
 export type NodeOf = (id: string) => Node | undefined;

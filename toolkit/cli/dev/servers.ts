@@ -7,7 +7,8 @@
 import { resolve } from "node:path";
 import { errorReason } from "../../../runtime/model/errors.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
-import { type CommandLine, isLoopback, parseAddress } from "../../process/command_line.ts";
+import { isLoopback, parseAddress } from "../../../runtime/system/host_port.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
 import { Monitor } from "../../web/monitor.ts";
 import { KeptRequests } from "../../web/requests.ts";

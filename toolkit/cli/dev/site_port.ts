@@ -7,7 +7,7 @@
 
 import { once } from "node:events";
 import { type AddressInfo, connect, createServer, type Server, type Socket } from "node:net";
-import { parseAddress } from "../../process/command_line.ts";
+import { parseAddress } from "../../../runtime/system/host_port.ts";
 
 const SOCKET = { allowHalfOpen: true, noDelay: true } as const;
 

@@ -11,7 +11,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
-import { hostAndPort } from "../../../runtime/engine/address.ts";
+import { hostAndPort } from "../../../runtime/engine_support/address.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { API_FLAGS } from "../api/flags.ts";

@@ -4,7 +4,8 @@
  * @module
  */
 
-import { type BareAnswer, utf8 } from "../../serving/rest.ts";
+import type { BareAnswer } from "../../../runtime/system/host.ts";
+import { utf8 } from "../../../runtime/util/bytes.ts";
 import { pageFile } from "../../serving/page_files.ts";
 import { type GatewayHandler, withPaths } from "../handler.ts";
 

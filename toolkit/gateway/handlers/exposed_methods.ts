@@ -4,7 +4,9 @@
  * @module
  */
 
-import { type Answer, MuonError, refuse } from "../../serving/rest.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { Answer } from "../../../runtime/rest/front_door.ts";
+import { refuse } from "../../../runtime/rest/rest_server.ts";
 import { isTagged } from "../by_name.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { belowPrefix } from "../prefix.ts";

@@ -12,7 +12,7 @@ import {
   resolved,
   type Schema,
 } from "../../inspect/json_schema.ts";
-import type { Shape } from "../../serving/rest.ts";
+import type { Shape } from "../../../runtime/model/schema/json_shape.ts";
 
 /** The input of a method, and its route. */
 export interface RequestPlan {

@@ -5,19 +5,14 @@
  */
 
 import { MuonError } from "../../../mod.ts";
-import {
-  type BareRequest,
-  formFields,
-  isJson,
-  JSON_CODEC,
-  LIMITS,
-  type Limits,
-  looseText,
-  readBody,
-  readFields,
-  type RequestBody,
-  textOf,
-} from "../../serving/rest.ts";
+import { LIMITS, type Limits } from "../../../runtime/model/policy.ts";
+import { formFields, isJson, type RequestBody } from "../../../runtime/rest/body.ts";
+import { textOf } from "../../../runtime/rest/field_value.ts";
+import { readFields } from "../../../runtime/rest/fields.ts";
+import { JSON_CODEC } from "../../../runtime/rest/json.ts";
+import type { BareRequest } from "../../../runtime/system/host.ts";
+import { readBody } from "../../../runtime/util/body.ts";
+import { looseText } from "../../../runtime/util/bytes.ts";
 import { notAvailable } from "../absences.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 

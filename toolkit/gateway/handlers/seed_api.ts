@@ -5,8 +5,12 @@
  * @module
  */
 
-import { charsetOf } from "../../../runtime/rest/fields.ts";
-import { type BareAnswer, JSON_CODEC, pathOfUrl, readFields, textOf, utf8 } from "../../serving/rest.ts";
+import { charsetOf, readFields } from "../../../runtime/rest/fields.ts";
+import { textOf } from "../../../runtime/rest/field_value.ts";
+import { JSON_CODEC } from "../../../runtime/rest/json.ts";
+import type { BareAnswer } from "../../../runtime/system/host.ts";
+import { pathOfUrl } from "../../../runtime/system/request_path.ts";
+import { utf8 } from "../../../runtime/util/bytes.ts";
 import type { GatewayHandler } from "../handler.ts";
 import { seedTarget } from "./seed_paths.ts";
 import { bodyText, headersOf, type Pairs, pairsOf } from "./seed_request.ts";

@@ -7,7 +7,7 @@
  */
 
 import { MuonError } from "../../../mod.ts";
-import { refuse } from "../../serving/rest.ts";
+import { refuse } from "../../../runtime/rest/rest_server.ts";
 import type { GatewayHandler } from "../handler.ts";
 
 const VERSION = /^v\d+$/;

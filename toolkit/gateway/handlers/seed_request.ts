@@ -5,7 +5,10 @@
  * @module
  */
 
-import { type BareRequest, type RequestBody, textReader, unsupported } from "../../serving/rest.ts";
+import type { RequestBody } from "../../../runtime/rest/body.ts";
+import { unsupported } from "../../../runtime/rest/errors.ts";
+import { textReader } from "../../../runtime/rest/fields.ts";
+import type { BareRequest } from "../../../runtime/system/host.ts";
 
 /** Several values of a header or a field. */
 export interface Pair {

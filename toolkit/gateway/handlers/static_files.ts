@@ -6,7 +6,9 @@
 
 import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
-import { type BareAnswer, pathOf, pathOfUrl } from "../../serving/rest.ts";
+import { pathOf } from "../../../runtime/rest/front_door.ts";
+import type { BareAnswer } from "../../../runtime/system/host.ts";
+import { pathOfUrl } from "../../../runtime/system/request_path.ts";
 import { withDefaults } from "../default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../handler.ts";
 import { offerLastResort } from "../last_resort.ts";

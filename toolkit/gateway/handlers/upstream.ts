@@ -9,7 +9,8 @@ import { type IncomingMessage, request as requestHttp } from "node:http";
 import { request as requestHttps } from "node:https";
 import { isIP, type Socket } from "node:net";
 import type { Writable } from "node:stream";
-import { addBackpressure, type ProxyAnswer } from "../../serving/rest.ts";
+import type { ProxyAnswer } from "../../../runtime/system/host.ts";
+import { addBackpressure } from "../../../runtime/util/tls_backpressure.ts";
 
 /** A request for a server. */
 export interface UpstreamRequest {

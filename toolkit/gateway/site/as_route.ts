@@ -6,8 +6,10 @@
  */
 
 import { isObject } from "../../../runtime/model/record/record.ts";
-import { wrongField } from "../../../runtime/rest/errors.ts";
-import { JSON_CODEC, looseText, refusal, Shape, utf8 } from "../../serving/rest.ts";
+import { refusal, wrongField } from "../../../runtime/rest/errors.ts";
+import { Shape } from "../../../runtime/model/schema/json_shape.ts";
+import { JSON_CODEC } from "../../../runtime/rest/json.ts";
+import { looseText, utf8 } from "../../../runtime/util/bytes.ts";
 import type { ExposedMethod, Routes } from "../routes.ts";
 
 /** A parameter of such a `GET`. A cache in the middleware must keep the tagged response apart from the plain response. */

@@ -18,7 +18,7 @@ import { DESTINATIONS } from "../../../runtime/server/shortcuts.ts";
 import type { BareRequest, Peer } from "../../../runtime/system/host.ts";
 import { sentUrlOf } from "../../../runtime/system/web_messages.ts";
 import { exposureOf, matchesAny } from "../../inspect/exposure.ts";
-import { limitsOf } from "../../serving/rest.ts";
+import { limitsOf } from "../../../runtime/model/policy.ts";
 import { Admission, PROXY_HEADERS } from "../admission.ts";
 import { refuseUpgrade, wantsSocket } from "../api_door.ts";
 import type { Passed } from "../handler.ts";

@@ -10,7 +10,10 @@ import { emptyAnswer, headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { issuesOf } from "../../../runtime/rest/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { redact } from "../../../runtime/system/redact.ts";
-import { type BareAnswer, type DoorPolicy, isPromise, JSON_CODEC, pathOf } from "../../serving/rest.ts";
+import { type DoorPolicy, pathOf } from "../../../runtime/rest/front_door.ts";
+import { JSON_CODEC } from "../../../runtime/rest/json.ts";
+import type { BareAnswer } from "../../../runtime/system/host.ts";
+import { isPromise } from "../../../runtime/util/async.ts";
 import { isFromTypedClient } from "../by_name.ts";
 import type { ErrorResponse, WebOptions } from "./options.ts";
 

@@ -6,7 +6,9 @@
 
 import type { Context } from "hono";
 import { headerList } from "../../../runtime/system/response.ts";
-import { type BareAnswer, Cors, joinVary } from "../../serving/rest.ts";
+import { Cors } from "../../../runtime/system/cors.ts";
+import type { BareAnswer } from "../../../runtime/system/host.ts";
+import { joinVary } from "../../../runtime/transport/http/vary.ts";
 import { isDefault } from "../default_headers.ts";
 
 /** Options of {@link respondWith}. */

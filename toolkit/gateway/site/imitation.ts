@@ -9,7 +9,10 @@
 import { checkSpellings } from "../../../runtime/rest/path_spelling.ts";
 import { isForEveryone, withVary } from "../../../runtime/transport/http/vary.ts";
 import { TAGGED_JSON } from "../../browser/tagged_json.ts";
-import { looseText, readRequestBody, refusal, Shape } from "../../serving/rest.ts";
+import { Shape } from "../../../runtime/model/schema/json_shape.ts";
+import { readRequestBody } from "../../../runtime/rest/body.ts";
+import { refusal } from "../../../runtime/rest/errors.ts";
+import { looseText } from "../../../runtime/util/bytes.ts";
 import type { ApiDoor, ApiDoorOptions } from "../api_door.ts";
 import { taggedJson, withRoomForBase64 } from "../browser_calls.ts";
 import { isTagged } from "../by_name.ts";

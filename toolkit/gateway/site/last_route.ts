@@ -11,7 +11,7 @@
 import type { Context, Hono, MiddlewareHandler, Next } from "hono";
 import { type AppRoute, isMiddleware, logErrors, LOGS } from "../../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import { isPromise } from "../../serving/rest.ts";
+import { isPromise } from "../../../runtime/util/async.ts";
 import { ownNotFound } from "./hono.ts";
 import type { HonoApp } from "./options.ts";
 

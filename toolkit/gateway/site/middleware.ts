@@ -11,17 +11,13 @@ import { applies, editionIn } from "../../../runtime/model/edition.ts";
 import { onlyReads } from "../../../runtime/rest/body.ts";
 import { middlewareFor } from "../../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
-import {
-  type BareRequest,
-  isPromise,
-  pathOf,
-  type ProxyAnswer,
-  refuse,
-  responseOf,
-  type RouteMatch,
-  routeMethod,
-  statusOf,
-} from "../../serving/rest.ts";
+import { statusOf } from "../../../runtime/rest/errors.ts";
+import { pathOf, routeMethod } from "../../../runtime/rest/front_door.ts";
+import { refuse } from "../../../runtime/rest/rest_server.ts";
+import type { RouteMatch } from "../../../runtime/rest/route_table.ts";
+import type { BareRequest, ProxyAnswer } from "../../../runtime/system/host.ts";
+import { responseOf } from "../../../runtime/system/response.ts";
+import { isPromise } from "../../../runtime/util/async.ts";
 import {
   type ApiArrival,
   type ApiDoor,

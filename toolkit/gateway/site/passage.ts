@@ -5,7 +5,7 @@
  */
 
 import { onlyReads } from "../../../runtime/rest/body.ts";
-import type { BareRequest, ProxyAnswer } from "../../serving/rest.ts";
+import type { BareRequest, ProxyAnswer } from "../../../runtime/system/host.ts";
 
 /** The way of one request through the middleware. */
 export interface Passage<R = BareRequest | Promise<BareRequest>> {

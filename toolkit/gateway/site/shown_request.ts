@@ -6,7 +6,7 @@
  */
 
 import { sentUrlOf, webRequestOf } from "../../../runtime/system/web_messages.ts";
-import type { BareRequest } from "../../serving/rest.ts";
+import type { BareRequest } from "../../../runtime/system/host.ts";
 import { rebuilt } from "./passage.ts";
 
 /** Whether another server has made a request. Not `instanceof`: a server may have a class `Request` of its own. */

@@ -7,21 +7,14 @@
 import { HTTP_METHODS } from "../../../runtime/model/http_route.ts";
 import { headAnswer } from "../../../runtime/rest/empty_answer.ts";
 import { type AppRoute, pathsOf } from "../../../runtime/rest/hono_app.ts";
-import type { CorsOptions } from "../../../runtime/system/cors.ts";
+import { Cors, type CorsOptions, pageHeaders } from "../../../runtime/system/cors.ts";
 import { answerOf } from "../../../runtime/system/web_messages.ts";
-import {
-  type Answer,
-  type BareAnswer,
-  type BareRequest,
-  Cors,
-  joinVary,
-  MuonError,
-  pageHeaders,
-  pathOf,
-  refuse,
-  responseOf,
-  routeMethod,
-} from "../../serving/rest.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import { type Answer, pathOf, routeMethod } from "../../../runtime/rest/front_door.ts";
+import { refuse } from "../../../runtime/rest/rest_server.ts";
+import type { BareAnswer, BareRequest } from "../../../runtime/system/host.ts";
+import { responseOf } from "../../../runtime/system/response.ts";
+import { joinVary } from "../../../runtime/transport/http/vary.ts";
 import { ApiDoor, type ApiDoorOptions } from "../api_door.ts";
 import { methodTimeouts } from "../browser_calls.ts";
 import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.ts";

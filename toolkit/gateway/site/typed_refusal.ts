@@ -7,7 +7,8 @@
 import { TYPED_CALL_HEADER } from "../../../runtime/model/call.ts";
 import { STATUSES, statusOf } from "../../../runtime/model/status.ts";
 import { ROUTES_PATH } from "../../browser/route_form.ts";
-import { type BareRequest, MuonError } from "../../serving/rest.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { BareRequest } from "../../../runtime/system/host.ts";
 import { withoutBodyHeaders } from "./passage.ts";
 
 /** How far the call of a typed client has come. Once it is `refused`, the door takes it no more. */

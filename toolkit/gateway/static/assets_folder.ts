@@ -6,7 +6,7 @@
 
 import { withConditions } from "../../../runtime/rest/conditional.ts";
 import { withRange } from "../../../runtime/rest/ranges.ts";
-import { refusal } from "../../serving/rest.ts";
+import { refusal } from "../../../runtime/rest/errors.ts";
 import type { Folder } from "./folder.ts";
 
 /** The binding of assets. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareAnswer } from "../../serving/rest.ts";
+import type { BareAnswer } from "../../../runtime/system/host.ts";
 import type { Unrouted } from "../handler.ts";
 
 /** Hidden files such as `.env`, `..`, and the characters with which a name could become a path. */

@@ -5,7 +5,9 @@
  * @module
  */
 
-import { type BareAnswer, pathOf, pathOfUrl } from "../../serving/rest.ts";
+import { pathOf } from "../../../runtime/rest/front_door.ts";
+import type { BareAnswer } from "../../../runtime/system/host.ts";
+import { pathOfUrl } from "../../../runtime/system/request_path.ts";
 import type { Unrouted } from "../handler.ts";
 
 const ESCAPE = /%[\da-f]{2}/gi;

@@ -18,7 +18,7 @@ import type { QueueDriver } from "../../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../../runtime/broker/member.ts";
 import { checkSequence } from "../../../../runtime/broker/position.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../../runtime/broker/retention.ts";
-import { timeToSend } from "../../../../runtime/engine/silence.ts";
+import { timeToSend } from "../../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";

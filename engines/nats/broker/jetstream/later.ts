@@ -13,7 +13,7 @@ import {
   soonestOf,
 } from "../../../../runtime/broker/scheduled.ts";
 import type { ScheduleStore } from "../../../../runtime/broker/scheduler.ts";
-import { failureOf } from "../../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../../runtime/engine_support/errors.ts";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import { text, utf8 } from "../../../../runtime/util/bytes.ts";
 import { CODES, type JetStreamApi } from "../../client/jetstream.ts";

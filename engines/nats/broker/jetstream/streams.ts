@@ -10,7 +10,7 @@ import type { Logger } from "../../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../../runtime/system/packages.ts";
 import { StartError } from "../../../../runtime/system/start_error.ts";
 import { fromHex, text, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
-import { failureOf } from "../../../../runtime/engine/errors.ts";
+import { failureOf } from "../../../../runtime/engine_support/errors.ts";
 import { CODES, type JetStreamApi } from "../../client/jetstream.ts";
 import { type Nats } from "../../client/nats.ts";
 import { checkFormat, markerIn } from "../../../../runtime/model/stored_format.ts";

@@ -12,12 +12,12 @@ import { connect, type Socket } from "node:net";
 import process from "node:process";
 import { describe, test } from "node:test";
 import { WebSocket } from "ws";
-import { MuonError } from "../../runtime/model/errors.ts";
-import type { BareHeaders, Protocol } from "../../runtime/system/host.ts";
-import { realLimit } from "./real_time.ts";
-import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
-import { Acceptor, Ear, type HostSubject, testHost } from "./host.ts";
-import { ifApplicable, notApplicable } from "./not_applicable.ts";
+import { MuonError } from "../../../runtime/model/errors.ts";
+import type { BareHeaders, Protocol } from "../../../runtime/system/host.ts";
+import { realLimit } from "../../../testing/conformance/real_time.ts";
+import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../../fixtures/tls.ts";
+import { Acceptor, Ear, type HostSubject, testHost } from "../../../testing/conformance/host.ts";
+import { ifApplicable, notApplicable } from "../../../testing/conformance/not_applicable.ts";
 
 const SERVER = { cert: SERVER_CERT, key: SERVER_KEY };
 const hello: Protocol = {
