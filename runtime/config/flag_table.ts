@@ -76,7 +76,7 @@ export interface Flag {
 const ONE_LINK = "one link carries all calls to a node at a time, so there is no pool";
 const ONE_SERVER = "what a node speaks is chosen by --transport";
 
-const NO_PLACE = "Where its server is, if it has one";
+const NO_PLACE = "Address of the server or the file to use";
 
 /** Formats a duration in ms as a flag's value: `7d`, `5s`, `250ms`. */
 export function seconds(ms: number): string {
@@ -90,7 +90,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   server_version: {
     sets: "version",
     kind: "text",
-    help: "Version of what has none of its own",
+    help: "Version of the services that declare none",
     initial: "latest",
   },
   server_id: { sets: "id", kind: "text", help: "Id of this process", initial: "a UUID" },
@@ -103,13 +103,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   server_advertise: {
     sets: "advertise",
     kind: "place",
-    help: "host:port to put in the record",
+    help: "host:port that callers connect to, behind NAT or a port mapping",
     initial: "where it listens",
   },
   public_address: {
     sets: "publicAddress",
     kind: "address",
-    help: "host:port for http routes alone",
+    help: "host:port of the public port, which serves only http routes and the site",
     initial: "none",
   },
   public_reuse_port: {
@@ -117,7 +117,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     yields: true,
     sharesVariables: true,
     kind: "boolean",
-    help: "Share that port with the next version",
+    help: "Share the public port with the next process, on Linux",
     initial: "false",
   },
   server_cors: {
@@ -125,11 +125,15 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: "origins",
     help: "Origins whose pages may call, or *; may be repeated",
   },
-  server_metadata: { sets: "metadata", kind: "pairs", help: "key=value for the record; may be repeated" },
+  server_metadata: {
+    sets: "metadata",
+    kind: "pairs",
+    help: "key=value label of this node in the registry; may be repeated",
+  },
   max_concurrent_calls: {
     sets: "maxConcurrentCalls",
     kind: "positive",
-    help: "Calls at a time, more are refused",
+    help: "Most calls that run at a time; further calls are refused",
     initial: "no limit",
   },
   overload_queue: {
@@ -144,14 +148,14 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: "registerTtl",
     zeroIsDefault: true,
     kind: "duration",
-    help: "How long a record lives unless renewed",
+    help: "How long the registry keeps this node without a renewal",
     initial: seconds(SERVICE_DEFAULTS.registerTtl),
   },
   register_interval: {
     sets: "registerInterval",
     zeroIsDefault: true,
     kind: "duration",
-    help: "How often it is renewed",
+    help: "Time between two renewals in the registry",
     initial: seconds(SERVICE_DEFAULTS.registerInterval),
   },
   stop_timeout: {
@@ -173,7 +177,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     yields: true,
     sharesVariables: true,
     kind: "interval",
-    help: "When callers are sent to a new connection",
+    help: "Age at which callers move to a new connection",
     initial: "never",
   },
   namespace: {
@@ -191,7 +195,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     chosen: true,
     kind: "text",
     mesh: true,
-    help: "Where it is: file's directory, denokv's file or URL",
+    help: "Address of the registry: its servers, directory or file",
   },
   selector: {
     sets: "selector",
@@ -206,7 +210,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: "ejection",
     kind: "ejection",
     mesh: true,
-    help: "Leave out nodes that fail: FAILURES[:TIME[:LONGEST]], off",
+    help: "Eject nodes that fail: FAILURES[:TIME[:LONGEST]], off",
     initial: `${EJECTION.consecutiveFailures}:${seconds(EJECTION.baseTime)}:${seconds(EJECTION.maxTime)}`,
   },
   selector_subset: {
@@ -226,7 +230,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: "weights",
     kind: "weights",
     mesh: true,
-    help: "How much nodes get: label:KEY=VALUE:SHARE, own; may be repeated",
+    help: "Share of the calls that nodes get: label:KEY=VALUE:SHARE, own; may be repeated",
   },
   broker: { sets: "broker", chosen: true, kind: "text", names: "broker", mesh: true, help: "Broker" },
   broker_address: { sets: "brokerAddress", chosen: true, kind: "text", mesh: true, help: NO_PLACE },
@@ -250,20 +254,20 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: "retries",
     kind: "count",
     mesh: true,
-    help: "Tries after the first",
+    help: "Retries after the first attempt",
     initial: String(CALL_POLICY.retries),
   },
   wait_for: {
     sets: "waitFor",
     kind: "names",
     mesh: true,
-    help: "Services to wait for before it starts; may be repeated",
+    help: "Services to wait for at the start; may be repeated",
   },
   wait_timeout: {
     sets: "waitTimeout",
     kind: "duration",
     mesh: true,
-    help: "How long to wait for them",
+    help: "How long to wait for the services of --wait_for",
     initial: seconds(WAIT_TIMEOUT),
   },
   keepalive_time: {
@@ -305,26 +309,26 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     alias: "MICRO_TLS_CERT_File",
     kind: "text",
     mesh: true,
-    help: "File: certificate chain, PEM",
+    help: "PEM file with the certificate chain",
   },
   tls_key_file: {
     sets: "tlsKeyFile",
     alias: "MICRO_TLS_KEY_File",
     kind: "text",
     mesh: true,
-    help: "File: its key, PEM",
+    help: "PEM file with the private key of the certificate",
   },
   tls_ca_file: {
     sets: "tlsCaFile",
     kind: "text",
     mesh: true,
-    help: "File: authorities for the nodes that are called, PEM",
+    help: "PEM file with the authorities that verify servers",
     initial: "the system's",
   },
   tls_client_ca_file: {
     sets: "tlsClientCaFile",
     kind: "text",
-    help: "File: authorities for those who call, PEM; callers must show a certificate",
+    help: "PEM file with the authorities that verify callers, who must then send a certificate",
   },
   insecure: {
     sets: "insecure",
@@ -336,14 +340,14 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: "logLevel",
     kind: LOG_LEVELS,
     mesh: true,
-    help: "Least that is written",
+    help: "Lowest level that is logged",
     initial: "info",
   },
   log_format: {
     sets: "logFormat",
     kind: LOG_FORMATS,
     mesh: true,
-    help: "How it is written",
+    help: "Format of the log",
     initial: "text on a terminal, else json",
   },
   log_file: {
@@ -351,16 +355,16 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     yields: true,
     kind: "text",
     mesh: true,
-    help: "File to append it to, as JSON lines",
+    help: "File to which the log is appended, as JSON lines",
     initial: "stderr",
   },
   kv: {
     sets: "kv",
     kind: "text",
     mesh: true,
-    help: "Store of keys and values: URL, as redis://10.0.0.2:6379",
+    help: "URL of the store, such as redis://10.0.0.2:6379",
   },
-  db: { sets: "db", kind: "text", mesh: true, help: "Store that can be searched: URL" },
+  db: { sets: "db", kind: "text", mesh: true, help: "URL of a separate store for tables" },
   auth: {
     sets: "auth",
     kind: "text",
@@ -403,7 +407,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     yields: true,
     kind: ["end", "keep"],
     mesh: true,
-    help: "Open streams whose token has expired",
+    help: "Whether an open stream ends when its token expires",
     initial: "keep",
   },
   auth_scheme: {
@@ -425,7 +429,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     yields: true,
     kind: ["drop", "keep"],
     mesh: true,
-    help: "Tokens and cookies in events that are published",
+    help: "Whether published events keep tokens and cookies in their metadata",
     initial: "drop",
   },
   setting: {

@@ -631,9 +631,9 @@ test("--help shows every flag, custom ones first, with the available choices", a
       /--stop_timeout TIME .*\(default: 90s\)/,
       /--client_retries N .*\(default: 2\)/,
       /--insecure .*\(default: true\)/,
-      /--registry_address TEXT +Where it is: file's directory, denokv's file or URL/,
-      /--broker_address TEXT +Where its server is, if it has one/,
-      /--transport_address TEXT +Where its server is, if it has one/,
+      /--registry_address TEXT +Address of the registry: its servers, directory or file/,
+      /--broker_address TEXT +Address of the server or the file to use/,
+      /--transport_address TEXT +Address of the server or the file to use/,
     ]
   ) assert.match(text, new RegExp(`^ {2}${line.source}$`, "m"));
   assert.match(text, /^ {2}--register_ttl TIME +How long/m);

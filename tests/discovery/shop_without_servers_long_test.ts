@@ -94,7 +94,7 @@ async function trade(project, { command, variables }) {
 
 test("as Bun binaries on gossip, every order is charged once and shipped", OPTIONS, async () => {
   await using project = await shopProject();
-  const [build] = (await blockWith(GUIDE, "gateway.ts")).split("\n");
+  const [build] = (await blockWith(GUIDE, "--outfile gateway")).split("\n");
   await project.sh(`${build} && ${build.replaceAll("gateway", "services")}`);
   for (const name of ["dist", "node_modules"]) await rm(join(project.folder, name), { recursive: true });
   await trade(project, {

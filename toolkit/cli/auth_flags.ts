@@ -29,8 +29,11 @@ export function authFlags<S extends Server>(server: S): AuthFlags<S> {
       type: "string",
       help: `Who may call: ${credentialKinds(server)}`,
     },
-    [`${server}_audience`]: { type: "string", help: "For whom tokens must be issued: their claim aud" },
-    [`${server}_issuer`]: { type: "string", help: "Who must have issued them: their claim iss (with jwks:)" },
+    [`${server}_audience`]: { type: "string", help: "Audience that tokens must have in their claim aud" },
+    [`${server}_issuer`]: {
+      type: "string",
+      help: "With jwks: the issuer that tokens must have in their claim iss",
+    },
     [`${server}_rules`]: { type: "boolean", help: "Also apply the rules of allow() in the store of --kv" },
   } as AuthFlags<S>;
 }

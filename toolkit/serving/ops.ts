@@ -19,7 +19,7 @@ import { pathOfUrl } from "../../runtime/system/request_path.ts";
 
 /** The flag of every command that keeps running. */
 export const STATS_ADDRESS = {
-  stats_address: { type: "string", help: "host:port of its own for /healthz, /metrics and /stats" },
+  stats_address: { type: "string", help: "Separate host:port for /healthz, /metrics and /stats" },
 } as const;
 
 /** The flags of a command that has a port. */

@@ -40,12 +40,14 @@ export interface Difference {
 /**
  * Writes the accepted lines into the golden files of a release.
  *
+ * @param reworded Texts that have other words now, wherever they stand.
  * @returns A function to call after each test file that writes golden files. It returns the differences, and undoes them.
  * @throws {Error} If an entry names no line of the release, or removes a command.
  */
 export async function expectGolden(
   root: string,
   accepted: readonly AcceptedLine[],
+  reworded: Readonly<Record<string, string>> = {},
 ): Promise<() => Promise<Difference[]>> {
   const folder = join(root, GOLDEN);
   const files = await pathsIn(folder);
@@ -54,7 +56,8 @@ export async function expectGolden(
   const expected = new Map<string, string>();
   for (const file of files) {
     const own = accepted.filter((entry) => entry.file === file);
-    expected.set(file, withLines(await readFile(join(folder, file), "utf8"), own));
+    const text = withLines(await readFile(join(folder, file), "utf8"), own);
+    expected.set(file, Object.entries(reworded).reduce((all, [was, now]) => all.replaceAll(was, now), text));
     await writeFile(join(folder, file), expected.get(file)!);
   }
   return async () => {

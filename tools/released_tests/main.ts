@@ -26,6 +26,7 @@ import { SHARING } from "../test/jobs.ts";
 import { Output } from "../test/output.ts";
 import { ACCEPTED, ACCEPTED_LINES } from "./accepted.ts";
 import { expectGolden } from "./golden.ts";
+import { REWORDED_HELP } from "./reworded_help.ts";
 import { MOVED } from "./moved.ts";
 import { type ReleasedRunner, runnerIn } from "./runner.ts";
 import { type PublicTest, publicTestsIn } from "./selection.ts";
@@ -60,7 +61,7 @@ async function main(): Promise<boolean> {
   const timeout = asCount("timeout", flags.timeout) * 1000;
   const { runner, tests } = await prepare();
   const files = chosen(flags.quick ? tests.filter(({ quick }) => quick) : tests, parts);
-  const goldenDifferences = await expectGolden(root, ACCEPTED_LINES);
+  const goldenDifferences = await expectGolden(root, ACCEPTED_LINES, REWORDED_HELP);
 
   process.prependListener("exit", runner.killAll);
   const output = new Output(files.length);

@@ -243,6 +243,15 @@ test("an entry accepts one line of a golden file, and must go when the line is a
   }
 });
 
+test("a reworded text is expected in its new words, on every line", async () => {
+  const root = treeOf({ [GOLDEN]: TRANSCRIPT });
+  const differences = await expectGolden(root, [], { ir: "IR" });
+  writeFileSync(join(root, GOLDEN), "$ muon a\nfIRst\nsecond\nthIRd\n");
+  assert.deepEqual(await differences(), []);
+  writeFileSync(join(root, GOLDEN), TRANSCRIPT);
+  assert.equal((await differences()).length, 1);
+});
+
 test("an entry for a golden file must name a line of output", async () => {
   const wrong = [
     [[{ ...lineOf(2, "first", []), file: "b.txt" }], /b\.txt:2 .* no such file/],

@@ -19,7 +19,7 @@ export const API_FLAGS = {
     help: "Services that will run, separated by commas: until then, unknown paths get 503, not 404",
   },
   api_address: { type: "string", help: "host:port to listen on", default: "127.0.0.1:8080" },
-  api_host: { type: "string", help: "Names by which clients reach it, separated by commas" },
+  api_host: { type: "string", help: "Host names that clients use, separated by commas" },
   ...API_AUTH_FLAGS,
   api_cors: { type: "string", help: "Origins whose pages may call, separated by commas" },
   api_static: { type: "string", help: "Folder of files that everyone may read, such as a web application" },

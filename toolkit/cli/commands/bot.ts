@@ -19,7 +19,7 @@ const FLAGS = {
     help: "terminal, slack, discord or ./FILE, separated by commas",
     default: "terminal",
   },
-  bot_allow: { type: "string", help: "Ids of the chat users who may use it, or *" },
+  bot_allow: { type: "string", help: "Ids of the chat users who may use the bot, or *" },
   expose: { type: "string", help: "Methods besides those with http: shop.*, !shop.payments" },
   allow_changes: { type: "boolean", help: "Let chat users run what may change something" },
   bot_namespace: {

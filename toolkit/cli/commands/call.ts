@@ -33,7 +33,7 @@ export default defineCommand({
   flags: {
     why: { type: "boolean", help: "Say which nodes there were, and why one was picked" },
     node: { type: "string", help: "Only this node: the beginning of its id, or its address" },
-    metadata: { type: "pairs", help: "Send key=value along; may be repeated" },
+    metadata: { type: "pairs", help: "Send key=value as metadata; may be repeated" },
     first: { type: "number", help: "End a stream after so many values" },
   },
   needs: "mesh",

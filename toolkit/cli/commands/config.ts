@@ -40,8 +40,8 @@ export default defineCommand({
     "A service ignores a change that does not fit its schema, also at its start: muon get SERVICE shows what it uses.\n" +
     "Values with names like password are hidden, except with --json.",
   flags: {
-    comment: { type: "string", help: "Why, for the audit log" },
-    author: { type: "string", help: "Who, for the audit log; your user name by default" },
+    comment: { type: "string", help: "Reason for the change, for the audit log" },
+    author: { type: "string", help: "Author of the change, for the audit log; your user name by default" },
     shared: {
       type: "boolean",
       help: "Use the settings of all environments, although MUON_ENVIRONMENT is set",

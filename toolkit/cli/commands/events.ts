@@ -45,10 +45,10 @@ export default defineCommand({
     now: { type: "string", help: "Deliver an event for later now, by its id" },
     topic: { type: "string", help: "With --delete_queue, --later or --now: only this topic" },
     reassign: { type: "string", help: "Give the events in outboxes that are for this broker to another" },
-    to: { type: "string", help: "That other broker, or any (default: the one of --broker)" },
+    to: { type: "string", help: "With --reassign: the new broker, or any (default: the one of --broker)" },
     since: {
       type: "string",
-      help: "With topics: only events of this last time, or from this date: 5m, 2026-01-31",
+      help: "With topics: only events since this period or date: 5m, 2026-01-31",
     },
     after: { type: "string", help: "With topics: continue after this position, which --json prints" },
     trace: { type: "string", help: "With topics: only events of the trace with this id" },

@@ -13,7 +13,7 @@ export default defineCommand({
   usage: "",
   words: [],
   examples: ["list", "list --registry mdns", "list --watch --json"],
-  flags: { watch: { type: "boolean", help: "Go on, and say what comes and goes" } },
+  flags: { watch: { type: "boolean", help: "Keep running, and print each start and stop" } },
   details: "In a pipe it prints names, one a line.",
   needs: "registry",
   async run(io, line) {

@@ -20,7 +20,7 @@ export default defineCommand({
   flags: {
     follow: { type: "boolean", help: "Continue with new lines" },
     level: { type: "string", help: "Lowest level: debug, info, warn, error" },
-    since: { type: "period", help: "Only lines of this last time: 30s, 5m" },
+    since: { type: "period", help: "Only lines that are at most this old: 30s, 5m" },
   },
   details: "Each node keeps its latest 1,000 lines in memory.",
   needs: "mesh",

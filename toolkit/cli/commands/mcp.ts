@@ -34,7 +34,7 @@ export default defineCommand({
     },
     allow_changes: { type: "boolean", help: "Also offer methods that may change something" },
     mcp_address: { type: "string", help: "host:port to listen on with HTTP" },
-    mcp_host: { type: "string", help: "Name by which clients reach it, behind a proxy" },
+    mcp_host: { type: "string", help: "Host name that clients use, behind a proxy" },
     mcp_token: { type: "string", help: "Secret that clients must send" },
     mcp_max_result: { type: "number", help: "Most characters of a tool's result (default: 100000)" },
     ...authFlags("mcp"),

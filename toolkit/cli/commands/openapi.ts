@@ -17,7 +17,7 @@ export default defineCommand({
     "the same at /openapi.json for what it exposes.",
   flags: {
     ...OUT_FLAG,
-    api_auth: { type: "string", help: "That of muon api, for the security schemes" },
+    api_auth: { type: "string", help: "The --api_auth of muon api, for the security schemes" },
   },
   needs: "mesh",
   async run(io, line) {

@@ -22,7 +22,7 @@ export default defineCommand({
   flags: {
     read_only: {
       type: "boolean",
-      help: "With discovery: serve a copy of the registry, also while that is down",
+      help: "With discovery: serve a copy of the registry, also while the registry is down",
     },
   },
   details:

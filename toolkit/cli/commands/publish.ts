@@ -17,8 +17,8 @@ export default defineCommand({
     "publish order.placed @event.json --required",
   ],
   flags: {
-    required: { type: "boolean", help: "End with 1 if nobody takes it" },
-    metadata: { type: "pairs", help: "Send key=value along; may be repeated" },
+    required: { type: "boolean", help: "Exit with 1 if no subscriber accepts the event" },
+    metadata: { type: "pairs", help: "Send key=value as metadata; may be repeated" },
     key: { type: "string", help: "Events with the same topic and key stay in order, where the broker can" },
   },
   needs: "mesh",

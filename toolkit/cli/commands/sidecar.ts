@@ -45,7 +45,7 @@ export default defineCommand({
   flags: {
     ...PROGRAM_FLAGS,
     sidecar_address: { type: "string", help: "host:port to listen on", default: "127.0.0.1:8081" },
-    sidecar_host: { type: "string", help: "Names by which clients reach it, separated by commas" },
+    sidecar_host: { type: "string", help: "Host names that clients use, separated by commas" },
     sidecar_token: { type: "string", help: "Secret that clients must send" },
     ...authFlags("sidecar"),
     sidecar_cors: { type: "string", help: "Origins whose pages may call, separated by commas" },

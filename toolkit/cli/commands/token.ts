@@ -12,7 +12,7 @@ export default defineCommand({
   examples: ["token ada orders:write", "token ada orders:write reports:write --ttl 10m"],
   details:
     "muon call sends the token in the variable MUON_AUTH_TOKEN. Other clients send authorization: Bearer TOKEN.",
-  flags: { ttl: { type: "period", help: "Time until it expires; 1h by default" } },
+  flags: { ttl: { type: "period", help: "Time until the token expires; 1h by default" } },
   needs: "mesh",
   changes: true,
   async run(io, line) {

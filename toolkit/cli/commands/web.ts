@@ -28,7 +28,7 @@ export default defineCommand({
     "client certificates, and TLS.",
   flags: {
     web_address: { type: "string", help: "host:port to listen on", default: ADDRESS },
-    web_host: { type: "string", help: "Name by which browsers reach it, behind a proxy" },
+    web_host: { type: "string", help: "Host name that browsers use, behind a proxy" },
     web_token: { type: "string", help: "Secret that browsers must show once" },
     web_namespace: { type: "string", help: "Serve the web app NAMESPACE.shop at /shop" },
     web_cors: { type: "string", help: "Origins whose pages may call web apps, separated by commas" },

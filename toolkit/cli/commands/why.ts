@@ -26,7 +26,9 @@ export default defineCommand({
   usage: "SERVICE METHOD",
   words: ["service", "method"],
   examples: ["why shop.payments charge --from shop.orders", "why shop.payments charge"],
-  flags: { from: { type: "string", help: "Ask the nodes of this service, which know how their calls went" } },
+  flags: {
+    from: { type: "string", help: "Ask the nodes of this calling service, which know their own ejections" },
+  },
   details: "Without --from it shows what this command itself knows: a caller that has made no calls.\n" +
     "To see why calls fail, use muon trace.",
   needs: "mesh",
