@@ -68,7 +68,12 @@ export interface MethodOptions<
   readonly input?: I;
   /** Schema of the output, or of each item of an output stream. @default {none: it returns nothing} */
   readonly output?: O;
-  /** The errors that it declares, by name. Its context needs the type `Context & Throws<typeof errors>`. @default {none} */
+  /**
+   * The errors that it declares, by name. Its context needs the type `Context & Throws<typeof errors>`. Typed clients learn the
+   * errors from that type, so keep it even if only a layer throws them.
+   *
+   * @default {none}
+   */
   readonly errors?: E;
   /** Second part of the endpoint's name, converted to PascalCase. @default {the name of the member} */
   readonly name?: string;
@@ -88,7 +93,9 @@ export interface MethodOptions<
    */
   readonly http?: string;
   /**
-   * `unary`, or which side sends a stream: `server`, `client`, or both, `bidi`. It is checked against the signature.
+   * `unary`, or which side sends a stream: `server`, `client`, or both, `bidi`. It is checked against the signature. Without it,
+   * tools and clients without muon cannot see that a method which is no async generator uses a stream.
+   *
    * @default {"server" for an async generator, else each call shows it}
    */
   readonly kind?: K;
@@ -116,13 +123,17 @@ export interface SubscribeTopicOptions {
   /** Says that every node receives every event. With the edition, a subscription needs this or a `queue`. @default {false} */
   readonly everyNode?: boolean;
   /**
-   * Requires a broker that keeps events while no subscriber of the queue is running; with another broker, the start
-   * fails. `sqlite` keeps the events of every queue.
+   * Requires a broker that keeps events while no subscriber of the queue is running; with another broker, the start fails. A
+   * broker that stores events keeps those of every queue, also without this option. `nsq` does not count as such a broker.
    *
    * @default {false; with the edition, true for a queue}
    */
   readonly durable?: boolean;
-  /** Maximum number of events handled at the same time. @default {the broker's: 64} */
+  /**
+   * Maximum number of events handled at the same time. Methods with the same topic and queue use the lowest of their values.
+   *
+   * @default {the broker's: 64}
+   */
   readonly concurrency?: number;
   /**
    * Timeout for handling one event, in ms; `Infinity`: no limit. When it expires, `ctx.signal` is aborted, and the
@@ -132,8 +143,9 @@ export interface SubscribeTopicOptions {
    */
   readonly timeout?: number;
   /**
-   * Redelivery after the handler failed, such as `{ attempts: 20, backoff: 1_000, maxBackoff: 60_000 }`. The delays, in
-   * ms, double from `backoff` up to `maxBackoff`. Each is shortened at random by up to half.
+   * Redelivery after the handler failed, such as `{ attempts: 20, backoff: 1_000, maxBackoff: 60_000 }`. The delays, in ms,
+   * double from `backoff` up to `maxBackoff`. Each is shortened at random by up to half. Methods with the same topic and queue
+   * use the highest of their values.
    *
    * @default {`eventRetry` of the service, else the broker's}
    */

@@ -58,7 +58,7 @@ export interface AuditEntry extends ConfigChange {
 
 /** Who changes settings, and why. */
 export interface ChangeOptions {
-  /** Who makes the change. */
+  /** Who makes the change. Nothing verifies this name. Only the service `muon.config` records the caller's account instead. */
   readonly author: string;
   /** Why. @default {""} */
   readonly comment?: string | undefined;

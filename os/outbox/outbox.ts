@@ -132,9 +132,9 @@ export interface DatabaseOutbox<Transaction, Id = Promise<string>, First = Promi
 /** Options of {@link outbox}. */
 export interface OutboxOptions {
   /**
-   * Where the events of this process's services wait. In the `"common"` lane, all events of the database keep the order in
-   * which they were written. With `"service"`, each service has a lane that no other service's backlog delays, and only
-   * events with the same key keep their order across services.
+   * Where the events of this process's services wait. In the `"common"` lane, all events of the database keep the order in which
+   * they were written. With `"service"`, each service has a lane that no other service's backlog delays, and only events with the
+   * same key keep their order across services. A mesh from `connect` and the outbox of a store always use the common lane.
    *
    * @default {"service" for a service with the edition, else "common"}
    */

@@ -23,9 +23,9 @@ export interface LimitOptions<I = unknown> {
   /** Calls that may arrive at once after a pause. @default {`rate`, and at least 1} */
   readonly burst?: number;
   /**
-   * Returns whose call it is, such as an account. Each has its own limit, and all with `undefined` share one. Without
-   * `shared`, a key has up to 256 characters. The input or event is as it was sent: no schema has checked or changed it yet.
-   * If a key contains `ctx.peer.address`, its port is left out.
+   * Returns whose call it is, such as an account. Each has its own limit, and all with `undefined` share one. Without `shared`, a
+   * key has up to 256 characters. The input or event is as it was sent: no schema has checked or changed it yet. If a key
+   * contains `ctx.peer.address`, its port is left out. If `by` throws for an invalid input, the key is `undefined`.
    *
    * @default {all calls share one limit}
    */
@@ -40,7 +40,11 @@ export interface SharedLimitOptions<I = unknown> extends Partial<LimitOptions<I>
   readonly shared: true;
   /** How many handlers of one key may run at a time, up to 1,000. @default {any number} */
   readonly concurrency?: number;
-  /** Limits with the same name count together, also in different services. @default {each service counts by itself} */
+  /**
+   * Limits with the same name count together, also in different services. Give them the same numbers.
+   *
+   * @default {each service counts by itself}
+   */
   readonly name?: string;
 }
 

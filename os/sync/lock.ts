@@ -29,7 +29,8 @@ export interface LockOptions {
 }
 
 /**
- * Declares a lock. All processes that use the same store share it.
+ * Declares a lock. All processes that use the same store share it. Listing it in `uses` does not acquire it, but makes the
+ * service ready only while the store responds.
  *
  * @throws {TypeError | RangeError} If the name or `ttl` is invalid.
  *

@@ -41,7 +41,8 @@ export interface WorkflowRun<I, R, S> {
    */
   start(...input: WithOptions<I>): Promise<void>;
   /**
-   * Resolves once the signal is stored. Calls with the same `idempotencyKey` send one signal.
+   * Resolves once the signal is stored. Calls with the same `idempotencyKey` send one signal. After the run has received the
+   * signal, muon remembers that key for the workflow's `retention`.
    *
    * @throws {MuonError} `not_found` before the start, and `failed_precondition` after the end.
    */
@@ -65,7 +66,8 @@ export interface WorkflowRun<I, R, S> {
   /** Returns the state of the run, and what it waits for. */
   status(options?: CallOptions): Promise<RunStatus>;
   /**
-   * Waits for the end of the run, and returns its output. Without `timeout` or `signal`, it waits as long as the run lasts.
+   * Waits for the end of the run, and returns its output. Without `timeout` or `signal`, it waits as long as the run lasts. It
+   * keeps trying while the service is unavailable for up to a minute.
    *
    * @throws {MuonError} The error of a run that has failed, or `canceled`.
    */

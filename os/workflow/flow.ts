@@ -37,11 +37,16 @@ export interface StepOptions<T> {
     output: Recorded<T> | undefined,
     attempt: StepAttempt & { readonly stepKey: string },
   ) => unknown;
-  /** How the step is repeated after a failure. @default {20 attempts, with pauses that grow from 1 s to 1 minute} */
+  /**
+   * How the step is repeated after a failure. Its undo has the same policy, or the default if the step allows fewer than 20
+   * attempts.
+   *
+   * @default {20 attempts, with pauses that grow from 1 s to 1 minute}
+   */
   readonly retry?: Partial<RetryPolicy>;
   /**
-   * Gets what an attempt has thrown, if the step is repeated. Returns the pause before the next attempt in ms, such as that of
-   * a header `Retry-After`, or `undefined` for the pause of `retry`.
+   * Gets what an attempt has thrown, if the step is repeated. Returns the pause before the next attempt in ms, such as that of a
+   * header `Retry-After`, or `undefined` for the pause of `retry`. The failed attempt still counts toward `retry.attempts`.
    */
   readonly retryAfter?: (error: unknown) => number | undefined;
   /** Timeout of one attempt of the step or of its undo, in ms; `Infinity`: no limit. @default {300_000} */
@@ -118,7 +123,10 @@ export interface Flow<S extends Signals = Record<never, never>> {
 
 /** All that a workflow's method gets: a {@link Flow}, with a log, children and restarts. */
 export interface FullFlow<S extends Signals = Record<never, never>> extends Flow<S> {
-  /** Writes a line only when the method passes that point for the first time, and not in replays. */
+  /**
+   * Writes a line only when the method passes that point for the first time, and not in replays. A crash may lose a line, and the
+   * lines before the first step may be repeated.
+   */
   readonly log: Logger;
   /**
    * Starts a run of a workflow of the same service, and returns its output. Meanwhile this run needs no memory and no slot. If
@@ -141,7 +149,8 @@ export interface FullFlow<S extends Signals = Record<never, never>> extends Flow
   ): Promise<Recorded<T>>;
   /**
    * Lets the run begin anew with another input, an empty journal and the present `version`. Its id and its unread signals stay.
-   * The input does not pass the schema again. The method must return the result: `return flow.restart(balance)`.
+   * The input does not pass the schema again. The names of steps can be used again, and each step gets a new `key`. The method
+   * must return the result: `return flow.restart(balance)`.
    */
   restart<const I = void>(input?: I): Restart<Writable<I>>;
 }

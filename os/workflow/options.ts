@@ -52,11 +52,14 @@ export interface WorkflowOptions<
   readonly input?: I;
   /** Schema of the result. */
   readonly output?: O;
-  /** The errors with which a run may fail, as for `@Method`. `flow.error` creates them. */
+  /**
+   * The errors with which a run may fail, as for `@Method`. `flow.error` creates them. Give `flow` the type
+   * `FullFlow & Throws<typeof errors>`.
+   */
   readonly errors?: E;
   /** The signals that callers may send to a run. */
   readonly signals?: S;
-  /** Interceptors for the calls of all operations. They do not run for steps. */
+  /** Interceptors for the calls of all operations. They do not run for steps. `once` and `cached` are not allowed. */
   readonly interceptors?: readonly Interceptor[];
   /** Description for people and tools. */
   readonly description?: string;
@@ -68,9 +71,14 @@ export interface WorkflowOptions<
   readonly version?: number;
   /** The most runs whose steps one node works on at a time. Waiting runs do not count. @default {64} */
   readonly concurrency?: number;
-  /** Time after which another node continues the runs of a silent node, in ms. @default {10_000} */
+  /** Time after which another node continues the runs of a silent node, in ms: from 1 s to 1 day. @default {10_000} */
   readonly lease?: number;
-  /** How long a run is kept after its end, in ms; `Infinity`: for ever. @default {30 days with the edition, and 7 without} */
+  /**
+   * How long a run is kept after its end, in ms: at least 5 s; `Infinity`: for ever. A child also stays until its parent has read
+   * its result.
+   *
+   * @default {30 days with the edition, and 7 without}
+   */
   readonly retention?: number;
   /**
    * What a fault does, such as a bug in a step, a long outage or a full journal. With `fail`, the step throws or the run

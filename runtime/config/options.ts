@@ -97,7 +97,7 @@ export interface MeshOptions {
    * @default {"memory" with the registry `memory`; "sqlite" with `file`, if the runtime has SQLite; else "http"}
    */
   readonly broker?: string | ConfiguredPlugin<"broker"> | Broker | LegacyBroker;
-  /** Address of the broker's server. muon's own brokers have none. */
+  /** Address of the broker's server, or the path of its file. */
   readonly brokerAddress?: string;
   /**
    * With `ws`, `http` or `mucp`, all three are in use, and this one is preferred. With `memory`, a plugin or an
@@ -106,13 +106,23 @@ export interface MeshOptions {
    * @default {"ws"}
    */
   readonly transport?: string | ConfiguredPlugin<"transport"> | Transport;
-  /** Address of the transport's server. muon's own transports have none. */
+  /** Address of the transport's server, as for `nats` and `rabbitmq`. */
   readonly transportAddress?: string;
   /** Load balancing: `random`, `roundrobin`, `leastconn`, `p2c`, a plugin, or a strategy. @default {"random"} */
   readonly selector?: string | ConfiguredPlugin<"selector"> | Strategy;
-  /** Filters that exclude nodes from every call. @default {[]} */
+  /**
+   * Filters that exclude nodes from every call. A node must pass all of them, but only one of several `address=` filters of
+   * `--selector_filter`.
+   *
+   * @default {[]}
+   */
   readonly filters?: readonly Filter[];
-  /** Weights that set each node's share of the calls. @default {[]} */
+  /**
+   * Weights that set each node's share of the calls. Several weights are multiplied. In `--selector_weight`, all shares of one
+   * label form one weight.
+   *
+   * @default {[]}
+   */
   readonly weights?: readonly Weight[];
   /** When to stop calling a failing node, and for how long; `false`: never. @default {EJECTION} */
   readonly ejection?: Partial<EjectionPolicy> | false;
@@ -222,7 +232,10 @@ export interface MeshOptions {
 
 /** Options of `createService`. */
 export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptions {
-  /** Service name for functions passed to `subscribe`, and for a service without a class. */
+  /**
+   * Service name for functions passed to `subscribe`, and for a service without a class. `--server_name` also renames a class, if
+   * the process has only one.
+   */
   readonly name?: string;
   /** The edition of a service without a class, and of its functions. A class has its own, in `@Service`. @default {none} */
   readonly edition?: Edition;
@@ -275,8 +288,8 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    */
   readonly cors?: readonly string[];
   /**
-   * Keys and certificates. Needed to listen beyond loopback, unless `insecure` is set. The service also presents its
-   * certificate to nodes that it calls.
+   * Keys and certificates. Needed to listen beyond loopback, unless `insecure` is set. The service also presents its certificate
+   * to nodes that it calls. An expired certificate does not fail the start: muon only logs a warning.
    */
   readonly tls?: ServiceTls;
   /**
@@ -294,7 +307,11 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
   readonly insecure?: boolean;
   /** Time after which a record expires unless it is renewed, in ms. @default {60000} */
   readonly registerTtl?: number;
-  /** How often records are renewed, in ms. @default {20000; a third of a `registerTtl` below 40000} */
+  /**
+   * How often records are renewed, in ms: at most half of `registerTtl`.
+   *
+   * @default {20000; a third of a `registerTtl` below 40000}
+   */
   readonly registerInterval?: number;
   /** How long a stopping service waits for calls and events in progress, in ms. @default {10000} */
   readonly stopTimeout?: number;
@@ -304,8 +321,10 @@ export interface ServiceOptions<F extends OwnFlags = OwnFlags> extends MeshOptio
    */
   readonly maxConcurrentCalls?: number;
   /**
-   * Whether calls wait in a queue while the thread is busy, and are refused if they would be late. `false`: each call
-   * starts when it is read. @default {true, unless the clock is virtual}
+   * Whether calls wait in a queue while the thread is busy, and are refused if they would be late. `false`: each call starts when
+   * it is read, and a lasting peak can leave the node working only for callers that have left.
+   *
+   * @default {true, unless the clock is virtual}
    */
   readonly overloadQueue?: boolean;
   /**

@@ -47,8 +47,8 @@ export interface CallOptions {
    */
   readonly address?: string;
   /**
-   * `host` or `host:port` that a call with `address` sends as `:authority` or `Host`. With TLS, the server's certificate
-   * must have this name.
+   * `host` or `host:port` that a call with `address` sends as `:authority` or `Host`. With TLS, the server's certificate must
+   * have this name. On the edge, or with a `fetch` of your own, such a call fails with `unimplemented`.
    *
    * @default {the host and port of the address}
    */
@@ -93,8 +93,8 @@ export interface CallOptions {
  */
 export interface ClientOptions extends Omit<CallOptions, "signal" | "idempotencyKey"> {
   /**
-   * Versions of the service that may serve the calls, as a range in npm's syntax: `^1.2`, `1.x`, `>=1.2 <3`. A version
-   * that is a name, such as `latest`, matches only itself.
+   * Versions of the service that may serve the calls, as a range in npm's syntax: `^1.2`, `1.x`, `>=1.2 <3`. A version that is a
+   * name, such as `latest`, matches only itself. A prerelease matches only a range that names one, such as `^2.0.0-0`.
    *
    * @default {any version}
    */

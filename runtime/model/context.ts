@@ -214,9 +214,9 @@ export interface Context extends Caller {
    */
   detach(options?: { readonly timeout?: number }): Context;
   /**
-   * Adds headers to the response. They are sent before the output, or the first item of a stream. The caller reads
-   * them from `header` of the call or of its error. A key replaces its earlier value, but each `set-cookie` adds a
-   * cookie.
+   * Adds headers to the response. They are sent before the output, or the first item of a stream. The caller reads them from
+   * `header` of the call or of its error. A key replaces its earlier value, but each `set-cookie` adds a cookie. Over `mucp`, the
+   * caller receives the headers as trailers.
    *
    * @throws {TypeError} If the headers have been sent, or a protocol reserves a key, such as `content-type`.
    */
@@ -336,14 +336,15 @@ export interface Resource<T> {
   /** Closes it. @default {calls its `[Symbol.asyncDispose]` or `[Symbol.dispose]`, if it has one} */
   close?(opened: Awaited<T>): unknown;
   /**
-   * Returns what one handler gets, for example with the deadline of its call. It runs at each `ctx.use`, and the handler
-   * gets its result unchanged.
+   * Returns what one handler gets, for example with the deadline of its call. It runs at each `ctx.use`, and the handler gets its
+   * result unchanged. If `open` has returned a promise, `bind` gets that promise. `service.use` and `mesh.use` have no context,
+   * and do not call `bind`. If a detached context has used such a resource, a stop waits until that context's deadline.
    *
    * @default {what `open` returned}
    */
   bind?(opened: T, context: Context): T;
   /**
-   * Reports its state for `muon get SERVICE` and the dashboard, within a second. Only the user who runs the process, and
+   * Reports its state for `muon get SERVICE` and the dashboard, within `checkTimeout`. Only the user who runs the process, and
    * callers with a client certificate, see it. Secrets are redacted as in log lines.
    *
    * @default {only its name and whether it is ready are shown}

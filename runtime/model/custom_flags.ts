@@ -14,7 +14,7 @@ export interface OwnFlag {
   readonly type: "boolean" | "string" | "number" | "duration" | "period" | "pairs";
   /** Text for `--help`. */
   readonly help: string;
-  /** Environment variable that also sets it, in addition to `MUON_…` and `MICRO_…`. @default {none} */
+  /** Environment variable that also sets it. Unlike muon's flags, it has no variable `MUON_…` by itself. @default {none} */
   readonly env?: string;
   /** Value if the flag is not set. @default {false for a boolean, else undefined} */
   readonly default?: boolean | string | number | Readonly<Record<string, string>>;

@@ -260,8 +260,8 @@ export interface Redriven {
 /** How a subscription or a read takes the records of other programs. */
 export interface RecordOptions<Tombstones extends boolean = boolean, Raw extends boolean = boolean> {
   /**
-   * Whether a record without a value, which says that its key was deleted, arrives as `null`. The schema does not check
-   * `null` then. Otherwise such a record cannot be read.
+   * Whether a record without a value, which says that its key was deleted, arrives as `null`. The schema does not check `null`
+   * then. Otherwise such a record cannot be read. The JSON `null` also arrives as `null`, unless `raw` is set.
    *
    * @default {false}
    */

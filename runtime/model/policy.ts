@@ -42,7 +42,12 @@ export interface Limits {
    * @default {4_096}
    */
   readonly maxStreams: number;
-  /** Bytes that may be sent in one direction of a stream before the receiver reads some of them. @default {262_144} */
+  /**
+   * Bytes that may be sent in one direction of a stream before the receiver reads some of them. With muon.v1, the default window
+   * grows up to 4 MiB while the reader keeps up with a distant peer. Any other size is fixed.
+   *
+   * @default {262_144}
+   */
   readonly window: number;
   /** Maximum nesting depth of a decoded value. @default {64} */
   readonly maxDepth: number;
