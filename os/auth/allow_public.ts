@@ -9,7 +9,7 @@ import type { Guard, Interceptor } from "../../runtime/model/interceptor.ts";
 
 /**
  * Marks a method as public, and ignores `authorization`: `accountOf` returns `undefined`. Use it for a login, a renewal
- * or a logout, whose caller may have a token that is no longer valid.
+ * or a logout, whose caller may have a token that is no longer valid. The option `forward` still passes the unverified token on.
  */
 export const allowPublic: Interceptor = /* @__PURE__ */ publicGuard();
 

@@ -10,7 +10,7 @@ import type { NodeName } from "../nodes/places.ts";
 /**
  * State of a node.
  *
- * - `up`: it responds, and its readiness checks pass.
+ * - `up`: it responds, and its readiness checks pass. The monitor does not run the checks of a node with `ops: false`.
  * - `not ready`: it responds, but a check fails, or it is starting or stopping.
  * - `silent`: it is registered, but did not respond to two calls in a row.
  * - `gone`: it has left the registry.

@@ -106,7 +106,9 @@ export interface EdgeOptions extends
   readonly cors?: readonly string[];
   /**
    * For an error tracker. Gets each error that is logged, such as what a method, a subscription or a job has thrown.
-   * `fields` are `level`, `message` and the other fields of the log line, without secrets.
+   * `fields` are `level`, `message` and the other fields of the log line, without secrets. A method's `MuonError` is reported
+   * only if its status is `internal`, `unknown`, `unimplemented` or `data_loss`. After its response, a request waits up to
+   * 10 seconds for an asynchronous report.
    *
    * @default {errors are only logged}
    */

@@ -19,7 +19,12 @@ export interface CallOptions {
   readonly timeout?: number | undefined;
   /** Cancels the call, also on the server. @default {none} */
   readonly signal?: AbortSignal | undefined;
-  /** Metadata, which is sent as headers. It is merged by key with that of the client. @default {none} */
+  /**
+   * Metadata, which is sent as headers. It is merged by key with that of the client. A name that would not arrive, such as
+   * `cookie`, is an error.
+   *
+   * @default {none}
+   */
   readonly metadata?: Readonly<Record<string, string>> | undefined;
   /**
    * 1 to 255 printable ASCII characters. A method with the interceptor `once` runs only for the first call with this key.
