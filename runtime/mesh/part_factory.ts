@@ -38,6 +38,8 @@ export interface PartOptions {
   readonly signal?: AbortSignal | undefined;
   /** The option `withScope` of the service. @default {none} */
   readonly withScope?: WithScope | undefined;
+  /** The registry that the options choose, if it is open already. Its owner closes it. @default {it is opened} */
+  readonly openedRegistry?: Registry | undefined;
   /** Gets each log line. @default {nothing does} */
   readonly record?: ((line: LogLine) => void) | undefined;
 }
@@ -80,7 +82,9 @@ export class PartFactory {
   ): Promise<PluginKinds[K]> {
     this.#refuseAddress(kind, choice);
     let part: PluginKinds[K];
-    if (isConfigured(choice)) {
+    if (kind === "registry" && this.#context.openedRegistry !== undefined) {
+      part = this.#context.openedRegistry as PluginKinds[K];
+    } else if (isConfigured(choice)) {
       const { system, service, advertised, signal } = this.#context;
       const created = await createPart(choice as ConfiguredPlugin<K>, {
         system,

@@ -4,7 +4,6 @@
  * @module
  */
 
-import type { System } from "../system/platform.ts";
 import { providePackages } from "../system/packages.ts";
 import { withoutNull } from "../util/without_null.ts";
 import { checkMeshOptions, checkOptions } from "../config/check_options.ts";
@@ -12,6 +11,7 @@ import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { readSettings, type Settings, withSettings } from "../config/flags.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
+import type { PartOptions } from "../mesh/part_factory.ts";
 import { MESH_OPTIONS, type MeshOptions } from "../config/options.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { checkTls } from "./tls.ts";
@@ -54,14 +54,18 @@ export async function connectMesh(assembler: Assembler, given: MeshOptions): Pro
  */
 export async function openMesh(
   assembler: Assembler,
-  how: { readonly system: System; readonly options: MeshOptions; readonly settings: Settings },
+  how: Pick<PartOptions, "system" | "openedRegistry"> & {
+    readonly options: MeshOptions;
+    readonly settings: Settings;
+  },
 ): Promise<MeshCore> {
-  const { system, options, settings: { notes, origins, resources } } = how;
+  const { system, openedRegistry, options, settings: { notes, origins, resources } } = how;
   const readTls = tlsReader(how.settings.readTls, options);
   const warnings = checkTls(system, { tls: options.tls, origins });
   const components = await assembler.assemble(options, {
     system,
     origins,
+    openedRegistry,
   });
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);

@@ -93,6 +93,8 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
         // With "auto", each process copies a linked package anew, while the other processes read that copy.
         nodeModulesDir: isClone ? "auto" : "manual",
         exclude: ["vendor"],
+        // For the registry denokv and the store deno, also in the muon command.
+        unstable: ["kv"],
         tasks: {
           start: "deno run -A main.ts",
           test: "deno test -A main_test.ts",

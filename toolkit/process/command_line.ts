@@ -16,6 +16,7 @@ import type { Registry } from "../../runtime/registry/registry.ts";
 import type { Decision } from "../../runtime/model/selection.ts";
 import type { ExplainRequest } from "../../runtime/model/span.ts";
 import type { Mesh } from "../../runtime/mesh/mesh.ts";
+import type { MeshCore } from "../../runtime/mesh/mesh_core.ts";
 import { openRegistry } from "../../runtime/mesh/part_factory.ts";
 import { PluginCatalog } from "../../runtime/config/plugin_catalog.ts";
 import type { Service } from "../../runtime/service/service.ts";
@@ -142,14 +143,21 @@ export async function readCommandLine<const F extends OwnFlags>(
   const options = withSettings(code, settings);
   const opened: AsyncDisposable[] = [];
   let registry: Promise<Registry> | undefined;
-  let mesh: ReturnType<typeof openMesh> | undefined;
+  let mesh: Promise<MeshCore> | undefined;
   let caller: typeof mesh;
-  const openMesh = async (own?: MeshOptions) => {
+  const openMesh = async (own?: MeshOptions): Promise<MeshCore> => {
+    // A second member of gossip could not listen on the same --gossip_address.
+    const openedRegistry = await (registry ?? (mesh ?? caller)?.then((first) => first.registry));
     const [{ assembler }, { openMesh }] = await Promise.all([
       import("../../assembler.ts"),
       import("../../runtime/service/connect.ts"),
     ]);
-    const made = await openMesh(assembler, { system, options: { ...options, ...own }, settings });
+    const made = await openMesh(assembler, {
+      system,
+      openedRegistry,
+      options: { ...options, ...own },
+      settings,
+    });
     opened.unshift(made);
     return made;
   };
@@ -191,7 +199,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     system,
     setting: (name) => settings.resources.setting(name)?.value,
     registry: () =>
-      registry ??= mesh?.then((made) => made.registry) ??
+      registry ??= (mesh ?? caller)?.then((made) => made.registry) ??
         openRegistry(options, { system, origins: settings.origins }).then(({ registry, closing }) => {
           if (closing !== undefined) opened.push(closing);
           return registry;
