@@ -137,7 +137,8 @@ export interface SubscribeTopicOptions {
   readonly concurrency?: number;
   /**
    * Timeout for handling one event, in ms; `Infinity`: no limit. When it expires, `ctx.signal` is aborted, and the
-   * delivery has failed. It is retried as if the handler had thrown an error.
+   * delivery has failed. It is retried as if the handler had thrown an error. Without a limit, handlers that never end can
+   * block the subscription.
    *
    * @default {300_000}
    */

@@ -42,6 +42,7 @@ export interface ConfigOptions {
  * `--config_file`, the store, its settings for this environment, and variables such as `SHOP_DISCOUNT`. A change that does not fit the schema is logged and
  * ignored.
  *
+ * @param name A config file cannot have a section with the name `settings`, or with the name of most flags.
  * @throws {TypeError} If the name or the schema is invalid.
  *
  * @example

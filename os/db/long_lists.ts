@@ -18,7 +18,8 @@ const SKIPPED = 256;
 /** As {@link Db.find}, for lists of any length. */
 export async function findInParts(db: Db, query: DbQuery, options: KvOptions): Promise<readonly KvEntry[]> {
   const parts = splitLists(query.where);
-  // Pages cannot be merged in an order that only the store knows.
+  // Pages cannot be merged in an order that only the store knows. So with Cassandra behind `muon:`, the parsed values count
+  // towards the limit of 1,000 values.
   if (parts.length === 1 || db.can.keyOrder === false) {
     return await db.find(query, options);
   }

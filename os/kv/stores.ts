@@ -104,6 +104,7 @@ class Operation extends WheelTimer implements KvOptions {
 
   fire(): void {
     const { url, wheel, served } = this.#store;
+    // For an operation in a queue, the timeout starts again with each response to an earlier operation.
     const isQueued = served !== undefined && served.began <= this.#began + QUEUED;
     const heard = Math.max(this.#progressedAt, isQueued ? served.ended : -Infinity);
     const later = Math.min(heard + PATIENCE, this.#began + this.#remaining);

@@ -7,6 +7,8 @@
  * | `muon.limits/GATE/EVENT`    | the time of the turn that the event booked           |
  * | `muon.limits/waiting/EVENT` | where an event waits that comes back early, as JSON  |
  *
+ * Besides its gate, each delivery of an event reads up to two entries: its booked turn, and where it waits.
+ *
  * @module
  */
 

@@ -20,7 +20,7 @@ export const ID = "muon.once";
 
 /** Time after a handler's deadline in which repeats still wait for its response, in ms. */
 export const GRACE = 5_000;
-/** Longest time that a response waits until it is stored, in ms. */
+/** Longest time that a response waits until it is stored, in ms. It also waits at most half of the time that is left. */
 const END_WAIT = 500;
 /** First and longest pause of a repeat between two reads, in ms. */
 const POLL = { first: 10, longest: 250 } as const;

@@ -58,6 +58,9 @@ const MOST_CONCURRENT = 1_000;
  * `resource_exhausted`, and a `google.rpc.RetryInfo` with the time to wait. Further events wait for their turn, and use up no
  * attempt. Methods with the same interceptor object share its limit. A stream counts once.
  *
+ * A waiting event does not count toward the `concurrency` of its subscription. In the option `interceptors` of `createService`, a
+ * shared limit counts both calls and events.
+ *
  * @throws {TypeError | RangeError} If an option is invalid.
  *
  * @example

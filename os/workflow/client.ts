@@ -67,7 +67,7 @@ export interface WorkflowRun<I, R, S> {
   status(options?: CallOptions): Promise<RunStatus>;
   /**
    * Waits for the end of the run, and returns its output. Without `timeout` or `signal`, it waits as long as the run lasts. It
-   * keeps trying while the service is unavailable for up to a minute.
+   * keeps trying while the service is unavailable for up to a minute. `flow.restart` does not end the run, so the wait goes on.
    *
    * @throws {MuonError} The error of a run that has failed, or `canceled`.
    */
@@ -79,6 +79,9 @@ export interface FullWorkflowRun<I, R, S> extends WorkflowRun<I, R, S> {
   /**
    * For operators and tests: lets a failed run go on, if it has undone nothing. The workflow's interceptors do not run. As
    * `muon workflows`, this process needs the key file of the user who runs the service, or a client certificate.
+   *
+   * Each step whose error has made the run fail gets another attempt with the same `key`. A step whose error the method has
+   * handled does not run again. The run waits for its `limit` again, and if it is canceled meanwhile, it ends only at its turn.
    *
    * @throws {MuonError} `failed_precondition`, if the run has not failed, has undone something, or is a child.
    */

@@ -167,6 +167,7 @@ export interface RacingFlow {
 /**
  * Returns the result of the task that ends first, or throws its error. The other waits and sleeps are closed, so their signals
  * stay unread. A step or a child that loses goes on, and can be in a further race. With a fake flow, it is `Promise.race`.
+ * Until the method has returned, a fault of a step that has lost still blocks the run.
  *
  * @param tasks The very promises that `flow` has returned. Begin each wait and sleep in this list. Anything else blocks the run.
  *

@@ -380,6 +380,7 @@ export class CallAttempts implements AttemptedCall {
     // The caller still waits for the response, so the process must not end in the meantime.
     system.clock.after(wait, pause.resolve, { background: false });
     await untilAborted(pause.promise, this.signal);
+    // After a refusal, the registry is read again before the retry, because it may know other nodes by now.
     const selector = refused ? selectorOf(this.#plan) : undefined;
     if (selector !== undefined) await untilAborted(selector.refresh(target.service), this.signal);
   }

@@ -17,7 +17,7 @@ import type { Connection, RequestHeader } from "../transport/transport.ts";
 import { looseText, utf8 } from "../util/bytes.ts";
 import type { WantedNamespaces } from "./wanted_namespaces.ts";
 
-/** Longest wait for a response, in ms. */
+/** Longest wait for a response, in ms. The methods of a node that refuses or does not respond have the default options. */
 const TIMEOUT = 2_000;
 /** Time until the next question, in ms, by the outcome of the last one. */
 const AGAIN = { declared: 30_000, refused: 300_000, silent: 1_000 };

@@ -33,7 +33,12 @@ export interface Limits {
    * @default {4_194_304}
    */
   readonly maxMessage: number;
-  /** Maximum size of the metadata of a call in bytes, keys and values. @default {16_384} */
+  /**
+   * Maximum size of the metadata of a call in bytes, keys and values. Over muon.v1 and `http`, a caller uses the limit that the
+   * called node announces. Over `mucp` and gRPC, and with servers that do not use muon, it uses its own limit.
+   *
+   * @default {16_384}
+   */
   readonly maxMetadata: number;
   /**
    * Maximum number of open calls on one connection. If it is below the default, further calls wait. Otherwise callers open

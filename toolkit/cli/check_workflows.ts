@@ -35,7 +35,7 @@ export async function checkWorkflows(
   ];
 }
 
-/** A shop has declined cards every day, so only faults and surges are warnings. */
+/** A shop has declined cards every day, so only faults and surges are warnings. Failed runs never change the exit code. */
 function* failuresOf(overview: WorkflowOverview): Iterable<Finding> {
   const { service, workflow, failed = 0, failures = [], hasMoreFailed, uncounted } = overview;
   const name = `${service} ${workflow}`;
