@@ -139,6 +139,7 @@ export class QueuesDriver implements QueueDriver {
     const { to, due = 0, attempt = 1 } = parcel;
     const slots = this.#slotsOf(parcel);
     if (slots.length === 0 && to !== undefined) return await this.#orphan(carrier, parcel);
+    // An event of a topic to which this Worker does not subscribe has no slot, and is dropped here.
     if (slots.length !== 1 || due > clock.wall()) {
       await Promise.all(slots.map((slot) => this.#post(slot, parcel, due - clock.wall())));
       return carrier.ack();

@@ -1,6 +1,7 @@
 /**
  * Lets a store's object wake the objects that work on workflows. The time of a due run is noted with its commit, so no run is
- * forgotten if the request that has written it ends early.
+ * forgotten if the request that has written it ends early. A request only stores the start of a run, or a signal, and
+ * runs no step.
  *
  * @module
  */

@@ -55,6 +55,9 @@ export interface FoundTraces {
 export interface Traces {
   /** Returns what the nodes have of a trace. An unknown trace has no spans. */
   read(id: string, options?: { readonly signal?: AbortSignal }): Promise<Trace>;
-  /** Finds traces. Of those that are not sampled, the nodes have the calls that failed or were slow. */
+  /**
+   * Finds traces. Of those that are not sampled, the nodes have the calls that failed or were slow. A search transfers all
+   * spans of all registered processes. It does not include a process that only makes calls.
+   */
   search(query?: TraceQuery, options?: { readonly signal?: AbortSignal }): Promise<FoundTraces>;
 }

@@ -52,7 +52,12 @@ export interface GatewayOptions extends AdmissionOptions {
   readonly reconnectStreams?: boolean | undefined;
   /** Methods that may be called, such as `shop.*,!shop.payments`. @default {only those that declare `http`} */
   readonly expose?: string | Exposure;
-  /** Services that will run. Until each has registered, a request without a route gets 503, not 404. @default {[]} */
+  /**
+   * Services that will run. Until each has registered, a request without a route gets 503, not 404. If the site has a
+   * `prefix`, this holds only for the paths below it.
+   *
+   * @default {[]}
+   */
   readonly expect?: readonly string[];
   /** Origins whose pages may call, such as `https://shop.example`; `*`: all, without cookies. @default {[]} */
   readonly cors?: readonly string[];

@@ -75,6 +75,7 @@ export class PubSubLetters implements LetterStore {
     this.#publisher = publisher;
   }
 
+  /** Pub/Sub cannot count letters, so this changes only when this process stores, lists or removes some. */
   get size(): number {
     return this.#sources.size + this.#added;
   }

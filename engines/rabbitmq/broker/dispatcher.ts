@@ -97,6 +97,7 @@ export class Dispatcher {
     if (recipient !== undefined) return recipient.accept(delivered);
     if (this.#clock.now() < this.#settledAt) return delivered.dispatchAfter(LOOK);
     if (this.#topics.values().some((matches) => delivered.claim(matches))) return delivered.defer(ABSENT);
+    // A message that names no topic goes to the queue's only topic, if there is just one.
     if (delivered.hasTopic || this.#topics.size > 1) delivered.markAsStray();
     receiver.accept(delivered);
   }

@@ -192,6 +192,7 @@ export class RingRegistry implements GossipRegistry {
     await this.#waitFor(sent);
   }
 
+  /** Removes only records that this process has registered. Those of other members stay. */
   async deregister(service: ServiceRecord): Promise<void> {
     this.#mustBeOpen("deregister");
     await this.#waitFor(byNode(checkDeregistration(service)).map((record) => this.#withdraw(keyOf(record))));

@@ -109,7 +109,10 @@ function isScalar({ types, isAny }: Shape): boolean {
   return !isAny && !types.has("object") && !types.has("array");
 }
 
-/** Describes a body that has the fields which are not in the path; `undefined` if there are none. */
+/**
+ * Describes a body that has the fields which are not in the path; `undefined` if there are none. The body is required only if
+ * one of its fields is.
+ */
 function bodyOf(schema: Schema, { shape, document, inPath }: RequestPlan): Schema | undefined {
   const fields = fieldsOf(schema, document);
   if (inPath.size > 0 && fields?.properties.size === 0 && shape.others === undefined) return undefined;

@@ -32,7 +32,12 @@ export interface WebOptions<C = Context> {
   readonly prefix?: string | undefined;
   /** How long a call may take, in ms, unless its method has a `timeout` or sends a stream. @default {30_000} */
   readonly timeout?: number | undefined;
-  /** A Hono application. The methods and `handlers` become its last route, behind its middleware. @default {none} */
+  /**
+   * A Hono application. The methods and `handlers` become its last route, behind its middleware. Hono's options `strict` and
+   * `getPath` do not apply to the routes of methods.
+   *
+   * @default {none}
+   */
   readonly app?: HonoApp<C> | undefined;
   /**
    * Passes what a middleware has found out to the methods, as `{ user: (c) => c.get("user")?.id }`. A client's header of
