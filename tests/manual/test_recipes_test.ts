@@ -19,8 +19,10 @@ import { blocksOf } from "../support/snippets.ts";
 const page = await readFile(join(ROOT, "docs/guides/testing.md"), "utf8");
 const files = blocksOf(page).filter(({ path }) => path?.startsWith("cart."));
 const lines = async (page: string, text: string) => (await blockWith(page, text)).trim().split("\n");
+const onNode = await readFile(join(ROOT, "docs/guides/node.md"), "utf8");
 const commands = [
   ...await lines("docs/guides/testing.md", "bun test"),
+  /^\| `deno test -A` +\| `(.+)`/m.exec(onNode)![1],
   (await lines("docs/guides/node.md", "vitest run")).at(-1)!,
 ];
 assert.equal(commands.length, 4);

@@ -43,7 +43,7 @@ export async function callAndPullCable({ outage = 0, ip6 = false } = {}): Promis
 
   const on = (host: number) => ip6 ? { ...env, MUON_GOSSIP_ADVERTISE: `[fd00::${host}]` } : env;
   const runtime = currentRuntime();
-  const args = /^npx tsx greeter.ts (.*)$/m.exec(guide)![1]!.split(" ");
+  const args = /^deno run -A greeter.ts (.*)$/m.exec(guide)![1]!.split(" ");
   await using service = first.spawnOn(runtime, `${app}/greeter.ts`, { args, env: on(1) });
   await service.ready(/started/);
   await using client = second.spawnOn(runtime, `${app}/client.ts`, { env: on(2) });
