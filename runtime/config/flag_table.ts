@@ -103,13 +103,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   server_advertise: {
     sets: "advertise",
     kind: "place",
-    help: "host:port that callers connect to, behind NAT or a port mapping",
+    help: "host:port that callers use, behind NAT or a mapped port",
     initial: "where it listens",
   },
   public_address: {
     sets: "publicAddress",
     kind: "address",
-    help: "host:port of the public port, which serves only http routes and the site",
+    help: "host:port that serves only http routes and the site",
     initial: "none",
   },
   public_reuse_port: {

@@ -7,7 +7,7 @@
 /** The present words, by those of the release. They are replaced wherever a golden file of the release has them. */
 export const REWORDED_HELP: Readonly<Record<string, string>> = {
   "Version of what has none of its own": "Version of the services that declare none",
-  "host:port to put in the record": "host:port that callers connect to, behind NAT or a port mapping",
+  "host:port to put in the record": "host:port that callers use, behind NAT or a mapped port",
   "key=value for the record": "key=value label of this node in the registry",
   "Calls at a time, more are refused": "Most calls that run at a time; further calls are refused",
   "How long a record lives unless renewed": "How long the registry keeps this node without a renewal",
