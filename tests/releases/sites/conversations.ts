@@ -242,6 +242,7 @@ export const WITH_PORT: readonly Conversation[] = [
     await client.serverHasRead();
     client.resume();
   },
+  (client, text) => client.ask(text(adding(POST, "Content-Length: 0")) + ORDER),
 ];
 
 function some<T>(random: Random, items: readonly T[], most: number): T[] {

@@ -35,13 +35,15 @@ export function adding(sent: Sent, ...headers: string[]): Sent {
 /** Returns the bytes of a request to a site with a prefix. */
 export function textOf({ line, headers, body }: Sent, prefix: string): string {
   const isFramed = body === undefined || has(headers, /^(content-length|transfer-encoding):/i);
+  // Bytes after an empty body are a bad request, whose refusal by a runtime's own server races with the response.
+  const isEmpty = has(headers, /^content-length: 0$/i);
   return [
     (line.includes(" HTTP/") ? line : `${line} HTTP/1.1`).replace("~", prefix),
     ...has(headers, /^(host|x-no-host):/i) ? [] : ["Host: shop.example"],
     ...headers,
     ...isFramed ? [] : [`Content-Length: ${body.length}`],
     "",
-    body ?? "",
+    isEmpty ? "" : body ?? "",
   ].join("\r\n");
 }
 
