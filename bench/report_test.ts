@@ -11,7 +11,7 @@ import { best, figureOf, judge, mark, median, plain, table } from "./report.ts";
 import { readResult, type RuntimeResult } from "./results.ts";
 
 const SECTIONS = Object.values(PAGES).flatMap(({ sections }) => sections);
-const pageOf = (sections, answers) => page({ introduction: "# Toys", sections }, answers);
+const toyPage = (sections, answers) => page({ introduction: "# Toys", sections }, answers);
 
 const nothing = { script: "none.ts" };
 const question: Question = {
@@ -151,7 +151,7 @@ describe("what figures come to", () => {
   test("the page has a column for each runtime, the command and the machine", () => {
     const row = { title: "muon", question: "toy", measure: "cpu", of: "muon" };
     const pageOf = (...rows) =>
-      pageOf([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{ question, result: { bun: result } }]);
+      toyPage([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{ question, result: { bun: result } }]);
     const text = pageOf(row, { ...row, title: "a peer", of: { kind: "peer" }, by: "muon" }, {
       ...row,
       of: "peer z",
@@ -174,7 +174,7 @@ describe("what figures come to", () => {
     const rows = [{ title: "muon", question: "toy", measure: "cpu", of: "muon" }];
     const sections = [{ title: "Toys", tables: [{ head: "µs", rows }] }];
     const pageOf = (rounds) =>
-      pageOf(sections, [{ question, result: { bun: result, node: { ...result, rounds } } }]);
+      toyPage(sections, [{ question, result: { bun: result, node: { ...result, rounds } } }]);
     assert.match(pageOf(1), /\| 2\.50 \| 2\.50 † \|[^]*† .* one round/);
     assert.doesNotMatch(pageOf(3), /†/);
   });
@@ -210,7 +210,7 @@ describe("what figures come to", () => {
       by: { kind: "peer" },
       namesBest: true,
     };
-    const text = pageOf([{ title: "Toys", tables: [{ head: "µs", rows: [row] }] }], [{
+    const text = toyPage([{ title: "Toys", tables: [{ head: "µs", rows: [row] }] }], [{
       question,
       result: { bun: result },
     }]);
@@ -283,7 +283,7 @@ describe("what figures come to", () => {
   test("a bound stands for a figure only if its goal is met", () => {
     const rows = [{ title: "muon", question: "toy", measure: "cpu", of: "muon", showsBound: true }];
     const pageOf = (atMost) =>
-      pageOf([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{
+      toyPage([{ title: "Toys", tables: [{ head: "µs", rows }] }], [{
         question: { ...question, goals: [{ says: "", measure: "cpu", divide: "muon", atMost }] },
         result: { bun: result },
       }]);
@@ -294,7 +294,7 @@ describe("what figures come to", () => {
   test("a section's command measures all that the section shows", async () => {
     const answers = (await questions()).map((one) => ({ question: one, result: {} }));
     for (const section of SECTIONS) {
-      const [, names] = pageOf([section], answers).match(/^deno task bench (.+)$/m);
+      const [, names] = toyPage([section], answers).match(/^deno task bench (.+)$/m);
       const measured = (await questions(names.split(" "))).map(({ name }) => name);
       const shown = section.tables.flatMap(({ rows }) => rows.map((row) => row.question));
       assert.deepEqual(shown.filter((name) => !measured.includes(name)), [], section.title);
