@@ -99,8 +99,11 @@ after(() => stack.disposeAsync());
 /** Observes all cells at the same time, because a stream takes 8 s to show that it stays open. */
 function observeAll() {
   const cells = new Map();
-  for (const [where, start] of Object.entries(PLACES)) {
-    const started = start(stack);
+  const starts = new Map(Object.entries(PLACES).map(([where, start]) => [where, start(stack)]));
+  // The builds of the other places can keep a process from the CPU for longer than the default timeout of a call.
+  const built = Promise.allSettled(starts.values());
+  for (const [where, start] of starts) {
+    const started = built.then(() => start);
     for (const row of Object.keys(EXPECTED)) {
       for (const column of COLUMNS) {
         const seen = started.then((reach) => observe(reach, row, column));
