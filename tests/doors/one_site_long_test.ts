@@ -207,7 +207,7 @@ test("behind muon api on Node and nginx, through a deployment and a crash", {
   await project.write("tls.pem", `${SERVER_CERT}\n${SERVER_KEY}`);
   const server = `server {
     listen 127.0.0.1:${port} ssl; ssl_certificate tls.pem; ssl_certificate_key tls.pem;
-    ${(await blockWith(GUIDE, "proxy_pass")).replace("127.0.0.1:8080", address)}
+    ${(await blockWith("docs/guides/public_api.md", "proxy_pass")).replace("127.0.0.1:8080", address)}
   }`;
   stack.use(await startNginx(project.folder, server));
 
