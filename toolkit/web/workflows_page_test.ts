@@ -151,6 +151,8 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     await shows("Retried 110 of 112 runs");
     await shows("2 refused");
     await until(() => orders.shipped.length === 111);
+    // Only the two refused runs are left in the group.
+    await shows("Undone, so they cannot be retried");
   });
 
   test("cancels by a filter, and forgets the count when the filter changes", async () => {
