@@ -151,13 +151,18 @@ export function sendAnswer(
     if (to.req.method === "HEAD" || status === 204 || status === 304) to.end();
     else endWith(undefined, to);
   } else {
-    const bytes = typeof body === "string" ? utf8(body) : body;
+    const bytes = bytesOf(body);
     to.writeHead(status, { ...headers, "content-length": bytes.length });
     // Node sends the headers and a text body in one plain write. With a body of bytes, it needs a slower `writev`.
     inOneWrite(to, () => bytes.length <= SHORT ? to.end(latin1(bytes), "latin1") : to.end(bytes));
   }
   discardRest(to.req);
   return undefined;
+}
+
+/** The stream of a route may also yield texts. On Bun, `writeHeadsAsBytes` would send those as Latin-1. */
+function bytesOf(content: Uint8Array | string): Uint8Array {
+  return typeof content === "string" ? utf8(content) : content;
 }
 
 /** Sends a whole body. Hono copies the headers of a response into the one that replaces it, so a given length may be wrong. */
@@ -191,7 +196,7 @@ async function sendBody(body: ReadableStream<Uint8Array>, to: ServerResponse): P
   if (to.destroyed) gone();
   try {
     let { first, next } = await readAtOnce(reader);
-    if (next === undefined) return endWith(first, to);
+    if (next === undefined) return endWith(first === undefined ? undefined : bytesOf(first), to);
     if (first === undefined) to.flushHeaders();
     else await write(first, to);
     for (;;) {
@@ -209,7 +214,7 @@ async function sendBody(body: ReadableStream<Uint8Array>, to: ServerResponse): P
 }
 
 function write(chunk: Uint8Array, to: ServerResponse): Promise<void> | undefined {
-  if (to.destroyed || to.write(chunk)) return undefined;
+  if (to.destroyed || to.write(bytesOf(chunk))) return undefined;
   return new Promise((resolve) => {
     const done = () => {
       to.off("drain", done);

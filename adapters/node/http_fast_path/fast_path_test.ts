@@ -581,6 +581,15 @@ const RESPONSES: Record<string, () => Response> = {
     new Response(utf8("a"), { headers: { date: "yesterday", "keep-alive": "timeout=5" } }),
   "a stream": () => new Response(slowly(utf8("a"), utf8(""), utf8("bc"))),
   "a stream of texts": () => new Response(slowly("gr\u00fc", "\u00df")),
+  "a stream of one text that ends at once": () =>
+    new Response(
+      new ReadableStream({
+        start(controller) {
+          controller.enqueue("gr\u00fc\u00df \u20ac");
+          controller.close();
+        },
+      }),
+    ),
   "a stream with a length": () =>
     new Response(slowly(utf8("a"), utf8("bc")), { headers: { "content-length": "3" } }),
   "the headers of Hono's streams": () => new Response(slowly(utf8("a")), { headers: CHUNKED }),
