@@ -7,6 +7,7 @@
 import {
   type Conversation,
   randomConversation,
+  WITH_GUARD,
   WITH_METHODS,
   WITH_MIDDLEWARE,
   WITH_PORT,
@@ -42,6 +43,11 @@ export function casesOf(form: Form, extent: Extent): Case[] {
     ...fixed("routes", WITH_ROUTES, ["app2027", "onlyRoutes", ...form === "port" ? ["noSite"] : []]),
     ...fixed("middleware", WITH_MIDDLEWARE, WITH_APP),
     ...fixed("port", WITH_PORT, form === "fetchHandler" ? [] : ["app2027", "noApp2027"]),
+    ...fixed(
+      "guard",
+      WITH_GUARD,
+      { port: [...WITH_APP, "noApp2027"], api: WITH_APP, fetchHandler: [] }[form],
+    ),
     ...Array.from({ length: seeds }, (_, seed) => {
       const site = FOR_SEEDS[seed % FOR_SEEDS.length]!;
       return { name: `${site} seed ${seed}`, site, conversation: randomConversation(seed) };

@@ -196,7 +196,7 @@ export const WITH_MIDDLEWARE: readonly Conversation[] = [
   ),
   ...CALLS.map((sent) => single(using(sent, "requestId secureHeaders"))),
   ...CALLS.map((sent) => single(using(sent, "look res bytes"))),
-  ...["bytes", "cloneText", "rawStream", "bodyLimit"].map((name) => single(using(LARGE, name))),
+  ...["bytes", "cloneText", "rawStream"].map((name) => single(using(LARGE, name))),
   ...["json", "cloneText", "bodyLimit"].flatMap((
     name,
   ) => [split(using(POST, name), -5), expecting(using(POST, name))]),
@@ -234,7 +234,6 @@ export const WITH_PORT: readonly Conversation[] = [
   bodyAfterResponse(post("POST ~/own/json", ORDER)),
   bodyAfterResponse(post("POST ~/own/json", LARGE.body!)),
   pipelined(...OWN.slice(0, 12), OWN_POST),
-  bodyAfterResponse(using(LARGE, "basicAuth")),
   async (client, text) => {
     client.begin(text(ask("GET ~/paused", "X-Tag: first")));
     await client.handlerWaits();
@@ -243,6 +242,15 @@ export const WITH_PORT: readonly Conversation[] = [
     client.resume();
   },
   (client, text) => client.ask(text(adding(POST, "Content-Length: 0")) + ORDER),
+];
+
+/**
+ * A guard refuses a request with a large, unread body. Without middleware, only the public port responds, at its deadline.
+ * Behind `fetchHandler`, a timer of the other server decides whether the connection goes on.
+ */
+export const WITH_GUARD: readonly Conversation[] = [
+  bodyAfterResponse(using(LARGE, "basicAuth")),
+  single(using(LARGE, "bodyLimit")),
 ];
 
 function some<T>(random: Random, items: readonly T[], most: number): T[] {

@@ -38,7 +38,8 @@ export function parseResponse(text: string, isHead: boolean): Parsed {
     : named.get("transfer-encoding") === "chunked"
     ? chunksFrom(text, start)
     : bodyFrom(text, start, Number(named.get("content-length") ?? unframed));
-  const content = named.get("content-encoding") === "gzip" ? unzipped(body) : body;
+  const content = (named.get("content-encoding") === "gzip" ? unzipped(body) : body)
+    .replace(/(?<=internal error )[\da-f-]{36}/, "<id>");
   return {
     lines: [
       statusLine,
