@@ -93,6 +93,21 @@ test("every other publisher is warned, once a minute, and the doctor reports the
     ]]);
   }));
 
+test("a publisher remembers at most 1,000 topics that nobody takes", () =>
+  world(async ({ sim, start, subscribe, log, warnings }) => {
+    await start("shipping", { broker: "sqlite" }, subscribe(paid, { queue: "shipping" }));
+    const mesh = await sim.spawn(
+      "script",
+      (system) => connect({ system, registry: "file", broker: "http", log }),
+    ).result;
+    const others = Array.from({ length: 1_000 }, (_, at) => topic(`other.t${at}`, z.string()));
+    const began = sim.clock.now();
+    for (const on of [paid, ...others, paid]) await mesh.publish(on, "1");
+    await sim.sleep(1_000);
+    assert.ok(sim.clock.now() - began < 60_000, "the minute between two warnings has not passed");
+    assert.deepEqual(warnings.map(({ topic }) => topic), ["order.paid", "order.paid"]);
+  }));
+
 test("if a registry has chosen a broker that cannot serve a subscriber, the error is about the settings", () =>
   simulate(async (sim) => {
     @Service("shipping", { edition: 2027 })
