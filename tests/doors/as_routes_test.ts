@@ -33,7 +33,7 @@ writeFileSync(join(folder, "index.html"), "home");
 
 // Hono's helpers for Bun do not load on other runtimes.
 const connectionOnBun = "Bun" in globalThis
-  ? (await import("hono/bun")).getConnInfo
+  ? (await import("hono-4/bun")).getConnInfo
   : (c) => ({ remote: c.env.requestIP(c.req.raw) });
 
 const feeds = [];
