@@ -11,7 +11,7 @@ import process from "node:process";
 import { ROOT } from "./runtimes.ts";
 
 /** The commit of the latest release. */
-export const LAST_RELEASE = "00c1d0e5";
+export const LAST_RELEASE = "dc387ef8";
 
 /** Whether git is installed and has a commit. A shallow clone lacks earlier commits. */
 export function hasCommit(commit: string): boolean {

@@ -16,11 +16,4 @@
 import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
-export const MOVED: Moves = {
-  "decorators/mod.ts": null,
-  "os/outbox/mysql/": "engines/mysql/outbox/",
-  "os/outbox/postgres/": "engines/postgres/outbox/",
-  "os/outbox/postgres/postgres_3.ts": "os/outbox/orm/postgres_3.ts",
-  "runtime/engine/": "runtime/engine_support/",
-  "toolkit/serving/rest.ts": null,
-};
+export const MOVED: Moves = {};

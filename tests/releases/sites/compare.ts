@@ -20,7 +20,7 @@ import { withoutCorrections } from "./corrections.ts";
 import { type Form, PROGRAM, Program } from "./program.ts";
 import { textOf } from "./requests.ts";
 
-const RELEASE = "00c1d0e5";
+const RELEASE = "dc387ef8";
 const { SITE_CASES, SITE_SHOW } = process.env;
 
 /** Returns the lines that only one side has, or both sides whole if only their order differs. */
