@@ -26,6 +26,7 @@ export interface Manifest {
   readonly devPrograms?: Readonly<Record<string, string>>;
   readonly peerDependencies?: Readonly<Record<string, string>>;
   readonly imports?: Readonly<Record<string, string>>;
+  readonly scopes?: Readonly<Record<string, Readonly<Record<string, string>>>>;
 }
 
 /** Folders that are not checked for circular imports. In the examples, services that call each other import each other's types. */
@@ -137,11 +138,12 @@ async function samePaths(root: string, jsr: Manifest): Promise<string[]> {
 
 function exactVersions({ dependencies, devDependencies, devPrograms }: Manifest): string[] {
   return Object.entries({ ...dependencies, ...devDependencies, ...devPrograms })
-    .filter(([, version]) => !/^\d+\.\d+\.\d+(-[\w.]+)?$/.test(version))
+    .filter(([, version]) => !/^(npm:\S+@)?\d+\.\d+\.\d+(-[\w.]+)?$/.test(version))
     .map(([name, version]) => `package.json wants ${name} "${version}": pin one version`);
 }
 
-function sameImports(npm: Manifest, { imports = {} }: Manifest): string[] {
+function sameImports(npm: Manifest, deno: Manifest): string[] {
+  const imports = { ...deno.imports, ...deno.scopes?.["./"] };
   const versions = { ...npm.dependencies, ...npm.devDependencies };
   return Object.keys({ ...npm.dependencies, ...npm.peerDependencies, ...imports })
     .filter((name) => imports[name] !== `npm:${name}@${versions[name]}`)

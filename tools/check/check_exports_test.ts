@@ -78,6 +78,11 @@ test("each difference between package.json and deno.json is reported", async () 
     /README\.md names deno@2\.9\.6, package\.json pins 2\.9\.5/,
   );
   await one({ "package.json": { ...NPM, dependencies: { ws: "8.0.0" } } }, /must import "ws" as "npm:ws@8/);
+  await one({ "package.json": { ...NPM, devDependencies: { old: "npm:hono@4" } } }, /pin one version/);
+  await one({
+    "package.json": { ...NPM, dependencies: { ws: "8.0.0" } },
+    "deno.json": { ...JSR, imports: { ws: "npm:ws@8.0.0" }, scopes: { "./": { ws: "npm:ws@7.0.0" } } },
+  }, /must import "ws" as "npm:ws@8/);
   await one({ ".ci/run": "npx deno@2.8.0" }, /\.ci\/run names deno@2\.8\.0/);
   await one({ "package-lock.json": { packages: { x: { resolved: "x" } } } }, /names the registry/);
 });

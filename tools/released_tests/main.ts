@@ -13,12 +13,13 @@
  */
 
 import { rmSync } from "node:fs";
-import { mkdir, mkdtemp, realpath, symlink } from "node:fs/promises";
+import { mkdir, mkdtemp, realpath } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { asCount, fromRoot } from "../flag_values.ts";
+import { linkPackagesWithHono4 } from "../hono_4.ts";
 import { hasCommit, LAST_RELEASE, unpack } from "../releases.ts";
 import { ROOT } from "../runtimes.ts";
 import { FRUGAL } from "../test/frugal.ts";
@@ -138,7 +139,8 @@ async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] 
   for (const name of await replaceSource(root, ROOT, MOVED)) {
     console.log(`Gone, so taken from the release: ${name}`);
   }
-  await symlink(join(ROOT, "node_modules"), join(root, "node_modules"), "junction");
+  // The release's tests import modules that Hono 5 no longer has.
+  await linkPackagesWithHono4(root);
   return { runner, tests };
 }
 

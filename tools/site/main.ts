@@ -8,8 +8,8 @@
  * @module
  */
 
-import { Hono } from "hono";
-import { serveStatic } from "hono/deno";
+import { Hono } from "hono-4";
+import { serveStatic } from "hono-4/deno";
 import { relative } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";

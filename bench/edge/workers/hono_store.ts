@@ -50,7 +50,7 @@ export default new Hono<{ Bindings: Bindings }>()
     return c.json(Note.parse(await stored.json()));
   })
   .put("/notes/:id", async (c) => {
-    const note = Note.parse({ ...await c.req.json(), ...c.req.param() });
+    const note = Note.parse({ ...await c.req.json<object>(), ...c.req.param() });
     const body = JSON.stringify(note);
     await c.env.MUON.getByName("main").fetch(`http://notes/${note.id}`, { method: "PUT", body });
     return c.json(Note.parse(note));
