@@ -198,7 +198,7 @@ test("an operator registers a database in MariaDB, copies it to PostgreSQL, and 
   await using second = await startServer("postgres");
   const folder = mkdtempSync(join(tmpdir(), "muon-registered-"));
   using _folder = { [Symbol.dispose]: () => rmSync(folder, { recursive: true }) };
-  psql(second, "CREATE ROLE root LOGIN", "CREATE DATABASE test OWNER root");
+  await psql(second, "CREATE ROLE root LOGIN", "CREATE DATABASE test OWNER root");
   const settings = { kv: "memory:", db: "registry://root@shop/test", db_hosts: "127.0.0.1" };
   const muon = async (...args) => {
     const flags = ["--registry=file", `--registry_address=${folder}/registry`];

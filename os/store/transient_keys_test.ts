@@ -12,7 +12,7 @@ import { keysOf } from "../outbox/outbox_entries.ts";
 
 const KEYS = "SELECT muon_kv.key FROM muon_kv WHERE muon_kv.key LIKE '%/1' ORDER BY 1";
 const KEYS_IN = {
-  postgres: (database) => psql(database, KEYS).split("\n"),
+  postgres: async (database) => (await psql(database, KEYS)).split("\n"),
   mariadb: async (database) => (await database.run(KEYS))[0].map(({ key }) => String(key)),
 };
 

@@ -70,7 +70,7 @@ export async function withStandby(): Promise<Database> {
     async fail() {
       primary = standby;
       await first.kill();
-      psql(standby, "SELECT pg_promote()");
+      await psql(standby, "SELECT pg_promote()");
     },
     async [Symbol.asyncDispose]() {
       proxy.close();

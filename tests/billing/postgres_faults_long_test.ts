@@ -29,10 +29,7 @@ const SLOW_CHARGES = [
   "CREATE TRIGGER slowly BEFORE INSERT ON charges FOR EACH ROW EXECUTE FUNCTION slowly()",
 ];
 
-/**
- * Fails the last charge of each run while `hold` has a row, so that a slow deploy still finds runs to continue.
- * Dropping the constraint could wait forever for a lock, because `psql` blocks the proxy of the lock's holder.
- */
+/** Fails the last charge of each run while `hold` has a row, so that a slow deploy still finds runs to continue. */
 const HOLD_LAST_CHARGES = [
   "CREATE TABLE hold AS SELECT 1",
   "CREATE FUNCTION is_held() RETURNS boolean LANGUAGE sql AS 'SELECT EXISTS (SELECT FROM hold)'",
@@ -84,8 +81,9 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   await using project = await billingProject({ day: 200, ...options });
   const { database, folder, releaseFolder = folder } = project;
   const folders = new Set([releaseFolder, folder]);
-  const count = (rows: string): number => Number(psql(database.primary, `SELECT count(*) FROM ${rows}`));
-  psql(database.primary, ...SLOW_CHARGES, ...NOTED_CHANGES, ...HOLD_LAST_CHARGES);
+  const count = async (rows: string): Promise<number> =>
+    Number(await psql(database.primary, `SELECT count(*) FROM ${rows}`));
+  await psql(database.primary, ...SLOW_CHARGES, ...NOTED_CHANGES, ...HOLD_LAST_CHARGES);
   const startNodes = (): Promise<Spawned[]> =>
     Promise.all([project.startNode("node", releaseFolder), project.startNode("bun")]);
   // As in an upgrade, the release creates the tables.
@@ -94,7 +92,7 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
 
   function untilCounted(rows: string, least: number): Promise<boolean> {
     const state = () => nodes.map(({ stderr }) => stderr).join("\n");
-    return until(() => count(rows) >= least, { what: `${least} ${rows}`, state, limit: 180_000 });
+    return until(async () => await count(rows) >= least, { what: `${least} ${rows}`, state, limit: 180_000 });
   }
   async function duringChargeAfter(period: number): Promise<void> {
     await untilCounted("charges", period * CUSTOMERS.old);
@@ -111,7 +109,7 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   await duringChargeAfter(3);
   await database.fail();
   // These nodes must serve each customer again. After the deploy, new connections would hide a step or a relay that hangs.
-  psql(
+  await psql(
     database.primary,
     "CREATE TABLE before_outage AS SELECT account, count(*) FROM changes GROUP BY account",
   );
@@ -127,8 +125,8 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   const oldNodes = nodes;
   nodes = await startNodes();
   assert.deepEqual(await Promise.all(oldNodes.map((node) => node.stop())), [0, 0]);
-  assert.ok(count("charges") < PERIODS * CUSTOMERS.old, "the new code has old runs to continue");
-  psql(database.primary, "DELETE FROM hold");
+  assert.ok(await count("charges") < PERIODS * CUSTOMERS.old, "the new code has old runs to continue");
+  await psql(database.primary, "DELETE FROM hold");
   for (let i = 0; i < CUSTOMERS.new; i++) {
     await subscribe(site, `new${i}@example.com`);
   }
@@ -136,15 +134,15 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
   await untilCounted("mails WHERE subject = 'ended'", ALL);
   await untilCounted("mails", CHANGES * ALL);
   assert.deepEqual({
-    invoices: count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
-    atOldPrice: count("charges WHERE cents = 1000"),
-    atNewPrice: count("charges WHERE cents = 1200"),
-    receipts: count("mails WHERE subject = 'paid'"),
-    ended: count("subscriptions WHERE state = 'ended'"),
-    changes: count("changes"),
-    changesWithoutEvent: count(`(${COMMITTED} EXCEPT ALL ${ANNOUNCED}) AS changes`),
-    eventsWithoutChange: count(`(${ANNOUNCED} EXCEPT ALL ${COMMITTED}) AS events`),
-    writers: count("(SELECT DISTINCT writer FROM changes) AS writers"),
+    invoices: await count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
+    atOldPrice: await count("charges WHERE cents = 1000"),
+    atNewPrice: await count("charges WHERE cents = 1200"),
+    receipts: await count("mails WHERE subject = 'paid'"),
+    ended: await count("subscriptions WHERE state = 'ended'"),
+    changes: await count("changes"),
+    changesWithoutEvent: await count(`(${COMMITTED} EXCEPT ALL ${ANNOUNCED}) AS changes`),
+    eventsWithoutChange: await count(`(${ANNOUNCED} EXCEPT ALL ${COMMITTED}) AS events`),
+    writers: await count("(SELECT DISTINCT writer FROM changes) AS writers"),
   }, {
     invoices: PERIODS * ALL,
     atOldPrice: PERIODS * CUSTOMERS.old,
@@ -156,7 +154,7 @@ async function runYear(options: Partial<BillingOptions>): Promise<void> {
     eventsWithoutChange: 0,
     writers: folders.size,
   });
-  assert.ok(count("repeats") > 0, "a fault came between a charge and its record");
+  assert.ok(await count("repeats") > 0, "a fault came between a charge and its record");
 }
 
 /** Starts subscriptions for events. While `hold` has a row, it fails afterwards, and each event becomes a dead letter. */
@@ -189,10 +187,11 @@ function withRefunds(code: string): string {
 async function recoverYear(): Promise<void> {
   await using project = await billingProject({ day: 150 });
   const { database: { primary }, folder, muon } = project;
-  const count = (rows: string): number => Number(psql(primary, `SELECT count(*) FROM ${rows}`));
+  const count = async (rows: string): Promise<number> =>
+    Number(await psql(primary, `SELECT count(*) FROM ${rows}`));
   const edit = async (file: string, change: (code: string) => string): Promise<void> =>
     await writeFile(join(folder, file), change(await readFile(join(folder, file), "utf8")));
-  psql(primary, "CREATE TABLE hold AS SELECT 1", "CREATE TABLE refunds ()", ...SLOW_CHARGES);
+  await psql(primary, "CREATE TABLE hold AS SELECT 1", "CREATE TABLE refunds ()", ...SLOW_CHARGES);
   await edit("billing.ts", withRefunds);
   await edit("main.ts", () => MAIN_WITH_IMPORTS);
   let nodes: Spawned[] = [];
@@ -204,7 +203,10 @@ async function recoverYear(): Promise<void> {
   const waitFor = (what: string, isReached: () => boolean | Promise<boolean>): Promise<boolean> =>
     until(isReached, { what, state: () => nodes.map(({ stderr }) => stderr).join("\n"), limit: 180_000 });
   const charged = (period: number, customers: number): Promise<boolean> =>
-    waitFor(`period ${period}`, () => count(`charges WHERE invoice LIKE '%/${period}'`) >= customers);
+    waitFor(
+      `period ${period}`,
+      async () => await count(`charges WHERE invoice LIKE '%/${period}'`) >= customers,
+    );
   const runs = async (): Promise<Record<string, number>> => JSON.parse(await muon("workflows", "--json"))[0];
   await restart(async () => {});
   const site = await project.startSite();
@@ -215,7 +217,7 @@ async function recoverYear(): Promise<void> {
   await muon("store", "backup", "runs.jsonl", "--buckets", "muon.flow");
   await subscribe(site, "late@example.com");
   const imported = randomUUID();
-  psql(
+  await psql(
     primary,
     `INSERT INTO accounts (id, mail, salt, hash) VALUES ('${imported}', 'imported@example.com', '', '')`,
   );
@@ -225,25 +227,25 @@ async function recoverYear(): Promise<void> {
   await restart(() => edit("app.ts", (code) => code.replace('["internal"]', '["revoked"]')));
   await waitFor("the refused login", async () => (await runs()).blocked === 3);
   await restart(() => edit("app.ts", (code) => code.replace('["revoked"]', '["internal"]')));
-  const before = count("charges");
+  const before = await count("charges");
   await muon("workflows", "resume", "billing", "subscription", "--state", "blocked", "--yes");
-  await waitFor("further charges", () => count("charges") >= before + 3);
+  await waitFor("further charges", async () => await count("charges") >= before + 3);
 
   await restart(() => muon("store", "restore", "runs.jsonl", "--buckets", "muon.flow", "--replace"));
-  psql(primary, "DELETE FROM hold");
+  await psql(primary, "DELETE FROM hold");
   await muon("events", "--again", "all");
   await subscribe(site, "late@example.com", "/session");
 
-  await waitFor("the end", () => count("mails WHERE subject = 'ended'") >= 3);
-  await waitFor("all mails", () => count("mails") >= 3 * CHANGES);
+  await waitFor("the end", async () => await count("mails WHERE subject = 'ended'") >= 3);
+  await waitFor("all mails", async () => await count("mails") >= 3 * CHANGES);
   assert.deepEqual({
-    charges: count("charges"),
-    invoices: count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
-    repeatedFor: count(
+    charges: await count("charges"),
+    invoices: await count("(SELECT DISTINCT invoice FROM charges) AS invoices"),
+    repeatedFor: await count(
       "(SELECT DISTINCT split_part(invoice, '/', 1) FROM repeats JOIN charges USING (key)) AS accounts",
     ),
-    refunds: count("refunds"),
-    mails: count("mails"),
+    refunds: await count("refunds"),
+    mails: await count("mails"),
     failed: (await runs()).failed,
   }, {
     charges: 3 * PERIODS,
@@ -273,7 +275,8 @@ function withImpatientRefunds(code: string): string {
 async function refundThroughOutage({ release }: Partial<BillingOptions>): Promise<void> {
   await using project = await billingProject({ day: 150, release });
   const { database: { primary }, folder, releaseFolder = folder, muon } = project;
-  const count = (rows: string): number => Number(psql(primary, `SELECT count(*) FROM ${rows}`));
+  const count = async (rows: string): Promise<number> =>
+    Number(await psql(primary, `SELECT count(*) FROM ${rows}`));
   for (const file of [...new Set([releaseFolder, folder])].map((path) => join(path, "billing.ts"))) {
     await writeFile(file, withImpatientRefunds(await readFile(file, "utf8")));
   }
@@ -284,14 +287,14 @@ async function refundThroughOutage({ release }: Partial<BillingOptions>): Promis
     JSON.parse(await muon("workflows", "billing", "subscription", "--state", state, "--json")).runs;
   const site = await project.startSite();
   for (const name of "abcd") await subscribe(site, `${name}@example.com`);
-  await waitFor("charges", () => count("charges WHERE invoice LIKE '%/2'") === 4);
+  await waitFor("charges", async () => await count("charges WHERE invoice LIKE '%/2'") === 4);
 
   const { runs } = JSON.parse(await muon("workflows", "billing", "subscription", "--json"));
   await Promise.all(runs.map(({ id }) => muon("workflows", "cancel", "billing", "subscription", id)));
   await waitFor("the outage", async () => (await runsIn("blocked")).length === 4);
   await nodes[1].stop("SIGKILL");
   nodes = [nodes[0], await project.startNode("node")];
-  psql(primary, "CREATE TABLE refunds (key text PRIMARY KEY)");
+  await psql(primary, "CREATE TABLE refunds (key text PRIMARY KEY)");
   // A node of the release blocks such a run until it is resumed.
   for (const { id, reason } of await runsIn("blocked")) {
     if (release === undefined) assert.match(reason, /^An attempt of the undo/);
@@ -300,7 +303,7 @@ async function refundThroughOutage({ release }: Partial<BillingOptions>): Promis
     }
   }
   await waitFor("the refunds", async () => (await runsIn("canceled")).length === 4);
-  assert.equal(count("charges WHERE key NOT IN (SELECT key FROM refunds)"), 0);
+  assert.equal(await count("charges WHERE key NOT IN (SELECT key FROM refunds)"), 0);
 }
 
 const timeout = 600_000;

@@ -84,7 +84,7 @@ for (const { name, pooled, most, event, change } of SETUPS) {
     await until(() => got.length === 1);
     const whenIdle = async (statement: string) => {
       await sleep(1_200);
-      psql(server, statement);
+      await psql(server, statement);
     };
 
     await whenIdle("UPDATE muon_kv SET value = '2', written = txid_current() WHERE key = 'carts/a'");
@@ -116,7 +116,7 @@ test("behind PgBouncer, a locked table of the store does not hold up events", { 
   await operator.run("BEGIN; LOCK muon_kv");
   for (const count of [1, 2, 3]) {
     await sleep(1_000);
-    psql(server, "SELECT muon_publish('paid', 'null')");
+    await psql(server, "SELECT muon_publish('paid', 'null')");
     await assertWithin(100, "an event", () => got === count);
   }
   await operator.run("COMMIT");

@@ -18,7 +18,7 @@ async function work(url: string, round: number): Promise<number> {
   await broker.subscribe("t", () => ({ deadLetter: "no" }), { queue: "q" });
   await broker.publish("t", messageOf("now"));
   await broker.publish("t", messageOf("later"), { at: Date.now() + 50 });
-  psql({ url }, "SELECT muon_publish('t', '1')");
+  await psql({ url }, "SELECT muon_publish('t', '1')");
   await until(() => broker.deadLetters.size === 3 * round);
   const values = await mirror(store.kv, "a/");
   const revision = await store.kv.commit([{ key: "a/b", value: utf8(`${round}`) }]);
@@ -31,18 +31,21 @@ test("store and broker work under a publication of all tables, and then on its s
 }, async () => {
   await using source = await startServer("postgres", { args: ["-c", "wal_level=logical"] });
   await using target = await startServer("postgres");
-  psql(source, "CREATE PUBLICATION everything FOR ALL TABLES");
+  await psql(source, "CREATE PUBLICATION everything FOR ALL TABLES");
   await work(source.url, 1);
-  psqlScript(target, pgDump(source, "--schema-only", "--no-publications"));
-  psql(target, `CREATE SUBSCRIPTION moving CONNECTION '${source.url}' PUBLICATION everything`);
-  await until(() => psql(target, "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel") === "t", {
-    despiteErrors: true,
-  });
+  await psqlScript(target, await pgDump(source, "--schema-only", "--no-publications"));
+  await psql(target, `CREATE SUBSCRIPTION moving CONNECTION '${source.url}' PUBLICATION everything`);
+  await until(
+    async () => await psql(target, "SELECT bool_and(srsubstate = 'r') FROM pg_subscription_rel") === "t",
+    {
+      despiteErrors: true,
+    },
+  );
   const revision = await work(source.url, 2);
-  await until(() => psql(target, "SELECT max(revision) FROM muon_kv") === `${revision}`, {
+  await until(async () => await psql(target, "SELECT max(revision) FROM muon_kv") === `${revision}`, {
     despiteErrors: true,
   });
-  psql(target, "DROP SUBSCRIPTION moving");
+  await psql(target, "DROP SUBSCRIPTION moving");
   assert.ok(await work(target.url, 3) > revision);
-  assert.equal(psql(target, "SELECT count(*) FROM muon_events"), "9");
+  assert.equal(await psql(target, "SELECT count(*) FROM muon_events"), "9");
 });

@@ -34,7 +34,7 @@ export async function runChaos(
   const server = stack.use(await startServer("postgres"));
   const link = stack.adopt(await breakableLink(server.port), ({ kill }) => kill());
   const broker = `sqlite://${join(clients.path, "events.db")}`;
-  psql(server, "CREATE TABLE orders (id text PRIMARY KEY)");
+  await psql(server, "CREATE TABLE orders (id text PRIMARY KEY)");
 
   const share = Math.ceil(transactions / WRITERS.length);
   const url = server.url.replace(`127.0.0.1:${server.port}`, link.address);
@@ -46,9 +46,9 @@ export async function runChaos(
   let crash: string | undefined;
   for (const writer of writers) void writer.exited.then(() => crash = writer.stderr);
   const lines = (): string[] => writers.flatMap(({ stdout }) => stdout.split("\n").slice(0, -1));
-  const whileWriting = (holds: () => boolean) =>
-    until(() => {
-      if (holds()) return true;
+  const whileWriting = (holds: () => boolean | Promise<boolean>) =>
+    until(async () => {
+      if (await holds()) return true;
       assert.equal(crash, undefined, "a writer has ended");
     }, { what: String(holds), limit: 600_000 });
 
@@ -67,9 +67,11 @@ export async function runChaos(
     await faults[count++ % faults.length]!();
   }
   await whileWriting(() => lines().length === total);
-  await whileWriting(() => psql(server, "SELECT count(*) FROM muon_outbox WHERE position > 0") === "0");
+  await whileWriting(async () =>
+    await psql(server, "SELECT count(*) FROM muon_outbox WHERE position > 0") === "0"
+  );
 
-  const orders = new Set(psql(server, "SELECT id FROM orders").split("\n"));
+  const orders = new Set((await psql(server, "SELECT id FROM orders")).split("\n"));
   const mesh = stack.use(await connect({ ...inMemory(), broker, log: SILENT }));
   const events = await Array.fromAsync(mesh.read("order.placed"), ({ event }) => event);
   assert.deepEqual([...new Set(events)].sort(), [...orders].sort(), `seed ${seed}`);

@@ -126,12 +126,12 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
       const { postgres } = databases;
       const move = (await blockWith(GUIDE, "CREATE SCHEMA")).replace(
         "shop",
-        psql(postgres, "SELECT current_database()"),
+        await psql(postgres, "SELECT current_database()"),
       );
-      psql(postgres, move, "CREATE TABLE obsolete (id text)");
+      await psql(postgres, move, "CREATE TABLE obsolete (id text)");
       await push("--dialect=postgresql", "--schema=db/drizzle.ts", `--url=${postgres.url}`);
       await run([binaryOf("bun"), "main.js", "moved", "db/drizzle.ts", "db/prisma_7.ts", "db/prisma_8.ts"]);
-      const tables = psql(
+      const tables = await psql(
         postgres,
         "SELECT schemaname || '.' || tablename FROM pg_tables WHERE tablename ~ '^(muon|o)' ORDER BY 1",
       );

@@ -38,22 +38,22 @@ async function jsonServer(): Promise<Disposable & { readonly port: number }> {
 test("PostgreSQL: the password file and the certificates", { skip: without("postgres") }, async () => {
   await using server = await startServer("postgres");
   const data = join(server.setup.folder, "data");
-  psql(server, "CREATE ROLE app LOGIN", "ALTER SYSTEM SET ssl_ca_file = 'ca.crt'");
+  await psql(server, "CREATE ROLE app LOGIN", "ALTER SYSTEM SET ssl_ca_file = 'ca.crt'");
   writeFileSync(
     join(data, "pg_hba.conf"),
     "hostssl all app 127.0.0.1/32 scram-sha-256 clientcert=verify-ca\nhost all postgres 127.0.0.1/32 trust\n",
   );
-  const demand = (password: string, pems: Pems): void => {
+  const demand = async (password: string, pems: Pems): Promise<void> => {
     writeFileSync(join(data, "ca.crt"), pems.ca);
     enableTls(server, pems);
-    psql(
+    await psql(
       { url: `${server.url}?sslmode=disable` },
       `ALTER ROLE app PASSWORD '${password}'`,
       "SELECT pg_reload_conf(), pg_sleep(0.2)",
       "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE usename = 'app'",
     );
   };
-  demand("one", SERVER);
+  await demand("one", SERVER);
   using files = filesWith({ ...CLIENT, pgpass: "*:*:*:app:one\n" });
   const platform = platformWith({
     PGPASSFILE: files.path("pgpass"),
@@ -70,11 +70,11 @@ test("PostgreSQL: the password file and the certificates", { skip: without("post
   assert.equal(await user(), "app");
 
   files.write({ pgpass: undefined, cert: NEXT.cert.slice(0, 200) });
-  demand("one", SERVER);
+  await demand("one", SERVER);
   assert.equal(await user(), "app", "while the files are replaced");
 
   files.write({ ...NEXT, pgpass: "*:*:*:app:two\n" });
-  demand("two", NEXT);
+  await demand("two", NEXT);
   assert.equal(await user(), "app", "afterwards");
 });
 

@@ -135,16 +135,14 @@ export const CLUSTERS = {
     async start(start) {
       const [primary] = await start("postgres", [{}]);
       const [standby] = await start("postgres", [standbyOf(primary!)]);
-      psql(primary!, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
+      await psql(primary!, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()");
       return `postgres://postgres@${addresses([primary!, standby!])}/postgres`;
     },
-    isHealthy: (member) =>
-      Promise.resolve(
-        psql(
-          member,
-          "SELECT pg_is_in_recovery() OR 'sync' IN (SELECT sync_state FROM pg_stat_replication)",
-        ) === "t",
-      ),
+    isHealthy: async (member) =>
+      await psql(
+        member,
+        "SELECT pg_is_in_recovery() OR 'sync' IN (SELECT sync_state FROM pg_stat_replication)",
+      ) === "t",
   },
   /** A server, and PgBouncer in transaction mode. */
   "postgres-pgbouncer": {

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { execFileSync, spawnSync } from "node:child_process";
+import { execFile, execFileSync, spawnSync } from "node:child_process";
 import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
@@ -62,22 +62,28 @@ export function enableTls({ setup }: Server, { cert, key }: Readonly<Record<"cer
 }
 
 /** Runs statements with `psql`, each in its own transaction, and returns what they print. */
-export function psql({ url }: Pick<Server, "url">, ...statements: readonly string[]): string {
+export async function psql({ url }: Pick<Server, "url">, ...statements: readonly string[]): Promise<string> {
   const commands = statements.flatMap((statement) => ["-c", statement]);
-  return execFileSync(tool("psql"), ["-XqtA", "-v", "ON_ERROR_STOP=1", url, ...commands], {
-    encoding: "utf8",
-    stdio: "pipe",
-  }).trim();
+  return (await run("psql", ["-XqtA", "-v", "ON_ERROR_STOP=1", url, ...commands])).trim();
 }
 
 /** Returns what `pg_dump` prints. */
-export function pgDump({ url }: Pick<Server, "url">, ...flags: readonly string[]): string {
-  return execFileSync(tool("pg_dump"), [...flags, url], { encoding: "utf8" });
+export function pgDump({ url }: Pick<Server, "url">, ...flags: readonly string[]): Promise<string> {
+  return run("pg_dump", [...flags, url]);
 }
 
 /** Runs a script with `psql`, in one transaction. */
-export function psqlScript({ url }: Pick<Server, "url">, input: string): void {
-  execFileSync(tool("psql"), ["-Xq1", "-v", "ON_ERROR_STOP=1", "-f", "-", url], { input, stdio: "pipe" });
+export async function psqlScript({ url }: Pick<Server, "url">, input: string): Promise<void> {
+  await run("psql", ["-Xq1", "-v", "ON_ERROR_STOP=1", "-f", "-", url], input);
+}
+
+/** The thread must stay free, because the program may wait for a lock that a connection of this process holds. */
+function run(name: string, args: readonly string[], input?: string): Promise<string> {
+  return new Promise((resolve, reject) => {
+    const { stdin } = execFile(tool(name), args, (error, output) => error ? reject(error) : resolve(output));
+    // A program that fails does not read the rest of its input. Its exit code reports the failure.
+    stdin!.on("error", () => {}).end(input);
+  });
 }
 
 function tool(name: string): string {

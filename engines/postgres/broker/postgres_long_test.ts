@@ -63,7 +63,7 @@ for (const fault of ["dies", "falls silent"]) {
 
 test("TLS and a password are checked", { skip }, async () => {
   await using server = await startServer("postgres");
-  psql(server, "ALTER ROLE postgres PASSWORD 'right'");
+  await psql(server, "ALTER ROLE postgres PASSWORD 'right'");
   writeFileSync(
     join(server.setup.folder, "data/pg_hba.conf"),
     "hostssl all all 127.0.0.1/32 scram-sha-256\n",

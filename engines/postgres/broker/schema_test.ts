@@ -90,11 +90,11 @@ describe("the tables of the postgres broker", { skip }, () => {
   test("after the restore of a dump without its queue, a subscriber gets what is published since", async () => {
     await using broker = await open(url);
     await broker.publish("t", messageOf("dumped"));
-    const dump = pgDump({ url }, "--clean");
+    const dump = await pgDump({ url }, "--clean");
     const deliver = await receiving(broker);
     await deliver("1", "2");
     await until(async () => (await sql(url, "TABLE muon_broker_work")).length === 0);
-    psqlScript({ url }, dump);
+    await psqlScript({ url }, dump);
     await deliver("3", "4", "5");
   });
 

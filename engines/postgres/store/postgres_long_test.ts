@@ -29,7 +29,7 @@ const behindPooler = {
   ttl: 500,
   async create() {
     pooled ??= await startCluster("postgres-pgbouncer");
-    psql(
+    await psql(
       pooled.members[0],
       `CREATE DATABASE test${++databases}`,
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname LIKE 'test%'",
@@ -59,7 +59,7 @@ test("the primary is found behind a silent server and a standby, and again after
     await until(() => store.kv.get("w/before").then(() => false, ({ status }) => status === "unavailable"), {
       despiteErrors: true,
     });
-    psql(standby, "SELECT pg_promote()");
+    await psql(standby, "SELECT pg_promote()");
     await until(async () => await store.kv.commit(put("w/after")) > before, { despiteErrors: true });
     await until(() => values.has("w/before") && values.has("w/after"));
     assert.match(store.lines.join(), /no standby is synchronous/);
@@ -92,7 +92,7 @@ test("d510b07 shares a store until it is migrated, and then writes nothing", {
   // The migration waits for this lock, and a write of d510b07 behind it.
   const sql = postgres(server.url, { max: 1 });
   const waiting = (count: number) =>
-    until(() => psql(server, "SELECT count(*) FROM pg_locks WHERE NOT granted") === `${count}`, {
+    until(async () => await psql(server, "SELECT count(*) FROM pg_locks WHERE NOT granted") === `${count}`, {
       despiteErrors: true,
     });
   await sql.unsafe("BEGIN; LOCK muon_kv_head IN ROW SHARE MODE");

@@ -30,9 +30,9 @@ const server = skip ? undefined! : await startServer("postgres");
 after(() => server?.[Symbol.asyncDispose]());
 
 let databases = 0;
-function newDatabase(): { url: string; name: string } {
+async function newDatabase(): Promise<{ url: string; name: string }> {
   const name = `test${++databases}`;
-  psql(server, `CREATE DATABASE ${name}`);
+  await psql(server, `CREATE DATABASE ${name}`);
   return { name, url: server.url.replace(/postgres$/, name) };
 }
 
@@ -40,7 +40,7 @@ const put = (key: string, value = "1") => [{ key, value: utf8(value) }];
 
 describe("the store postgres", { skip }, () => {
   test("an open write delays only its own keys, and a watch reports it when it commits", async () => {
-    const { url } = newDatabase();
+    const { url } = await newDatabase();
     await using store = await openStore(url);
     const values = await mirror(store.kv, "w/");
     const sql = postgres(url, { max: 1 });
@@ -59,12 +59,12 @@ describe("the store postgres", { skip }, () => {
 
   for (const [when, deadlocks] of [["at once", 0], ["after a deadlock", 1]]) {
     test(`batches that may share unique values take turns ${when}`, async () => {
-      const database = newDatabase();
+      const database = await newDatabase();
       await using store = await openStore(database.url);
       await (deadlocks === 0
         ? store.kv.addUnique({ table: "users", field: "email" })
         : store.kv.get("users/a"));
-      psql(
+      await psql(
         database,
         `CREATE SEQUENCE deadlocks; CREATE FUNCTION clash() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
           IF EXISTS (SELECT FROM pg_locks WHERE locktype = 'advisory' AND objid = 3) THEN RETURN NEW; END IF;
@@ -73,12 +73,12 @@ describe("the store postgres", { skip }, () => {
         "CREATE TRIGGER clash BEFORE INSERT ON muon_kv FOR EACH ROW WHEN (NEW.key = 'users/c') EXECUTE FUNCTION clash()",
       );
       await Promise.all([..."abc"].map((key) => store.kv.commit(put(`users/${key}`))));
-      assert.equal(psql(database, "SELECT nextval('deadlocks') - 1"), `${deadlocks}`);
+      assert.equal(await psql(database, "SELECT nextval('deadlocks') - 1"), `${deadlocks}`);
     });
   }
 
   test("commits that share keys in opposite orders do not deadlock, and no revision comes twice", async () => {
-    const { url } = newDatabase();
+    const { url } = await newDatabase();
     await using one = await openStore(url);
     await using two = await openStore(url);
     const revisions = await Promise.all([one, two].map(async ({ kv }, side) => {
@@ -91,14 +91,14 @@ describe("the store postgres", { skip }, () => {
     }));
     assert.equal(new Set(revisions.flat()).size, 60);
     assert.doesNotMatch(server.output, /deadlock/);
-    psql({ url }, "SELECT setval('muon_kv_revisions', 1)");
+    await psql({ url }, "SELECT setval('muon_kv_revisions', 1)");
     assert.ok((await one.kv.commit(put("lost")))! > Math.max(...revisions.flat()), "after a loss of data");
-    psql({ url }, "DROP SEQUENCE muon_kv_revisions");
+    await psql({ url }, "DROP SEQUENCE muon_kv_revisions");
     assert.ok((await one.kv.commit(put("lost")))! > Math.max(...revisions.flat()), "without its sequence");
   });
 
   test("an entry that has expired is absent for each kind of write, also before a sweep has found it", async () => {
-    const { url } = newDatabase();
+    const { url } = await newDatabase();
     await using store = await openStore(url);
     const sql = postgres(url, { max: 1 });
     /** Commits a step for an expired entry. Returns whether that succeeds, and whether the entry exists afterwards. */
@@ -121,11 +121,11 @@ describe("the store postgres", { skip }, () => {
   });
 
   test("a store of format 1 keeps it until it is migrated, and running processes follow", async () => {
-    const database = newDatabase();
+    const database = await newDatabase();
     const fixture = readFileSync(join(ROOT, "tests/stored/d510b07/store_postgres.jsonl"), "utf8");
-    psql(database, fixture.trimEnd().split("\n").slice(1).map((line) => JSON.parse(line)).join("\n"));
+    await psql(database, fixture.trimEnd().split("\n").slice(1).map((line) => JSON.parse(line)).join("\n"));
     // Even if the row with the format is lost.
-    psql(database, "TRUNCATE muon_kv_head");
+    await psql(database, "TRUNCATE muon_kv_head");
     await using running = await openStore(database.url);
     await using tool = await openStore(database.url);
     const values = await mirror(running.kv, "notes/");
@@ -135,8 +135,8 @@ describe("the store postgres", { skip }, () => {
     const first = await running.kv.commit(put("notes/first"));
     await assert.rejects(running.kv.commit([{ ...put("a")[0], keepTtl: true }]), /muon store migrate/);
     assert.deepEqual(await tool.kv.migrate!({ dryRun: true }), { from: 1, to: 2 });
-    assert.equal(psql(database, "SELECT version FROM muon_kv_head"), "1");
-    psql(database, "UPDATE muon_kv_head SET revision = revision + 1e9");
+    assert.equal(await psql(database, "SELECT version FROM muon_kv_head"), "1");
+    await psql(database, "UPDATE muon_kv_head SET revision = revision + 1e9");
     assert.deepEqual([await tool.kv.migrate!(), await tool.kv.migrate!()], [{ from: 1, to: 2 }, {
       from: 2,
       to: 2,
@@ -144,11 +144,11 @@ describe("the store postgres", { skip }, () => {
     assert.ok((await running.kv.commit(put("notes/second")))! > first! + 1e9);
     await until(() => values.has("notes/first") && values.has("notes/second"));
     assert.deepEqual(await entries(), before);
-    assert.throws(() => psql(database, "UPDATE muon_kv_head SET revision = 1"), /newer format/);
+    await assert.rejects(psql(database, "UPDATE muon_kv_head SET revision = 1"), /newer format/);
   });
 
   test("the tables belong to the first schema of the search path", async () => {
-    const database = newDatabase();
+    const database = await newDatabase();
     await using production = await openStore(database.url);
     await production.kv.commit(put("price", "250"));
     await using missing = await openStore(`${database.url}?search_path=staging,public`);
@@ -156,7 +156,7 @@ describe("the store postgres", { skip }, () => {
       status: "failed_precondition",
       message: /first schema/,
     });
-    psql(
+    await psql(
       database,
       "CREATE SCHEMA staging; CREATE ROLE guest LOGIN; CREATE ROLE owner LOGIN; GRANT ALL ON muon_kv, muon_kv_head TO guest",
       "CREATE SCHEMA AUTHORIZATION guest; CREATE SCHEMA AUTHORIZATION owner",
@@ -177,10 +177,10 @@ describe("the store postgres", { skip }, () => {
   });
 
   test("a role that may not create an index can search, and logs the SQL for the owner", async () => {
-    const database = newDatabase();
+    const database = await newDatabase();
     await using owner = await openStore(database.url);
     await owner.kv.get("a");
-    psql(database, "CREATE ROLE app LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO app");
+    await psql(database, "CREATE ROLE app LOGIN; GRANT ALL ON ALL TABLES IN SCHEMA public TO app");
     const lines = [];
     await using mesh = await connect({
       ...withStore({ kv: `${database.url}?user=app` }),
@@ -194,32 +194,32 @@ describe("the store postgres", { skip }, () => {
 
   for (const [role, owner] of [["searcher", "builder"], ["keeper", "keeper"]]) {
     test(`the SQL for a missing index runs as printed, also if the owner lacks CREATE: ${role}`, async () => {
-      const database = newDatabase();
-      psql(database, "CREATE SCHEMA shop; SET search_path = shop", storeSql("shop"));
+      const database = await newDatabase();
+      await psql(database, "CREATE SCHEMA shop; SET search_path = shop", storeSql("shop"));
       for (const name of new Set([role, owner])) {
-        psql(
+        await psql(
           database,
           `CREATE ROLE ${name} LOGIN; GRANT USAGE ON SCHEMA shop TO ${name}`,
           `GRANT ALL ON ALL TABLES IN SCHEMA shop TO ${name}`,
         );
       }
-      psql(database, `ALTER TABLE shop.muon_kv OWNER TO ${owner}`);
+      await psql(database, `ALTER TABLE shop.muon_kv OWNER TO ${owner}`);
       await using store = await openStore(`${database.url}?schema=shop&user=${role}`);
       const { detail } = await store.kv.index("sales", "cents").catch((error) => error);
       const advice = /(GRANT .*)\. Run as the owner: (.*)/;
       assert.match(detail, advice);
       const [, grant, create] = advice.exec(detail);
-      psql(database, grant, `SET ROLE ${owner}`, create);
+      await psql(database, grant, `SET ROLE ${owner}`, create);
       await store.kv.index("sales", "cents");
     });
   }
 
   test("writes go on while processes build the index of a large table", async () => {
-    const database = newDatabase();
+    const database = await newDatabase();
     await using one = await openStore(database.url);
     await using two = await openStore(database.url);
     await one.kv.commit(put("sales/large", "{}"));
-    psql(
+    await psql(
       database,
       "INSERT INTO muon_kv SELECT 'sales/' || n, 1, NULL, '{\"cents\":1}' FROM generate_series(1, 10000) n",
     );
@@ -228,7 +228,9 @@ describe("the store postgres", { skip }, () => {
       // The build waits for this transaction.
       await sql.unsafe("BEGIN; DELETE FROM muon_kv WHERE key = 'sales/1'");
       const first = one.kv.index("sales", "cents");
-      await until(() => psql(database, "SELECT count(*) FROM pg_stat_progress_create_index") === "1");
+      await until(async () =>
+        await psql(database, "SELECT count(*) FROM pg_stat_progress_create_index") === "1"
+      );
       const second = two.kv.index("sales", "cents");
       assert.ok(await two.kv.commit(put("muon.locks/renewed")));
       await sql.unsafe("COMMIT");
@@ -237,7 +239,7 @@ describe("the store postgres", { skip }, () => {
       await sql.end();
     }
     assert.equal(
-      psql(
+      await psql(
         database,
         "SELECT indisvalid FROM pg_index WHERE indexprs IS NOT NULL AND indrelid = 'muon_kv'::regclass",
       ),
@@ -250,7 +252,7 @@ describe("the store postgres", { skip }, () => {
     { skip: without("pgbouncer") },
     async () => {
       await using pooler = await startServer("postgres", poolerOf(server));
-      const url = pooler.url.replace(/postgres$/, newDatabase().name);
+      const url = pooler.url.replace(/postgres$/, (await newDatabase()).name);
       await using one = await openStore(url);
       await using two = await openStore(url);
       const values = await mirror(two.kv, "w/");
@@ -268,10 +270,10 @@ describe("the store postgres", { skip }, () => {
   );
 
   test("a query reads few rows if any index suits it, and finds what a search in memory finds", async () => {
-    const database = newDatabase();
+    const database = await newDatabase();
     await using store = await openStore(database.url);
     for (const field of ["status", "cents"]) await store.kv.index("sales", field);
-    psql(
+    await psql(
       database,
       `INSERT INTO muon_kv SELECT 'sales/' || n, 1, NULL,
         convert_to(json_build_object('status', n % 3, 'cents', n * 7919 % 25013)::text, 'UTF8') FROM generate_series(1, 25000) n`,
@@ -303,15 +305,15 @@ describe("the store postgres", { skip }, () => {
   });
 
   test("a last page, a far page and a count read about as many rows as their best index has", async () => {
-    await checkRowsRead(newDatabase().url, 10_000);
+    await checkRowsRead((await newDatabase()).url, 10_000);
   });
 
   test("a query with a list reads about as many rows as it returns", async () => {
-    await checkRowsOfLists(newDatabase().url, 10_000);
+    await checkRowsOfLists((await newDatabase()).url, 10_000);
   });
 
   test("a key that is too long for the server is invalid, and a list can begin after any text", async () => {
-    await using store = await openStore(newDatabase().url);
+    await using store = await openStore((await newDatabase()).url);
     const keyOf = (bytes: number) => `a/${randomBytes(bytes).toString("base64url")}`.slice(0, bytes);
     await store.kv.commit(put(keyOf(2_692)));
     const results = await Promise.allSettled(
@@ -324,7 +326,7 @@ describe("the store postgres", { skip }, () => {
 
   for (const others of [0, 10_000]) {
     test(`texts that are too long for a new index are named, beside ${others} other rows`, async () => {
-      const database = newDatabase();
+      const database = await newDatabase();
       const lines = [];
       await using mesh = await connect({
         ...withStore({ kv: database.url }),
@@ -337,7 +339,7 @@ describe("the store postgres", { skip }, () => {
       // The server compresses an entry, so the text must be random.
       const url = randomBytes(3_000).toString("hex");
       await mesh.use(table("pages", Page)).set("secret", { url });
-      psql(
+      await psql(
         database,
         `INSERT INTO muon_kv SELECT 'other/' || n, 1, NULL, '1' FROM generate_series(1, ${others}) n`,
       );
@@ -349,7 +351,7 @@ describe("the store postgres", { skip }, () => {
         detail:
           "The table pages has texts that are too long in its unique field url. The service's log has their keys",
       });
-      assert.equal(psql(database, "SELECT count(*) FROM pg_index WHERE NOT indisvalid"), "0");
+      assert.equal(await psql(database, "SELECT count(*) FROM pg_index WHERE NOT indisvalid"), "0");
       await mesh.use(unique).delete("secret");
       await mesh.use(unique).set("1", { url: "a" });
     });
@@ -365,38 +367,41 @@ describe("the store postgres", { skip }, () => {
     })
   ) {
     test(`${operation} stops scanning the whole table when a small table has grown`, async () => {
-      const { url, name } = newDatabase();
+      const { url, name } = await newDatabase();
       {
         await using store = await openStore(url);
         // If the origin's row and the first entry are inserted at once, the server may add 20 empty pages. The planner
         // would then take the grown table for nearly empty, too.
         await store.kv.get("a/1");
-        await until(() => psql({ url }, "SELECT count(*) FROM muon_kv") === "1");
+        await until(async () => await psql({ url }, "SELECT count(*) FROM muon_kv") === "1");
         await store.kv.commit(put("a/1"));
-        psql({ url }, "ALTER TABLE muon_kv SET (autovacuum_enabled = off); ANALYZE muon_kv");
+        await psql({ url }, "ALTER TABLE muon_kv SET (autovacuum_enabled = off); ANALYZE muon_kv");
         // The server keeps a statement's plan after five executions on a connection.
         for (let n = 0; n < 25; n++) await perform(store.kv);
-        psql({ url }, "INSERT INTO muon_kv SELECT 'b/' || n, 1, NULL, '1' FROM generate_series(1, 5000) n");
+        await psql(
+          { url },
+          "INSERT INTO muon_kv SELECT 'b/' || n, 1, NULL, '1' FROM generate_series(1, 5000) n",
+        );
         for (let n = 0; n < 750; n++) await perform(store.kv);
       }
       // A connection reports its statistics when it ends.
-      await until(() =>
-        Number(psql(server, `SELECT count(*) FROM pg_stat_activity WHERE datname = '${name}'`)) === 0
+      await until(async () =>
+        Number(await psql(server, `SELECT count(*) FROM pg_stat_activity WHERE datname = '${name}'`)) === 0
       );
       const scans = Number(
-        psql({ url }, "SELECT seq_scan FROM pg_stat_user_tables WHERE relname = 'muon_kv'"),
+        await psql({ url }, "SELECT seq_scan FROM pg_stat_user_tables WHERE relname = 'muon_kv'"),
       );
       assert.ok(scans > 100 && scans < 1_500, `${scans} of 3,100 statements scanned the table`);
     });
   }
 
   test("TLS is used if the server has it, and a demand for it is kept", async () => {
-    const database = newDatabase();
+    const database = await newDatabase();
     const folder = server.setup.folder;
     const encrypted = async (query: string, env = {}) => {
       await using store = await openStore(`${database.url}?application_name=${++databases}&${query}`, env);
       await store.kv.get("a");
-      return psql(
+      return await psql(
         database,
         `SELECT DISTINCT ssl FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE application_name = '${databases}'`,
       );
@@ -413,8 +418,8 @@ describe("the store postgres", { skip }, () => {
       writeFileSync(join(folder, "data", name), pem, { mode: 0o600 });
       chownSync(join(folder, "data", name), uid, gid);
     }
-    psql(server, "ALTER SYSTEM SET ssl = on", "SELECT pg_reload_conf()");
-    await until(() => psql(server, "SHOW ssl") === "on", { despiteErrors: true });
+    await psql(server, "ALTER SYSTEM SET ssl = on", "SELECT pg_reload_conf()");
+    await until(async () => await psql(server, "SHOW ssl") === "on", { despiteErrors: true });
     const root = join(folder, "data", "ca.pem");
     const elsewhere = `host=other.test&hostaddr=127.0.0.1&sslrootcert=${root}`;
     assert.equal(await encrypted(""), "t");

@@ -52,7 +52,7 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
   await using store = await openStore(url);
   const indexed = ["status", "created", "day"];
   await store.kv.get("orders/1");
-  psql(
+  await psql(
     { url },
     "ALTER TABLE muon_kv SET (autovacuum_enabled = off)",
     `INSERT INTO muon_kv SELECT 'orders/' || md5(n::text), 1, NULL, convert_to(json_build_object(

@@ -69,8 +69,8 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
   const client = engine === "mysql" ? ["mariadb"] as const : [];
 
   /** Runs a script as an administrator would. */
-  function administer(url: string, script: string): void {
-    if (engine === "postgres") return void psql({ url }, ...script.split(/; (?=CREATE)/));
+  async function administer(url: string, script: string): Promise<void> {
+    if (engine === "postgres") return void await psql({ url }, ...script.split(/; (?=CREATE)/));
     const { port, pathname } = new URL(url);
     execFileSync("mysql", ["--no-defaults", "-h127.0.0.1", `-P${port}`, "-uroot", pathname.slice(1)], {
       input: script,
@@ -81,7 +81,7 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
     const name = `test${++databases}`;
     if (engine === "sqlite") return `sqlite:${join(folder, name)}`;
     const { url } = await serverOf(engine);
-    administer(url, `CREATE DATABASE ${name}`);
+    await administer(url, `CREATE DATABASE ${name}`);
     return url.replace(/\w+$/, name);
   }
 
@@ -209,14 +209,14 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
       await using owner = await nodeOf(url);
       await owner.db.commit([put("ann", "a")]);
       const rights = "GRANT SELECT, INSERT, UPDATE, DELETE ON";
-      administer(
+      await administer(
         url,
         engine === "postgres"
           ? `CREATE ROLE app LOGIN; ${rights} ALL TABLES IN SCHEMA public TO app`
           : `CREATE USER app; ${rights} muon_kv TO app`,
       );
       await using app = await nodeOf(url.replace(/\/\/(\w+@)?/, "//app@"));
-      const follow = ({ detail }: { detail: string }): void =>
+      const follow = ({ detail }: { detail: string }): Promise<void> =>
         administer(url, /Run as [\w ]+:\s(.*)/s.exec(detail)![1]!);
       const where = { tags: { has: "tea" } };
       assert.equal(await app.users.count({ where }), 1);
@@ -236,7 +236,7 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
         const url = await newDatabase();
         await using node = await nodeOf(url);
         await node.db.addUnique!(EMAIL);
-        administer(
+        await administer(
           url,
           `UPDATE pg_index SET indisvalid = false, indisready = false
           WHERE indrelid = 'muon_kv'::regclass AND indisunique AND NOT indisprimary`,
@@ -251,14 +251,14 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
     if (engine === "mysql") {
       test("with a binary log, the owner of the database gets the SQL for an administrator, and no index", async () => {
         const url = await newDatabase();
-        administer(url, "CREATE USER keeper; GRANT ALL ON * TO keeper");
+        await administer(url, "CREATE USER keeper; GRANT ALL ON * TO keeper");
         await using node = await nodeOf(url.replace("root", "keeper"));
         await assert.rejects(
           node.users.set("ann", { email: "a" }),
           /Run as an administrator.*CREATE TRIGGER/s,
         );
         assert.deepEqual(await node.db.listUnique!(), []);
-        administer(url, "SET GLOBAL log_bin_trust_function_creators = ON");
+        await administer(url, "SET GLOBAL log_bin_trust_function_creators = ON");
         await node.users.set("ann", { email: "a" });
       });
     }
@@ -269,7 +269,7 @@ export function testUniqueFields(engine: "sqlite" | "postgres" | "mariadb" | "my
       const url = await newDatabase();
       await using node = await nodeOf(url);
       await node.users.set("ann", { email: "a" });
-      administer(url, "DROP TRIGGER muon_kv_mark; DROP TRIGGER muon_kv_guard");
+      await administer(url, "DROP TRIGGER muon_kv_mark; DROP TRIGGER muon_kv_guard");
       await assert.rejects(node.plain.set("twin", { email: "a" }), DUPLICATE);
       await node.db.addUnique!(EMAIL);
       await using released = await old.openStore(url);

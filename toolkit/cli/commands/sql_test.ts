@@ -17,7 +17,7 @@ import { psql, psqlScript } from "../../../tools/servers/postgres.ts";
 
 test("postgres: a restricted role uses all parts, in any schema", { skip: without("postgres") }, async () => {
   await using database = await ownedDatabase("postgres");
-  database.run(`CREATE ROLE shop LOGIN; CREATE ROLE owner LOGIN; ALTER DATABASE postgres OWNER TO owner;
+  await database.run(`CREATE ROLE shop LOGIN; CREATE ROLE owner LOGIN; ALTER DATABASE postgres OWNER TO owner;
     REVOKE CREATE ON SCHEMA public FROM PUBLIC; ALTER SCHEMA public OWNER TO owner`);
   const as = (role: string): string => database.url.replace("postgres@", `${role}@`);
   for (
@@ -31,13 +31,13 @@ test("postgres: a restricted role uses all parts, in any schema", { skip: withou
     const options = { broker: url, namespace, settings: { kv: url } };
     await assert.rejects(assertWorks(options, () => Promise.resolve()), /muon sql broker --dialect postgres/);
     const script = await runMuon(`sql broker store outbox --dialect postgres ${flags}`);
-    psqlScript(
+    await psqlScript(
       { url: as("owner") },
       `${script} GRANT USAGE ON SCHEMA ${schema} TO shop;
       GRANT ${DATA_PRIVILEGES} ON ALL TABLES IN SCHEMA ${schema} TO shop; ${script}`,
     );
     assert.match(
-      psql(database, "SET search_path = app, public", script, "SHOW search_path"),
+      await psql(database, "SET search_path = app, public", script, "SHOW search_path"),
       /\napp, public$/,
     );
     const sql = postgres(as("shop"), { connection: { search_path: path } });
