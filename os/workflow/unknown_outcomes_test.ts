@@ -128,6 +128,21 @@ test("only the step that the reason names gets a new key", async () => {
   assert.equal(await world.state(world.run), "done");
 });
 
+test("a step keeps its new key when a later step and an undo get theirs", async () => {
+  await using world = await bank(async (flow) => {
+    await charge(flow);
+    await flow.step("tip", book("tip"), { undo: refund });
+    throw new MuonError("failed_precondition", "Sold out");
+  }, { failing: ["charge", "tip", "refund"] });
+  for (let round = 0; round < 3; round++) {
+    assert.equal(await world.state(world.run, DAY), "blocked");
+    await world.declareNoEffect();
+  }
+  assert.equal(await world.state(world.run, HOUR), "failed");
+  const [, [, chargeKey], , [, tipKey], ...refunds] = world.calls;
+  assert.deepEqual(refunds, [["refund", tipKey], ["refund", tipKey], ["refund", chargeKey]]);
+});
+
 test("a run that does not wait for an operator refuses noEffect", async () => {
   const outage = () => Promise.reject(new Error("The provider is away"));
   for (
