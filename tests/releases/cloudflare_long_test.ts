@@ -115,6 +115,34 @@ for (const { old, contents } of bundled) {
     );
   }
 
+  if (releasesSince("dc387ef8").includes(old.commit)) {
+    for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
+      test(
+        `${old.commit}: a unique field of the ${from} Worker holds in the ${to} one`,
+        { skip },
+        async () => {
+          const state = mkdtempSync(join(old.folder, "state-"));
+          const ada = { email: "ada@shop.example", declared: true };
+          {
+            await using first = await startWorkers([worker(from)], state);
+            assert.equal(await call(first, "Register", { ...ada, key: "ada" }), "ok");
+          }
+          await using second = await startWorkers([worker(to)], state);
+          // Before the declaration is used, so that only what is stored can refuse the row.
+          assert.equal(
+            await call(second, "Register", { ...ada, key: "twin", declared: false }),
+            "already_exists",
+          );
+          assert.equal(await call(second, "Register", { ...ada, key: "twin" }), "already_exists");
+          assert.equal(
+            await call(second, "Register", { ...ada, key: "bob", email: "bob@shop.example" }),
+            "ok",
+          );
+        },
+      );
+    }
+  }
+
   for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
     test(
       `${old.commit}: the ${from} Worker sends to the queue of the ${to} one, and uses its Durable Objects`,

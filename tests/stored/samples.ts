@@ -9,6 +9,7 @@ import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./br
 import type { ENGINES } from "./engines.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
 import { MESSAGES } from "./message_parts.ts";
+import { RUN_WITH_NEW_KEY } from "./new_key_parts.ts";
 import {
   FOR_ONE_BROKER,
   HANDLED,
@@ -74,7 +75,14 @@ export const STORE: Sample = store([
 ]);
 
 /** The parts that are in the bucket `muon.flow`. */
-export const ALL_RUNS: readonly Part[] = [RUNS, RESTARTED, CHILDREN, RUNS_OF_ACCOUNTS, RUNS_OF_THE_EDITION];
+export const ALL_RUNS: readonly Part[] = [
+  RUNS,
+  RESTARTED,
+  CHILDREN,
+  RUNS_OF_ACCOUNTS,
+  RUNS_OF_THE_EDITION,
+  RUN_WITH_NEW_KEY,
+];
 
 /** The sample of a store that can run workflows. */
 export const STORE_WITH_RUNS: Sample = store([...STORE.parts, ...ALL_RUNS]);

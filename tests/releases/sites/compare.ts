@@ -12,6 +12,7 @@ import { cpSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
+import { LAST_RELEASE } from "../../../tools/releases.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { release } from "../../support/releases.ts";
 import { type Case, casesOf, type Extent } from "./cases.ts";
@@ -20,7 +21,6 @@ import { withoutCorrections } from "./corrections.ts";
 import { type Form, PROGRAM, Program } from "./program.ts";
 import { textOf } from "./requests.ts";
 
-const RELEASE = "dc387ef8";
 const { SITE_CASES, SITE_SHOW } = process.env;
 
 /** Returns the lines that only one side has, or both sides whole if only their order differs. */
@@ -66,22 +66,27 @@ async function isSame(
 
 /** Defines the test of a form. */
 export function compareWithRelease(form: Form, extent: Extent): void {
-  const { folder, skip } = release(RELEASE);
-  test(`in the form ${form}, sites respond as those of ${RELEASE}, and see the same`, { skip }, async () => {
-    const cases = SITE_CASES
-      ? casesOf(form, "all").filter(({ name }) => name.match(SITE_CASES))
-      : casesOf(form, extent);
-    assert.ok(cases.length > 0, "SITE_CASES matches no name");
-    cpSync(join(ROOT, PROGRAM), join(folder, PROGRAM), { recursive: true });
-    await using released = new Program(folder, { form, cwd: folder });
-    await using current = new Program(ROOT, { form, cwd: folder });
-    await Promise.all([released.ready(), current.ready()]);
-    const differing: string[] = [];
-    for (const one of cases) if (!await isSame([released, current], one)) differing.push(one.name);
-    const ofLogs = withoutCorrections(differences(released.loggedErrors, current.loggedErrors), []);
-    const summary = `${differing.length} of ${cases.length} conversations differ (- ${RELEASE}, + current): ${
-      differing.join(", ")
-    }`;
-    assert.ok(differing.length + ofLogs.length === 0, [summary, ...ofLogs].join("\n"));
-  });
+  const { folder, skip } = release(LAST_RELEASE);
+  test(
+    `in the form ${form}, sites respond as those of ${LAST_RELEASE}, and see the same`,
+    { skip },
+    async () => {
+      const cases = SITE_CASES
+        ? casesOf(form, "all").filter(({ name }) => name.match(SITE_CASES))
+        : casesOf(form, extent);
+      assert.ok(cases.length > 0, "SITE_CASES matches no name");
+      cpSync(join(ROOT, PROGRAM), join(folder, PROGRAM), { recursive: true });
+      await using released = new Program(folder, { form, cwd: folder });
+      await using current = new Program(ROOT, { form, cwd: folder });
+      await Promise.all([released.ready(), current.ready()]);
+      const differing: string[] = [];
+      for (const one of cases) if (!await isSame([released, current], one)) differing.push(one.name);
+      const ofLogs = withoutCorrections(differences(released.loggedErrors, current.loggedErrors), []);
+      const summary =
+        `${differing.length} of ${cases.length} conversations differ (- ${LAST_RELEASE}, + current): ${
+          differing.join(", ")
+        }`;
+      assert.ok(differing.length + ofLogs.length === 0, [summary, ...ofLogs].join("\n"));
+    },
+  );
 }
