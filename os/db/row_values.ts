@@ -117,7 +117,7 @@ async function foldedForms(ways: readonly FieldParsers[], values: readonly DbVal
  * A write parses the whole row to decide what a unique field stores, but a query has only a value. So the parsers of the field
  * propose forms, and the schema of the row decides: a form counts if the row that has it would read the same with the value.
  * A function of the whole row proposes what it makes of the value in some row. In other rows it may do otherwise, so the
- * usual spellings are proposed, too.
+ * usual spellings are proposed, too. Such a function may also ignore the value, and then every value reads the same.
  */
 async function uniqueForms(
   schema: StandardSchemaV1,
@@ -130,13 +130,15 @@ async function uniqueForms(
   if (parsers.every((parser) => parser === own)) return forms;
   const known = new Set([...values, ...forms]);
   const proposedFor = new Map<DbValue, DbValue[]>();
-  const readIn = async (entry: Pick<KvEntry, "value">, value: DbValue): Promise<unknown> =>
-    Object(await parsed(schema, { ...rowOf(entry.value), [field]: value }))[field];
-  const sample = parsers.includes(WHOLE_ROW) ? await rows.sample() : undefined;
-  for (const given of values) {
+  const mayIgnore = parsers.includes(WHOLE_ROW);
+  const sample = mayIgnore ? await rows.sample() : undefined;
+  const [ofSample, ...inSample] = sample === undefined
+    ? []
+    : await readsIn(sample, { schema, field, values });
+  for (const [at, given] of values.entries()) {
     const proposed = await formsOf(given, ways, storedForm);
     if (sample !== undefined) {
-      const read = await readIn(sample, given);
+      const read = inSample[at];
       proposed.push(
         ...proposed.flatMap(spellingsOf),
         ...fitsIndex(read) && read !== null ? [read as DbValue] : [],
@@ -148,12 +150,62 @@ async function uniqueForms(
   }
   for (const entry of await rows.having(field, [...proposedFor.keys()])) {
     const form = fieldOf(entry, field);
-    const [read, ...others] = await Promise.all(
-      [form, ...proposedFor.get(form) ?? []].map((value) => readIn(entry, value)),
-    );
-    if (read !== undefined && others.map(viewOf).includes(viewOf(read))) forms.push(form);
+    for (const given of proposedFor.get(form) ?? []) {
+      const [read, withGiven] = await readsIn(entry, { schema, field, values: [given] });
+      if (read === undefined || viewOf(withGiven) !== viewOf(read)) continue;
+      // If the value has changed the sample into this form, too, then the form does not come from other fields.
+      const isShown = ofSample !== undefined && ofSample !== form && inSample[values.indexOf(given)] === form;
+      if (!mayIgnore || isShown || await comesFrom(given, { schema, field, entry })) forms.push(form);
+    }
   }
   return forms;
+}
+
+/** A field, and the schema of its row. */
+interface SchemaField {
+  readonly schema: StandardSchemaV1;
+  readonly field: string;
+}
+
+/**
+ * Returns what a stored row reads in a field: as it is, and then with each of some values there. The row as it is gets parsed
+ * last, because a transform may keep what it has seen last, as an identity map does.
+ */
+async function readsIn(
+  entry: Pick<KvEntry, "value">,
+  { schema, field, values }: SchemaField & { readonly values: readonly (DbValue | undefined)[] },
+): Promise<unknown[]> {
+  const read = async (change: Fields): Promise<unknown> =>
+    Object(await parsed(schema, { ...rowOf(entry.value), ...change }))[field];
+  const reads: unknown[] = [];
+  for (const value of values) reads.push(await read({ [field]: value }));
+  return [await read({}), ...reads];
+}
+
+/**
+ * Whether a value is the reason why a row reads the same with it. A function of the row may instead derive the field from other
+ * fields, either always or as the fallback for a value that it cannot use.
+ */
+async function comesFrom(
+  given: DbValue,
+  { entry, ...where }: SchemaField & { readonly entry: Pick<KvEntry, "value"> },
+): Promise<boolean> {
+  const [read, ...withoutValue] = await readsIn(entry, { ...where, values: [undefined, null, ""] });
+  const isSame = (other: unknown): boolean => viewOf(other) === viewOf(read);
+  if (withoutValue.some(isSame) && fold(String(given)) !== fold(String(read))) return false;
+  const reads = await readsIn(entry, { ...where, values: neighborsOf(given) });
+  return reads.some((other) => other !== undefined && !isSame(other));
+}
+
+/** Returns other values that are so similar that a schema is likely to accept some. A text differs in one of up to 32 places. */
+function neighborsOf(value: DbValue): DbValue[] {
+  if (typeof value === "number") return [value + 1, value * 2];
+  if (typeof value !== "string") return [];
+  const texts: string[] = [];
+  for (let at = value.length - 1; at >= 0; at -= Math.ceil(value.length / 32)) {
+    texts.push(value.slice(0, at) + String.fromCharCode(value.charCodeAt(at) ^ 1) + value.slice(at + 1));
+  }
+  return texts;
 }
 
 /** Returns what the ways through a schema make of a value, each form once. */

@@ -333,6 +333,122 @@ test("where finds a unique value that a function of the row changes in any other
   assert.deepEqual(await keysOf("+49 1", "+49 2", "+49 3"), ["new", "old"]);
 });
 
+type Account = { email: string; login?: string | null | undefined };
+const Address = z.object({ email: z.string() });
+const lettersOf = (text?: string | null): string => (text ?? "").toLowerCase().replace(/[^a-z]/g, "");
+const withLogin = (user: Account): Account => ({ ...user, login: lettersOf(user.email) });
+const withFallback = (user: Account): Account => ({
+  ...user,
+  login: lettersOf(user.login) || lettersOf(user.email),
+});
+
+/** Returns a table with the unique field `login`, and a function that returns the keys that `find` and `count` agree on. */
+function loginsOf(mesh: Awaited<ReturnType<typeof connect>>, schema: unknown) {
+  const users = mesh.use(table("users", schema as z.ZodType<Row>, { unique: ["login"] }));
+  const keysOf = async (...logins: unknown[]): Promise<string[]> => {
+    const where = { login: logins.length === 1 ? logins[0] : { in: logins } } as never;
+    const keys = await Array.fromAsync(users.find({ where }), ({ key }) => key);
+    assert.equal(await users.count({ where }), keys.length);
+    return keys;
+  };
+  return { users, keysOf };
+}
+
+/** Schemas that derive `login` from another field, whatever a row has in it. */
+const DERIVED = {
+  "an undeclared field": Address.transform(withLogin),
+  "an optional field": Address.extend({ login: z.string().nullish() }).transform(withLogin),
+  "a required field": Address.extend({ login: z.string().regex(/^[a-z]+$/i) }).transform(withLogin),
+  "zod's overwrite": Address.extend({ login: z.string() }).overwrite(withLogin as never),
+  "valibot": v.pipe(v.object({ email: v.string() }), v.transform(withLogin)),
+  "another library": z3.object({ email: z3.string() }).transform(withLogin),
+};
+
+for (const [name, schema] of Object.entries(DERIVED)) {
+  test(`where finds only the row that has a derived unique value, with ${name}`, async () => {
+    await using mesh = await connect(optionsOf());
+    const { users, keysOf } = loginsOf(mesh, schema);
+    for (const [key, login] of Object.entries({ 1: "admin", 2: "bob" })) {
+      await users.set(key, { email: `${login}!`, login: "ignored" });
+      assert.deepEqual(await keysOf(login), [key]);
+      for (const other of ["nobody", login.toUpperCase(), "", null, 7, true]) {
+        assert.deepEqual([other, await keysOf(other)], [other, []]);
+      }
+    }
+    assert.deepEqual(await keysOf("nobody", "bob", "ADMIN"), ["2"]);
+  });
+}
+
+for (
+  const [name, [login, none]] of Object.entries<[z.ZodType, unknown]>({
+    missing: [z.string().min(1).optional(), undefined],
+    null: [z.string().min(1).nullable(), null],
+    empty: [z.string(), ""],
+  })
+) {
+  test(`where finds no row by the fallback for a unique field that is ${name}`, async () => {
+    await using mesh = await connect(optionsOf());
+    const { users, keysOf } = loginsOf(mesh, Address.extend({ login }).transform(withFallback as never));
+    for (const [key, email] of Object.entries({ 1: "Admin", 2: "Bob" })) {
+      await users.set(key, { email, login: none } as Row);
+      assert.deepEqual(await keysOf(` ${email}`), [key]);
+      assert.deepEqual(await keysOf("nobody", "", null, "?", "`"), []);
+    }
+    assert.deepEqual(await keysOf("B.o.b."), ["2"]);
+  });
+}
+
+test("where finds the only row by any value that a function of the row turns into its own", async () => {
+  const cases: [z.ZodType, (login: never) => unknown, unknown, unknown][] = [
+    [z.string(), lettersOf, "(A. Bob)", "(A. Rob)"],
+    [z.string().regex(/^id:.+!$/), (text: string) => text.toLowerCase(), "id:Я!", "id:Ю!"],
+    [z.number(), Math.round, 0.2, 0.7],
+    [z.number(), (price: number) => Math.round(price / 10) * 10, 52, 57],
+  ];
+  for (const [login, change, typed, other] of cases) {
+    await using mesh = await connect(optionsOf());
+    const schema = z.object({ login }).transform((row) => ({ login: change(row.login as never) }));
+    const { users, keysOf } = loginsOf(mesh, schema);
+    await users.set("1", { login: typed } as Row);
+    assert.deepEqual([typed, await keysOf(typed), await keysOf(other)], [typed, ["1"], []]);
+  }
+});
+
+test("where finds only the row that has a derived number", async () => {
+  await using mesh = await connect(optionsOf());
+  const Seat = z.object({ row: z.number(), login: z.number() });
+  const { users, keysOf } = loginsOf(mesh, Seat.transform(({ row }) => ({ row, login: 100 * row })));
+  for (const row of [1, 2]) await users.set(`${row}`, { row, login: 0 });
+  assert.deepEqual([await keysOf(200), await keysOf(300)], [["2"], []]);
+});
+
+test("where folds no case for a row whose value is derived, beside rows whose value is not", async () => {
+  await using mesh = await connect(optionsOf());
+  const schema = Address.extend({ login: z.string() }).transform((user) =>
+    user.email === "" ? user : withLogin(user)
+  );
+  const { users, keysOf } = loginsOf(mesh, schema);
+  await users.set("1", { email: "", login: "guest" });
+  await users.set("2", { email: "Bob", login: "" });
+  assert.deepEqual([await keysOf("bob"), await keysOf("BOB")], [["2"], []]);
+});
+
+test("a query leaves the objects of an identity map with the values of their rows", async () => {
+  await using mesh = await connect(optionsOf());
+  const objects: Record<string, Row> = { ada: {}, bob: {} };
+  const schema = z.object({ id: z.string(), login: z.string() }).transform(({ id, login }) =>
+    Object.assign(objects[id]!, { id, login: login.trim() })
+  );
+  const { users, keysOf } = loginsOf(mesh, schema);
+  for (const id of ["ada", "bob"]) await users.set(id, { id, login: id });
+  for (
+    const [login, keys] of Object.entries({ " bob": ["bob"], BOB: [], " ada": ["ada"], ADA: [], eve: [] })
+  ) {
+    assert.deepEqual([login, await keysOf(login)], [login, keys]);
+    assert.deepEqual([objects.ada!.login, objects.bob!.login], ["ada", "bob"]);
+  }
+});
+
 test("a query reads the store once, unless the schema of the row has to confirm a form", async () => {
   await using mesh = await connect(optionsOf());
   const cases = [[User, "Ada", 0], [User.readonly(), "ada", 0], [User.readonly(), "Ada", 1], [
