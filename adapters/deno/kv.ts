@@ -5,7 +5,7 @@
  */
 
 import type { DenoKvStore } from "../../runtime/system/kv_store.ts";
-import { openChecked, openNpmKv } from "../node/kv.ts";
+import { openNpmKv } from "../node/kv.ts";
 
 /**
  * Opens a KV file or a remote KV.
@@ -17,6 +17,5 @@ export async function openDenoKv(address?: string): Promise<DenoKvStore> {
   // Missing without the flag, in Deno and in its types.
   const own = (Deno as { openKv?(path?: string): Promise<DenoKvStore> }).openKv;
   if (own === undefined) return await openNpmKv(address);
-  if (address === undefined) return await own();
-  return await openChecked(address, () => own(address));
+  return await own(address);
 }

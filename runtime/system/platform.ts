@@ -367,7 +367,7 @@ export interface Platform {
    * Opens a Deno KV database.
    *
    * @param address Path of a file, or URL of a remote KV. Without it, Deno's default database.
-   * @throws {MuonError} `failed_precondition`, if the package `@deno/kv` is not installed, or the file is damaged.
+   * @throws {MuonError} `failed_precondition`, if the package `@deno/kv` is not installed.
    * @default {there is none}
    */
   openDenoKv?(address?: string): Promise<DenoKvStore>;

@@ -4,8 +4,9 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { deserialize, serialize } from "node:v8";
 import { createSystem } from "../../adapters/node/mod.ts";
-import { openNpmKv } from "../../adapters/node/kv.ts";
+import { type KvPackage, openNpmKv } from "../../adapters/node/kv.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { greeter } from "../../testing/conformance/registry.ts";
@@ -51,4 +52,22 @@ test("a service that systemd started and a client in a login shell find each oth
   } finally {
     await rm(home, { recursive: true, force: true });
   }
+});
+
+test("a process that opens a KV file twice keeps its locks, so no other process deletes its writes", async () => {
+  const home = await mkdtemp(join(tmpdir(), "muon-registries-"));
+  const address = join(home, "kv.db");
+  const { openKv }: KvPackage = await import("@deno/kv");
+  const own = await openKv(address, { encodeV8: serialize, decodeV8: (bytes) => deserialize(bytes) });
+  const second = await openNpmKv(address);
+  // Without those locks, a visitor takes itself for the last user of the file, and deletes the write-ahead log.
+  for (const orders of [1, 2, 3]) {
+    await own.set(["orders", orders], Uint8Array.of(1));
+    await using visitor = spawnOn("bun", "tests/fixtures/deno_kv_visitor.ts", { args: [address] });
+    assert.equal(await visitor.exited, 0, visitor.stderr);
+    assert.equal(Number(visitor.stdout), orders);
+  }
+  own.close();
+  second.close();
+  await rm(home, { recursive: true });
 });

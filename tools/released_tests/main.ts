@@ -13,7 +13,7 @@
  */
 
 import { rmSync } from "node:fs";
-import { mkdir, mkdtemp, realpath } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, realpath, writeFile } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -32,7 +32,7 @@ import { MOVED } from "./moved.ts";
 import { type ReleasedRunner, runnerIn } from "./runner.ts";
 import { type PublicTest, publicTestsIn } from "./selection.ts";
 import { entriesIn, replaceSource } from "./tree.ts";
-import { unacceptedFailures } from "./verdict.ts";
+import { unacceptedFailures, withFailingTest } from "./verdict.ts";
 
 const shared = await realpath(await mkdtemp(join(tmpdir(), "muon-released-")));
 const root = join(shared, LAST_RELEASE);
@@ -131,6 +131,9 @@ async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] 
   const unknown = ACCEPTED.find(({ file }) => !tests.some(({ path }) => path === file));
   if (unknown !== undefined) {
     throw new Error(`${LAST_RELEASE} has no test file of public behaviour at ${unknown.file}.`);
+  }
+  for (const { file, test } of ACCEPTED.filter(({ endsProcess }) => endsProcess)) {
+    await writeFile(join(root, file), withFailingTest(await readFile(join(root, file), "utf8"), test));
   }
   console.log(
     `The tests of ${LAST_RELEASE}. tools/released_tests/accepted.ts lists ${ACCEPTED.length} failures and ` +

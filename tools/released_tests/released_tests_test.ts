@@ -10,7 +10,7 @@ import { RUNTIMES } from "../runtimes.ts";
 import { expectGolden } from "./golden.ts";
 import { publicTestsIn } from "./selection.ts";
 import { entriesIn, replaceSource } from "./tree.ts";
-import { unacceptedFailures } from "./verdict.ts";
+import { unacceptedFailures, withFailingTest } from "./verdict.ts";
 
 const parent = mkdtempSync(join(tmpdir(), "muon-trees-"));
 after(() => rmSync(parent, { recursive: true }));
@@ -186,6 +186,12 @@ test("an entry accepts one failure in one file, and must go when its test passes
   assert.deepEqual(left({ failed: ["adds"], file: "b_test.ts" }), ["adds"]);
   assert.match(left({ failed: [] }).join(), /^did not fail.*: adds$/);
   assert.deepEqual(left({ failed: [], missing: ["redis"] }), []);
+});
+
+test("only the test that would end its process fails at its start, and it must exist", () => {
+  const source = 'test("a b", async () => {});\ntest("a", async () => {});';
+  assert.match(withFailingTest(source, "a"), /^test\("a b", async \(\) => \{\}\);\ntest\("a", .* throw /);
+  assert.throws(() => withFailingTest(source, "b"), /does not have/);
 });
 
 test("--quick runs the golden test, and the light files that need no program and no private source", async () => {

@@ -18,6 +18,15 @@ export interface AcceptedFailure extends Excuse {
   readonly file: string;
   /** The name of the test, as the task prints it after `FAILED`. If several failed tests have it, list each. */
   readonly test: string;
+  /** Whether the test would end its process, and with it the other tests. It then fails without running. @default {false} */
+  readonly endsProcess?: boolean;
+}
+
+/** Returns the source of a test file in which one test fails at its start. */
+export function withFailingTest(source: string, test: string): string {
+  const start = `test(${JSON.stringify(test)}, async () => {`;
+  if (!source.includes(start)) throw new Error(`The release's test file does not have: ${start}`);
+  return source.replace(start, () => `${start} throw new Error("this test would end its process");`);
 }
 
 /**
