@@ -63,3 +63,9 @@ export interface DenoKvAtomic {
   /** Performs it. `ok` is false if a condition does not hold. */
   commit(): Promise<{ readonly ok: boolean }>;
 }
+
+/** A transaction whose writes may expire, as in Deno's own store and `@deno/kv`. A program's own client may ignore that. */
+export interface ExpiringDenoKvAtomic extends DenoKvAtomic {
+  /** Adds a write. The store may delete the value after `expireIn` ms. */
+  set(key: DenoKvKey, value: Uint8Array, options?: { readonly expireIn?: number }): DenoKvAtomic;
+}

@@ -12,12 +12,14 @@ import type {
   DenoKvEntry,
   DenoKvKey,
   DenoKvStore,
+  ExpiringDenoKvAtomic,
   FullDenoKv,
 } from "../../../runtime/system/kv_store.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
+import { createVirtualSystem } from "../../../testing/virtual_platform.ts";
 
 /** `reads` counts entries. A missing entry and an empty list count as one each. */
 export type Bill = Record<"reads" | "commits", number>;
@@ -29,7 +31,10 @@ export class BilledDenoKv implements FullDenoKv {
   readonly logged: string[] = [];
   /** Runs before each request, which it can delay or fail. */
   before: (request: "read" | "commit") => unknown = () => {};
+  /** Called after each successful commit. If it returns `true`, the response is lost, and the client repeats the commit unseen. */
+  losesResponse: () => boolean | Promise<boolean> = () => false;
   readonly #entries = new Map<string, DenoKvEntry>();
+  readonly #entropy = createVirtualSystem({ clock: this.clock }).entropy;
   readonly #random = seeded(1);
   #bill: Bill = { reads: 0, commits: 0 };
   #stamp = 0;
@@ -38,7 +43,8 @@ export class BilledDenoKv implements FullDenoKv {
   async openStore(client: DenoKvStore = this): Promise<Kv> {
     const note = (level: string) => (message: string) => this.logged.push(`${level}: ${message}`);
     const log = { ...SILENT, debug: note("debug"), warn: note("warn") };
-    const system = { clock: this.clock, random: this.#random, platform: { openDenoKv: () => client } };
+    const platform = { openDenoKv: () => client };
+    const system = { clock: this.clock, random: this.#random, entropy: this.#entropy, platform };
     return await plugin.create({ system, log } as never) as Kv;
   }
 
@@ -83,9 +89,9 @@ export class BilledDenoKv implements FullDenoKv {
   atomic(): DenoKvAtomic {
     const checks: Pick<DenoKvEntry, "key" | "versionstamp">[] = [];
     const mutations: Mutation[] = [];
-    const atomic: DenoKvAtomic = {
+    const atomic: ExpiringDenoKvAtomic = {
       check: (entry) => (checks.push(entry), atomic),
-      set: (key, value) => (mutations.push({ key, value }), atomic),
+      set: (key, value, options) => (mutations.push({ key, value, ...options }), atomic),
       delete: (key) => (mutations.push({ key }), atomic),
       commit: async () => {
         checkLimits(mutations);
@@ -93,7 +99,7 @@ export class BilledDenoKv implements FullDenoKv {
         this.#bill.commits++;
         const ok = checks.every(({ key, versionstamp }) => this.#entryOf(key).versionstamp === versionstamp);
         if (ok) this.#apply(mutations);
-        return { ok };
+        return ok && await this.losesResponse() ? await atomic.commit() : { ok };
       },
     };
     return atomic;
@@ -103,9 +109,13 @@ export class BilledDenoKv implements FullDenoKv {
 
   #apply(mutations: readonly Mutation[]): void {
     const versionstamp = String(++this.#stamp);
-    for (const { key, value } of mutations) {
+    for (const { key, value, expireIn } of mutations) {
       if (value === undefined) this.#entries.delete(nameOf(key));
       else this.#entries.set(nameOf(key), { key, value, versionstamp });
+      if (expireIn === undefined) continue;
+      this.clock.after(expireIn, () => {
+        if (this.#entryOf(key).versionstamp === versionstamp) this.#entries.delete(nameOf(key));
+      });
     }
   }
 
@@ -117,6 +127,7 @@ export class BilledDenoKv implements FullDenoKv {
 interface Mutation {
   readonly key: DenoKvKey;
   readonly value?: Uint8Array;
+  readonly expireIn?: number;
 }
 
 function nameOf(key: DenoKvKey): string {

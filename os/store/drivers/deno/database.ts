@@ -10,10 +10,12 @@ import {
   type DenoKvEntry,
   type DenoKvKey,
   type DenoKvStore,
+  type ExpiringDenoKvAtomic,
   isFullDenoKv,
 } from "../../../../runtime/system/kv_store.ts";
 import { nameIn } from "../../../../runtime/system/namespace.ts";
-import { concat, utf8 } from "../../../../runtime/util/bytes.ts";
+import type { System } from "../../../../runtime/system/platform.ts";
+import { concat, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
 import { bucketOf } from "../../kv.ts";
 import type { Versioned } from "../../versioned.ts";
 import { decodeHead, encodeHead, type Head } from "./head.ts";
@@ -21,6 +23,8 @@ import { MAX_KEY, tooLarge, VERSION } from "./limits.ts";
 
 /** `getMany` takes ten keys, and the head is among them. */
 const KEYS_BESIDE_HEAD = 9;
+/** How long a receipt is kept, and how long it is sure to be there although the server's clock is ahead, in ms. */
+const RECEIPT = { kept: 86_400_000, trusted: 43_200_000 };
 
 /** The head and the versions of some keys. They are all current for as long as the head has `versionstamp`. */
 export interface Snapshot {
@@ -37,13 +41,22 @@ export class Database {
   readonly #connect: () => Promise<DenoKvStore>;
   readonly #root: string;
   readonly #head: DenoKvKey;
+  /** The key under which this writer leaves the id of its last commit. */
+  readonly #receipt: DenoKvKey;
+  readonly #system: Pick<System, "clock" | "entropy">;
   #opening: Promise<DenoKvStore> | undefined;
   #isClosed = false;
 
-  constructor(connect: () => Promise<DenoKvStore>, namespace: string | undefined) {
+  constructor(
+    connect: () => Promise<DenoKvStore>,
+    namespace: string | undefined,
+    system: Pick<System, "clock" | "entropy">,
+  ) {
+    this.#system = system;
     this.#connect = connect;
     this.#root = nameIn(namespace, "muon.kv");
     this.#head = [nameIn(namespace, "muon.kv.head")];
+    this.#receipt = [nameIn(namespace, "muon.kv.receipt"), toHex(this.#newId())];
   }
 
   /** Whether {@link Database.open} was called, and has not failed. */
@@ -103,21 +116,33 @@ export class Database {
     };
   }
 
-  /** Writes a head and entries, and deletes the entries without data. Returns `false` if another process came first. */
+  /**
+   * Writes a head and entries, and deletes the entries without data. Returns `false` if another process came first.
+   * Only one commit may run at a time.
+   *
+   * If a response is lost, the client repeats the commit unseen, and the repeat fails its check. Other processes may
+   * have replaced the head and the entries by then, so only the receipt tells that from a conflict.
+   */
   commit({ versionstamp }: Snapshot, head: Head, entries: Iterable<Versioned>): Promise<boolean> {
     return this.#use(async (kv) => {
-      const atomic = kv.atomic!().check({ key: this.#head, versionstamp });
+      const { clock } = this.#system;
+      const [id, began] = [this.#newId(), clock.wall()];
+      const atomic: ExpiringDenoKvAtomic = kv.atomic!().check({ key: this.#head, versionstamp });
+      atomic.set(this.#receipt, id, { expireIn: RECEIPT.kept });
       atomic.set(this.#head, valueOf(head.version, encodeHead(head)));
       for (const { key, data, version } of entries) {
         if (data === undefined) atomic.delete(this.#keyOf(key));
         else atomic.set(this.#keyOf(key), valueOf(version, data));
       }
       try {
-        return (await atomic.commit()).ok;
+        if ((await atomic.commit()).ok) return true;
       } catch (error) {
-        if (isLocked(error)) return false;
-        throw error;
+        if (!isLocked(error)) throw error;
       }
+      const { value } = await kv.get(this.#receipt);
+      if (value instanceof Uint8Array && toHex(value) === toHex(id)) return true;
+      if (clock.wall() - began < RECEIPT.trusted) return false;
+      throw new Error("a commit has taken so long that its outcome is unknown");
     });
   }
 
@@ -130,6 +155,10 @@ export class Database {
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#opening?.then((kv) => kv.close(), () => {});
+  }
+
+  #newId(): Uint8Array {
+    return this.#system.entropy.fill(new Uint8Array(8));
   }
 
   #keyOf(key: string): readonly string[] {

@@ -72,7 +72,7 @@ export default definePlugin({
       }
       return kv;
     };
-    const database = new Database(connect, namespace);
+    const database = new Database(connect, namespace, system);
     const isFile = address !== undefined && !/^(https?:\/\/|:memory:$)/.test(address);
     const isMissing = isFile && platform.files !== undefined &&
       await platform.files.stat(address) === undefined;

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SILENT } from "../../../../runtime/system/log.ts";
+import { createVirtualSystem } from "../../../../testing/virtual_platform.ts";
 import { BilledDenoKv } from "../../../../tests/support/fakes/billed_deno_kv.ts";
 import plugin from "./deno.ts";
 
@@ -9,7 +10,8 @@ async function openAfter(failures, message) {
   const database = new BilledDenoKv();
   let attempts = 0;
   const openDenoKv = () => attempts++ < failures ? Promise.reject(new Error(message)) : database;
-  const system = { clock: database.clock, random: { next: () => 0.5 }, platform: { openDenoKv } };
+  const { clock } = database;
+  const system = { ...createVirtualSystem({ clock }), random: { next: () => 0.5 }, platform: { openDenoKv } };
   let result;
   plugin.create({ system, log: SILENT }).then((kv) => result = { kv }, (error) => result = { error });
   await database.clock.nextTurn();

@@ -13,7 +13,7 @@ import { nextRevision } from "../../kv.ts";
 import type { Swap, Versioned } from "../../versioned.ts";
 import { type Database, type Snapshot, unavailable } from "./database.ts";
 import { advanceHead, type Head } from "./head.ts";
-import { firstGroup, sizeOf, tooLarge, type WriteSize } from "./limits.ts";
+import { firstGroup, NEARLY_FULL, sizeOf, tooLarge, type WriteSize } from "./limits.ts";
 
 /** Backoff after another process has committed first, in ms. */
 const CONFLICT = { backoff: 5, maxBackoff: 100 };
@@ -133,7 +133,9 @@ export class GroupCommit {
       }
     }
     if (results.size === 0) return results;
-    const head = advanceHead(snapshot.head, changed.keys(), version);
+    const head: Head = group.some(({ size }) => size.bytes > NEARLY_FULL)
+      ? { version, since: version, keys: [], buckets: [] }
+      : advanceHead(snapshot.head, changed.keys(), version);
     if (!await database.commit(snapshot, head, changed.values())) return undefined;
     committed(head);
     return results;

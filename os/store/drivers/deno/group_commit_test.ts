@@ -5,6 +5,7 @@ import { text, utf8 } from "../../../../runtime/util/bytes.ts";
 import { BilledDenoKv } from "../../../../tests/support/fakes/billed_deno_kv.ts";
 import type { KvStep } from "../../kv.ts";
 
+const HOUR = 3_600_000;
 const value = utf8("1");
 const times = <T>(length: number, make: (n: number) => T): T[] => Array.from({ length }, (_, n) => make(n));
 
@@ -17,7 +18,15 @@ async function world() {
   const once = (kind: string, work: () => unknown, skipped = 0) => {
     database.before = (request) => request === kind && skipped-- === 0 ? work() : undefined;
   };
-  return { database, clock: database.clock, kv, keys, once };
+  /** Loses the response to the next commit, and runs some work before the client repeats that commit. */
+  const loseResponse = (work: () => unknown = () => {}) => {
+    database.losesResponse = async () => {
+      database.losesResponse = () => false;
+      await work();
+      return true;
+    };
+  };
+  return { database, clock: database.clock, kv, keys, once, loseResponse };
 }
 
 test("concurrent writes share a commit, and each gets a revision of its own", async () => {
@@ -66,7 +75,7 @@ for (const [name, change] of Object.entries({ written: value, deleted: null })) 
 }
 
 const LARGE_GROUPS: Record<string, KvStep[]> = {
-  mutations: times(1_998, (n) => ({ key: `b/${n}`, value })),
+  mutations: times(1_996, (n) => ({ key: `b/${n}`, value })),
   "bytes of keys": times(60, (n) => ({ key: `b/${n}`.padEnd(2_034, "k"), value })),
   "bytes of keys and values": times(
     999,
@@ -117,6 +126,107 @@ test("after another process has committed first, a write waits, logs, and checks
   assert.match(database.logged.join("\n"), /^debug: another process .* tried again$/);
 });
 
+test("the writes of a commit that the client has repeated succeed, with their revisions", async () => {
+  const { database, clock, kv, loseResponse } = await world();
+  for (const round of ["a", "b"]) {
+    loseResponse();
+    const results = Promise.all(
+      [0, 0, undefined].map((revision, n) =>
+        kv.commit([{ key: `b/${round}${n && n - 1}`, value, revision }])
+      ),
+    );
+    await clock.advance(100);
+    const stored = await Array.fromAsync(kv.list(`b/${round}`), ({ revision }) => revision);
+    assert.deepEqual(await results, [stored[0], undefined, stored[1]]);
+  }
+  assert.deepEqual(database.logged, []);
+});
+
+for (const release of ["this", "an earlier"]) {
+  test(`a repeated commit does not undo what ${release} release has written before the repeat`, async () => {
+    const { database, clock, kv, keys, loseResponse } = await world();
+    const other = await database.openStore();
+    const remove = async (): Promise<unknown> => {
+      if (release === "this") return await other.commit([{ key: "b/a", value: null }]);
+      const version = ((await database.get(["muon.kv.head"])).value as Uint8Array).slice(0, 8);
+      return await database.atomic().set(["muon.kv.head"], version).delete(["muon.kv", "b", "b/a"]).commit();
+    };
+    for (const revision of [0, undefined, 0]) {
+      loseResponse(remove);
+      const result = kv.commit([{ key: "b/a", value, revision }]);
+      await clock.advance(100);
+      assert.ok(await result);
+      assert.deepEqual(await keys(), []);
+    }
+  });
+}
+
+test("neither equal bytes of another process nor an earlier commit are taken for a commit", async () => {
+  const { database, clock, kv, once } = await world();
+  const other = await database.openStore();
+  for (const key of ["b/a", "b/b"]) {
+    once("commit", () => other.commit([{ key, value, revision: 0 }]));
+    const result = kv.commit([{ key, value, revision: 0 }]);
+    await clock.advance(100);
+    assert.equal(await result, undefined);
+    await kv.commit([{ key: "b/own", value }]);
+  }
+});
+
+const NO_RECEIPT: Record<string, (setting: Awaited<ReturnType<typeof world>>) => unknown> = {
+  "cannot be read": ({ once }) => once("read", () => Promise.reject(new Error("reset"))),
+  "has expired": ({ clock }) => sleep(clock, 25 * HOUR),
+};
+for (const [name, hide] of Object.entries(NO_RECEIPT)) {
+  test(`a repeated commit whose receipt ${name} is unavailable, and is not sent again`, async () => {
+    const setting = await world();
+    const { clock, kv, loseResponse } = setting;
+    for (const key of ["b/a", "b/b"]) {
+      loseResponse(() => hide(setting));
+      const failed = assert.rejects(kv.commit([{ key, value, revision: 0 }]), { status: "unavailable" });
+      await clock.nextTurn();
+      await clock.advance(26 * HOUR);
+      await failed;
+      assert.ok(await kv.get(key));
+    }
+  });
+}
+
+test("a commit is recognized if its last repeat finds the database locked", async () => {
+  const { clock, kv, once, loseResponse } = await world();
+  for (const key of ["b/a", "b/b"]) {
+    loseResponse(() => once("commit", () => Promise.reject(new Error("database is locked"))));
+    const result = kv.commit([{ key, value, revision: 0 }]);
+    await clock.advance(100);
+    assert.ok(await result);
+  }
+});
+
+test("a process has one receipt, which is no entry of the store, and expires", async () => {
+  const { database, clock, kv } = await world();
+  const receipts = async () => (await Array.fromAsync(database.list({ prefix: ["muon.kv.receipt"] }))).length;
+  for (const key of ["b/a", "b/b"]) await kv.commit([{ key, value }]);
+  assert.equal(await receipts(), 1);
+  assert.deepEqual(await Array.fromAsync(kv.dump!(), ({ key }) => key), ["b/a", "b/b"]);
+  await clock.advance(24 * HOUR);
+  assert.equal(await receipts(), 0);
+});
+
+test("the receipt takes no room from the largest write, and a watch sees that write", async () => {
+  const { clock, kv } = await world();
+  const watch = kv.watch("b/")[Symbol.asyncIterator]();
+  await watch.next();
+  // Together with a head that names its keys, this write fills an atomic operation to the last byte.
+  const steps = times(
+    13,
+    (n) => ({ key: `b/${10 + n}`, value: new Uint8Array(n ? 65_528 : 31_885).fill(1) }),
+  );
+  assert.ok(await kv.commit(steps));
+  const seen = Array.fromAsync(steps, async () => (await watch.next()).value.entry.key);
+  await clock.advance(250);
+  assert.deepEqual(await seen, steps.map(({ key }) => key));
+});
+
 for (const [slow, key] of ["b/11", "b/0"].entries()) {
   test(`a change of ${key} between two reads of the conditions is noticed`, async () => {
     const { database, clock, kv, keys, once } = await world();
@@ -148,8 +258,10 @@ test("a file that stays locked is tried slowly, with one warning, until the stor
   database.before = (request) => request === "commit" && Promise.reject(new Error("database is locked"));
   const failed = assert.rejects(kv.commit([{ key: "b/a", value }]), /the store is closed/);
   const { reads } = await database.billOf(() => clock.advance(2_000));
-  assert.ok(reads < 60, `${reads} attempts`);
-  assert.equal(database.logged.length, reads);
+  // Each attempt reads the head and the receipt.
+  const attempts = reads / 2;
+  assert.ok(attempts < 60, `${attempts} attempts`);
+  assert.equal(database.logged.length, attempts);
   assert.equal(database.logged.filter((line) => line.startsWith("warn")).length, 1);
   await Promise.all([kv[Symbol.asyncDispose](), clock.advance(100), failed]);
 });

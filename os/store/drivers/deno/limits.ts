@@ -16,8 +16,11 @@ export const MAX_VALUE = 65_536;
 export const MAX_KEY = 2_048;
 /** The manual allows 90 KiB of keys, but Deno refuses more than 80 KiB. */
 const MAX_TOTAL = { keyBytes: 80 * 1_024, bytes: 800 * 1_024 };
-/** What the writes of a shared commit may add up to. The rest is left for the head and for the encoding. */
-const MAX_SHARED = { steps: 999, keyBytes: 72 * 1_024, bytes: 750 * 1_024 };
+/** What the writes of a shared commit may add up to. The rest is left for the head, the receipt and the encoding. */
+const MAX_SHARED = { steps: 998, keyBytes: 72 * 1_024, bytes: 750 * 1_024 };
+
+/** Above this number of bytes, a write may leave no room for both the receipt and the changes in the head. */
+export const NEARLY_FULL: number = MAX_TOTAL.bytes - 2 * 1_024;
 
 /** How much of an atomic operation a write takes. */
 export interface WriteSize {
