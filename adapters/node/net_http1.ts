@@ -1,6 +1,6 @@
 /**
  * Serves the HTTP/1.1 connections of the net host. A connection begins on the fast path, and moves to `node:http` with the
- * first request that the fast path cannot read.
+ * first request that the fast path cannot read, or that is for an application.
  *
  * @module
  */
@@ -10,7 +10,13 @@ import process from "node:process";
 import type { Duplex } from "node:stream";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
-import { draining, type Refusal, toAnswer } from "../../runtime/system/protocol_router.ts";
+import {
+  type AnswerProtocol,
+  draining,
+  type Refusal,
+  type SiteProtocol,
+  toAnswer,
+} from "../../runtime/system/protocol_router.ts";
 import { answerBy } from "../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { broken } from "../web/report.ts";
@@ -77,8 +83,11 @@ export class NetHttp1 {
         return options.leaving();
       },
       keepAlive,
-      secure: options.secure,
-      find: (head) => options.draining() ? undefined : mounts.http(head),
+      find(head): AnswerProtocol | undefined {
+        const protocol: SiteProtocol | undefined = options.draining() ? undefined : mounts.http(head);
+        // Tracers and error trackers learn of an application's requests only from `node:http`.
+        return protocol?.answer === undefined || protocol.hasApp ? undefined : protocol as AnswerProtocol;
+      },
       failed: (error, { head, protocol }) => toAnswer(broken(error, { report, protocol, request: head })),
     };
   }

@@ -8,6 +8,7 @@
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { MessageSocket } from "../system/host.ts";
+import type { SiteProtocol } from "../system/protocol_router.ts";
 import type { RequestRecorder } from "../tracing/requests.ts";
 import type { ServedProtocol } from "../transport/transport.ts";
 import type { Arrival } from "./front_door.ts";
@@ -63,10 +64,7 @@ export interface LocalDoor extends ServedProtocol {
 }
 
 /** A door as `defineWeb` opens it. */
-export interface SiteDoor extends LocalDoor {
-  /** Whether requests pass an application, whose middleware then needs a scope. @default {false} */
-  readonly hasApp?: boolean;
-}
+export type SiteDoor = LocalDoor & SiteProtocol;
 
 /** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */
 export function checkWeb(web: Web | undefined): void {

@@ -12,6 +12,14 @@ import type { BareAnswer, HostOptions, Protocol, RequestHead } from "./host.ts";
 export type SocketProtocol = Protocol & Required<Pick<Protocol, "socket" | "subprotocol">>;
 /** A protocol that handles HTTP requests. */
 export type FetchProtocol = Protocol & Required<Pick<Protocol, "fetch">>;
+/** A protocol that can handle HTTP requests without a web `Request`. */
+export type AnswerProtocol = FetchProtocol & Required<Pick<Protocol, "answer">>;
+
+/** A protocol that may serve a site. */
+export interface SiteProtocol extends Protocol {
+  /** Whether requests pass an application. They then need a scope, and a server that tracers know. @default {false} */
+  readonly hasApp?: boolean | undefined;
+}
 
 /** An error response from the host itself. */
 export interface Refusal {

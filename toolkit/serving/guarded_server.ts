@@ -15,10 +15,10 @@ import type {
   BareAnswer,
   BareRequest,
   MessageSocket,
-  Protocol,
   ProxyAnswer,
   RequestHead,
 } from "../../runtime/system/host.ts";
+import type { SiteProtocol } from "../../runtime/system/protocol_router.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { checkedOption, OptionError } from "../process/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
@@ -39,7 +39,7 @@ export interface GuardedServer extends AsyncDisposable {
 }
 
 /** What responds to the requests that a guard lets through. */
-export interface Handlers {
+export interface Handlers extends Pick<SiteProtocol, "hasApp"> {
   /** Responds to a request. */
   readonly fetch: (request: Request, peer: Peer) => Response | Promise<Response>;
   /** Does the same without a web `Request`, which costs less on Node. */
@@ -161,8 +161,8 @@ export async function serveGuarded(
 /** Returns the protocol whose handlers get the requests that a guard lets through. */
 function behind(
   guard: Guard,
-  { name, matches, fetch, answer, upgrade, door }: Section & Pick<GuardOptions, "name" | "door">,
-): Protocol {
+  { name, matches, fetch, answer, upgrade, door, hasApp }: Section & Pick<GuardOptions, "name" | "door">,
+): SiteProtocol {
   const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
     const refused = guard.refuse(request);
     const response = refused === undefined ? await respond(request, peer) : answerOf(refused);
@@ -171,6 +171,7 @@ function behind(
   return {
     name,
     matches,
+    hasApp,
     async fetch(request, peer) {
       const response = guard.refuse(request) ?? await fetch(request, peer);
       return door === "web" ? response : guard.protect(response, request);

@@ -16,8 +16,8 @@ import { setImmediate } from "node:timers";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
-import type { FetchProtocol } from "../../../runtime/system/protocol_router.ts";
-import { answerBy, type WebAnswer } from "../../../runtime/system/web_messages.ts";
+import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
+import type { WebAnswer } from "../../../runtime/system/web_messages.ts";
 import { type BodyStart, latin1, readAtOnce } from "../http_bridge.ts";
 import { ResponseHead } from "./response_head.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
@@ -36,18 +36,16 @@ export interface FastPathHost {
   readonly draining: boolean;
   /** Whether the host leaves a shared port, so that each response that begins now is the last one. @default {false} */
   readonly leaving?: boolean;
-  /** Whether the connections have TLS. */
-  readonly secure: boolean;
   /** How long an idle connection is kept, in ms. */
   readonly keepAlive: number;
   /** Begins a request in an async context of its own. */
   asOwnRequest<R>(begin: () => R): R;
   /** Returns the protocol that answers a request. `undefined`: `node:http` must handle the request. */
-  find(head: RequestHead): FetchProtocol | undefined;
+  find(head: RequestHead): AnswerProtocol | undefined;
   /** Reports that a protocol or its response failed. Returns the response for a client that has none yet. */
   failed(
     error: unknown,
-    about: { readonly head: RequestHead; readonly protocol: FetchProtocol },
+    about: { readonly head: RequestHead; readonly protocol: AnswerProtocol },
   ): BareAnswer;
 }
 
@@ -120,7 +118,7 @@ class ShortRequestReader implements FastPath {
     }
     const head = shortHead(chunk, this.#head);
     if (head === undefined) return this.#giveUp(chunk);
-    const request = new ShortRequest(head, chunk, this.#host.secure);
+    const request = new ShortRequest(head, chunk);
     const protocol = this.#host.find(request);
     if (protocol === undefined) return this.#giveUp(chunk);
     this.#head = head;
@@ -128,7 +126,7 @@ class ShortRequestReader implements FastPath {
     this.#connection.quiet = 0;
     this.#connection.served++;
     try {
-      const answer = this.#host.asOwnRequest(() => answerBy(protocol, request, this.#connection.peer));
+      const answer = this.#host.asOwnRequest(() => protocol.answer(request, this.#connection.peer));
       if (isPromise(answer)) {
         answer.then((answer) => this.#send(answer, protocol)).catch((error) =>
           this.#fail(error, { head: request, protocol })
@@ -150,12 +148,12 @@ class ShortRequestReader implements FastPath {
     socket.emit("data", rest === null ? chunk : Buffer.concat([chunk, rest]));
   }
 
-  #fail(error: unknown, about: { readonly head: RequestHead; readonly protocol: FetchProtocol }): void {
+  #fail(error: unknown, about: { readonly head: RequestHead; readonly protocol: AnswerProtocol }): void {
     if (this.#socket.writable) this.#send(this.#host.failed(error, about), about.protocol);
   }
 
   /** @throws {TypeError} If HTTP does not allow a header of the answer. Nothing is sent then. */
-  #send(answer: WebAnswer, protocol: FetchProtocol): void {
+  #send(answer: WebAnswer, protocol: AnswerProtocol): void {
     const { draining, leaving, keepAlive } = this.#host;
     const isLast = draining || leaving === true || this.#connection.aged === true;
     const head = new ResponseHead(answer, isLast ? undefined : keepAlive);
@@ -207,7 +205,7 @@ class ShortRequestReader implements FastPath {
   async #stream(
     head: ResponseHead,
     reader: ReadableStreamDefaultReader<Uint8Array>,
-    protocol: FetchProtocol,
+    protocol: AnswerProtocol,
   ): Promise<void> {
     const request = this.#request!;
     let start: BodyStart | undefined;

@@ -4,9 +4,8 @@
  * @module
  */
 
-import type { BareHeaders, BareSignal, RequestHead } from "../../../runtime/system/host.ts";
+import type { BareHeaders, BareRequest, BareSignal, RequestHead } from "../../../runtime/system/host.ts";
 import { pathOfUrl } from "../../../runtime/system/request_path.ts";
-import type { HostRequest } from "../../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../../web/bounds.ts";
 import { Departure } from "../../../runtime/system/abort_event.ts";
 
@@ -110,10 +109,9 @@ function isSpace(text: string, at: number): boolean {
 }
 
 /** A short request. The same object serves as its head, headers and signal. */
-export class ShortRequest extends Departure implements HostRequest, BareHeaders, RequestHead {
+export class ShortRequest extends Departure implements BareRequest, BareHeaders, RequestHead {
   readonly method: string;
   readonly path: string;
-  readonly secure: boolean;
   readonly whole: Uint8Array<ArrayBuffer>;
   readonly #headers: ReadonlyMap<string, string>;
   #body: ReadableStream<Uint8Array<ArrayBuffer>> | undefined;
@@ -121,15 +119,9 @@ export class ShortRequest extends Departure implements HostRequest, BareHeaders,
   /**
    * @param head Its head.
    * @param chunk Its bytes. They are not copied, as nobody writes to this memory again.
-   * @param secure Whether it has come over TLS.
    */
-  constructor(
-    { method, path, headers, text }: ShortHead,
-    chunk: Buffer<ArrayBuffer>,
-    secure: boolean = false,
-  ) {
+  constructor({ method, path, headers, text }: ShortHead, chunk: Buffer<ArrayBuffer>) {
     super();
-    this.secure = secure;
     this.method = method;
     this.path = path;
     this.#headers = headers;

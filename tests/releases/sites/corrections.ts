@@ -11,7 +11,15 @@ interface Correction {
   readonly lines: RegExp;
 }
 
-const CORRECTIONS: readonly Correction[] = [];
+const CORRECTIONS: readonly Correction[] = [
+  // Tracers missed the requests of an application. These now pass `node:http`, as some always did. It drops a header of this
+  // name, and hands a request's body over in a later turn, so a route that sends it back sends a stream.
+  {
+    sent: /__proto__: a/,
+    lines: /^- (.*)\["__proto__","a"\],(.*)\n(?<between>(?:.*\n)*?)\+ \1\2\n/m,
+  },
+  { sent: /\/own\/echo /, lines: /^- content-length: \d+\n\+ transfer-encoding: chunked\n(?<between>)$/ },
+];
 
 /** Returns the differences of a conversation without those of a correction. */
 export function withoutCorrections(differences: readonly string[], steps: readonly string[]): string[] {

@@ -183,6 +183,7 @@ async function start(
       // A proxy needs the real URL of a `Request`, and its `Response` gets all headers of the guard.
       ...!proxies && { answer: (request, peer) => gateway.answer(request, peer) },
       ...(proxies || site) && { upgrade: (request, peer) => gateway.upgrade(request, peer) },
+      hasApp: site?.app !== undefined,
       sockets: gateway,
       ops,
     });

@@ -37,7 +37,7 @@ import { imitation, type ImitationOptions } from "./imitation.ts";
 import { type Dispatch, type MatchedRoute, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { OpenStreams } from "./open_streams.ts";
-import { arrivedPassage, methodPassage, type Passage, socketPassage } from "./passage.ts";
+import { methodPassage, type Passage, socketPassage } from "./passage.ts";
 import { createdRequest, isForwardedHttps, isWebRequest, normalizedRequest } from "./shown_request.ts";
 import { type CallProgress, corsFor, forTypedClient } from "./typed_refusal.ts";
 
@@ -120,7 +120,7 @@ export class Middleware {
     let passage: Passage;
     try {
       const shown = own ?? normalizedRequest(sent as Request, isHttps);
-      const pending = this.#passageOf(shown, routeAt, own && sent.whole);
+      const pending = this.#passageOf(shown, routeAt);
       passage = isPromise(pending) ? await pending : pending;
     } catch (error) {
       return { response: responseOf(refuse(sent, error)) };
@@ -159,25 +159,19 @@ export class Middleware {
     return isForwardedHttps(request, trustedProxies);
   }
 
-  /** @param whole The body of the request, if it has arrived with the headers. */
-  #passageOf(
-    request: Request,
-    routeAt: RouteFinder,
-    whole: Uint8Array | undefined,
-  ): Passage | Promise<Passage> {
+  #passageOf(request: Request, routeAt: RouteFinder): Passage | Promise<Passage> {
     const match = this.#match(request, routeAt);
     const imitated = imitation(request, match !== undefined, this.#imitating);
     if (imitated !== undefined) return imitated;
     if (match !== undefined && wantsSocket(request)) {
       return socketPassage(request, match.target.route?.method ?? "POST");
     }
-    return this.#plainPassage(request, match, whole);
+    return this.#plainPassage(request, match);
   }
 
-  #plainPassage(request: Request, match: RouteMatch<ExposedMethod> | undefined, whole?: Uint8Array): Passage {
+  #plainPassage(request: Request, match: RouteMatch<ExposedMethod> | undefined): Passage {
     const isForMethod = (match ?? this.#door.namedAt(pathOf(request))) !== undefined;
-    if (!isForMethod) return { shown: request, forDoor: (passed) => passed };
-    return whole?.length && !onlyReads(request) ? arrivedPassage(request, whole) : methodPassage(request);
+    return isForMethod ? methodPassage(request) : { shown: request, forDoor: (passed) => passed };
   }
 
   #match(request: BareRequest, routeAt: RouteFinder): RouteMatch<ExposedMethod> | undefined {

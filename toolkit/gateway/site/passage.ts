@@ -35,49 +35,6 @@ export function methodPassage(request: Request): Passage<Request> {
   return { shown: request, forDoor, spare };
 }
 
-/** As {@link methodPassage}, for a body that has arrived with the headers. The method reads those bytes, and no stream. */
-export function arrivedPassage(request: Request, whole: Uint8Array): Passage {
-  const forDoor = (passed: Request): BareRequest =>
-    passed === request || passed.bodyUsed ? new ArrivedRequest(passed, whole) : passed;
-  return { shown: request, forDoor };
-}
-
-/** The request that a middleware has passed on, with the body that the client has sent. */
-class ArrivedRequest implements BareRequest {
-  readonly method: string;
-  readonly url: string;
-  readonly headers: Headers;
-  readonly #passed: Request;
-  readonly #whole: Uint8Array;
-  #body: BareRequest["body"] = null;
-
-  constructor(passed: Request, whole: Uint8Array) {
-    this.method = passed.method;
-    this.url = passed.url;
-    this.headers = passed.headers;
-    this.#passed = passed;
-    this.#whole = whole;
-  }
-
-  get signal(): AbortSignal {
-    return this.#passed.signal;
-  }
-
-  get whole(): Uint8Array {
-    // A middleware learns from `bodyUsed` that the method has taken the body, however that has arrived.
-    if (!this.#passed.bodyUsed) this.#passed.body?.cancel().catch(() => {});
-    return this.#whole;
-  }
-
-  get body(): BareRequest["body"] {
-    return this.#body ??= new Response(this.whole as BodyInit).body;
-  }
-
-  bytes(): Promise<Uint8Array> {
-    return Promise.resolve(this.whole);
-  }
-}
-
 /** Returns the passage of a WebSocket, which the middleware sees with the HTTP method of its route. */
 export function socketPassage(request: Request, method: string): Passage {
   return {

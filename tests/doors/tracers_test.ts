@@ -1,0 +1,55 @@
+/** Tracers instrument `node:http`, so the requests of an application must pass it. */
+// test: every runtime
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { Server } from "node:http";
+import { test } from "node:test";
+import { Hono } from "hono";
+import { createService, Method, Service } from "../../mod.ts";
+import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { IN_PROCESS, siteDoors } from "../support/doors.ts";
+
+const spans = new AsyncLocalStorage<string>();
+
+/** Opens a span for each request, in the way of OpenTelemetry and Sentry. */
+function instrumentHttp(): Disposable {
+  const { emit } = Server.prototype;
+  Server.prototype.emit = function (event, ...args) {
+    const proceed = () => emit.call(this, event, ...args);
+    return event === "request" ? spans.run(`${args[0].method} ${args[0].url}`, proceed) : proceed();
+  };
+  return { [Symbol.dispose]: () => void delete Server.prototype.emit };
+}
+
+@Service("shop")
+class Shop {
+  @Method({ http: "POST /orders" })
+  order() {}
+}
+
+test("each request of a site with an application runs in the span of a tracer", async () => {
+  using _ = instrumentHttp();
+  const app = new Hono()
+    .use(async (c, next) => {
+      await next();
+      c.header("x-span", spans.getStore() ?? "none");
+    })
+    .get("/page", (c) => c.text("page"));
+  await using site = await siteDoors([Shop], defineWeb({ app }));
+  await site.each(async ({ address }) => {
+    // Not `send`, whose `connection: close` alone would move the connection to `node:http`.
+    for (const [method, path] of [["GET", "/page"], ["POST", "/orders"]]) {
+      const response = await fetch(`http://${address}${path}`, { method });
+      await response.text();
+      assert.equal(response.headers.get("x-span"), `${method} ${path}`);
+    }
+  });
+});
+
+test("so does each request to a route of service.app", async () => {
+  using _ = instrumentHttp();
+  await using service = createService({ ...IN_PROCESS, name: "own", publicAddress: "127.0.0.1:0" })
+    .app((app) => app.get("/own", (c) => c.text(spans.getStore() ?? "none")));
+  await service.start();
+  assert.equal(await (await fetch(`http://${service.publicAddress}/own`)).text(), "GET /own");
+});
