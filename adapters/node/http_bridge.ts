@@ -6,10 +6,12 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import process from "node:process";
+import { setImmediate } from "node:timers";
 import type { RequestHead } from "../../runtime/system/host.ts";
 import { pathOfTarget } from "../../runtime/system/request_path.ts";
-import type { WebAnswer } from "../../runtime/system/web_messages.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { BodyReader, type SettledAnswer } from "../../runtime/system/settled_answer.ts";
+import { EMPTY } from "../../runtime/util/bytes.ts";
+import { checkHead } from "./http_fast_path/response_head.ts";
 
 /** Maximum number of bytes of a body that are buffered for a slow reader. */
 const WINDOW = 65_536;
@@ -134,41 +136,19 @@ function sendContinue(to: ServerResponse, status: number): void {
  *
  * @param to Where to send it. The rest of its request is read, so that the connection can serve the next one.
  */
-export function sendAnswer(
-  { status, statusText, headers: single, cookies, body }: WebAnswer,
-  to: ServerResponse,
-): Promise<void> | undefined {
-  const headers: Readonly<Record<string, string | string[]>> = cookies?.length
-    ? { ...single, "set-cookie": [single["set-cookie"] ?? [], cookies].flat() }
-    : single;
+export function sendAnswer(answer: SettledAnswer, to: ServerResponse): Promise<void> | undefined {
+  const { status, statusText, headers, body } = answer;
+  // First, because the error that replaces this response must have none of its headers.
+  checkHead(answer);
   beforeHead(to, status);
   if (statusText) to.statusMessage = statusText;
-  if (body === null || body instanceof ReadableStream) {
-    // Unlike `writeHead`, this lets `node:http` add the length of a body that ends at once.
-    to.statusCode = status;
-    for (const name in headers) to.setHeader(name, headers[name]!);
-    if (body instanceof ReadableStream) return sendBody(body, to).then(() => discardRest(to.req));
-    if (to.req.method === "HEAD" || status === 204 || status === 304) to.end();
-    else endWith(undefined, to);
-  } else {
-    const bytes = bytesOf(body);
-    to.writeHead(status, { ...headers, "content-length": bytes.length });
-    // Node sends the headers and a text body in one plain write. With a body of bytes, it needs a slower `writev`.
-    inOneWrite(to, () => bytes.length <= SHORT ? to.end(latin1(bytes), "latin1") : to.end(bytes));
-  }
+  for (const [name, value] of headers) to.appendHeader(name, value);
+  to.writeHead(status);
+  if (body instanceof BodyReader) return sendBody(body, to).then(() => discardRest(to.req));
+  // Node sends the headers and a text body in one plain write. With a body of bytes, it needs a slower `writev`.
+  inOneWrite(to, () => body.length <= SHORT ? to.end(latin1(body), "latin1") : to.end(body));
   discardRest(to.req);
   return undefined;
-}
-
-/** The stream of a route may also yield texts. On Bun, `writeHeadsAsBytes` would send those as Latin-1. */
-function bytesOf(content: Uint8Array | string): Uint8Array {
-  return typeof content === "string" ? utf8(content) : content;
-}
-
-/** Sends a whole body. Hono copies the headers of a response into the one that replaces it, so a given length may be wrong. */
-function endWith(body: Uint8Array | undefined, to: ServerResponse): void {
-  if (to.hasHeader("content-length")) to.setHeader("content-length", Buffer.byteLength(body ?? ""));
-  inOneWrite(to, () => to.end(body));
 }
 
 /** Bun's `node:http` would send the headers and the body of a response in two packets. */
@@ -187,25 +167,18 @@ export function latin1(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString("latin1");
 }
 
-async function sendBody(body: ReadableStream<Uint8Array>, to: ServerResponse): Promise<void> {
-  if (to.req.method === "HEAD") return await body.cancel().then((): void => void to.end());
-  const reader = body.getReader();
-  const gone = (): void => void reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
+async function sendBody(body: BodyReader, to: ServerResponse): Promise<void> {
+  const gone = (): void => body.cancel();
   to.once("close", gone);
   // If the connection closed earlier, there is no further event.
   if (to.destroyed) gone();
   try {
-    let { first, next } = await readAtOnce(reader);
-    if (next === undefined) return endWith(first === undefined ? undefined : bytesOf(first), to);
-    if (first === undefined) to.flushHeaders();
-    else await write(first, to);
-    for (;;) {
-      const { done, value } = await next;
-      if (done) break;
+    // This sends the head. `flushHeaders` would write it as UTF-8.
+    to.write(EMPTY);
+    for (let chunk = await body.read(); chunk !== undefined; chunk = await body.read()) {
       // `destroyed` is set before the "close" event. Cancel the body now.
       if (to.destroyed) return gone();
-      await write(value, to);
-      next = reader.read();
+      if (!to.write(chunk)) await room(to);
     }
     to.end();
   } finally {
@@ -213,54 +186,17 @@ async function sendBody(body: ReadableStream<Uint8Array>, to: ServerResponse): P
   }
 }
 
-function write(chunk: Uint8Array, to: ServerResponse): Promise<void> | undefined {
-  if (to.destroyed || to.write(bytesOf(chunk))) return undefined;
+function room(to: ServerResponse): Promise<void> {
   return new Promise((resolve) => {
     const done = () => {
       to.off("drain", done);
       to.off("close", done);
-      resolve();
+      // In the next turn: a stream whose chunks are always ready would otherwise keep the thread.
+      setImmediate(resolve);
     };
     to.on("drain", done);
     to.on("close", done);
   });
-}
-
-/** What a body has yielded at once. */
-export interface BodyStart {
-  /** Its first chunk, if that was there. */
-  readonly first: Uint8Array | undefined;
-  /** The read after that chunk; `undefined` if the body has ended. */
-  readonly next: Promise<ReadableStreamReadResult<Uint8Array>> | undefined;
-}
-
-/**
- * Reads what a body has now. A `Response` does not tell whether its body is whole, as JSON is. Such a body is sent in one
- * write and with its length.
- *
- * @throws {TypeError} If the first chunk is neither bytes nor a text. The client can still get an error then.
- */
-export async function readAtOnce(reader: ReadableStreamDefaultReader<Uint8Array>): Promise<BodyStart> {
-  const read = reader.read();
-  const first = await soon(read);
-  if (first === undefined || first.done) return { first: undefined, next: first ? undefined : read };
-  if (typeof first.value !== "string" && !(first.value instanceof Uint8Array)) {
-    throw new TypeError("A response's body must yield Uint8Arrays");
-  }
-  const next = reader.read();
-  return { first: first.value, next: (await soon(next))?.done ? undefined : next };
-}
-
-/** Returns the result of a promise if it settles within a few microtasks. */
-async function soon<T>(promise: Promise<T>): Promise<T | undefined> {
-  let value: T | undefined;
-  let over = false;
-  promise.then((given) => {
-    value = given;
-    over = true;
-  }, () => over = true);
-  for (let i = 0; i < 8 && !over; i++) await undefined;
-  return value;
 }
 
 function discardRest(message: IncomingMessage): void {

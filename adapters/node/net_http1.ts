@@ -17,6 +17,7 @@ import {
   type SiteProtocol,
   toAnswer,
 } from "../../runtime/system/protocol_router.ts";
+import { settle, type SettledAnswer } from "../../runtime/system/settled_answer.ts";
 import { answerBy } from "../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { broken } from "../web/report.ts";
@@ -169,20 +170,28 @@ export class NetHttp1 {
     if (protocol === undefined) return sendRefusal(mounts.notFound(head), response);
     try {
       const answer = await answerBy(protocol, request, connection.peer);
-      if (isDraining() || leaving()) response.shouldKeepAlive = false;
-      await sendAnswer(answer, response);
+      const isLast = isDraining() || leaving() || connection.aged;
+      await sendAnswer(isLast ? asLast(answer) : answer, response);
     } catch (error) {
       if (response.destroyed) return;
       const refusal = broken(error, { report, protocol, request: head });
-      if (response.headersSent) response.destroy();
-      else sendRefusal(refusal, response);
+      if (!response.headersSent) return sendRefusal(refusal, response);
+      // Only HTTP/1.1 has chunks. Otherwise a usual close would look like the end of the body. A TLS socket has no reset.
+      if (message.httpVersion !== "1.1" && !secure) connection.socket.resetAndDestroy();
+      response.destroy();
     }
   }
 }
 
+/** Hono's streams say `keep-alive` themselves, which `node:http` would obey. */
+function asLast(answer: SettledAnswer): SettledAnswer {
+  const headers = answer.headers.filter(([name]) => name !== "connection");
+  return { ...answer, headers: [["connection", "close"], ...headers] };
+}
+
 function sendRefusal(refusal: Refusal, response: ServerResponse): void {
   try {
-    void sendAnswer(toAnswer(refusal), response);
+    void sendAnswer(settle(toAnswer(refusal), response.req.method!), response);
   } catch {
     response.destroy();
   }

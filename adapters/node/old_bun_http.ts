@@ -46,7 +46,8 @@ export function createOldBunServer(
     queues.set(socket, queue);
     if (queue.length >= MAX_PIPELINED) return void socket.destroy();
     response.once("finish", () => {
-      if (!response.shouldKeepAlive) return socket.destroySoon();
+      const saysClose = /\bclose\b/i.test(String(response.getHeader("connection")));
+      if (!response.shouldKeepAlive || saysClose) return socket.destroySoon();
       queue.shift();
       if (socket.writable) queue[0]?.();
     });

@@ -7,7 +7,6 @@
 import { Departure } from "../system/abort_event.ts";
 import type { Clock } from "../system/clock.ts";
 import type {
-  BareAnswer,
   BareHeaders,
   HeaderField,
   HttpStream,
@@ -15,11 +14,11 @@ import type {
   Peer,
   RequestHead,
 } from "../system/host.ts";
-import type { FetchProtocol, Refusal } from "../system/protocol_router.ts";
+import { type FetchProtocol, type Refusal, toAnswer } from "../system/protocol_router.ts";
 import { pathOfTarget } from "../system/request_path.ts";
-import { headerList } from "../system/response.ts";
+import { BodyReader, settle, type SettledAnswer } from "../system/settled_answer.ts";
 import { answerBy, type HostRequest, sentUrlOf } from "../system/web_messages.ts";
-import { EMPTY, utf8 } from "../util/bytes.ts";
+import { EMPTY } from "../util/bytes.ts";
 import { ErrorCode } from "./errors.ts";
 import { CONNECTION_HEADERS, headerOf, isValidField, joinValues } from "./fields.ts";
 import type { Http2Stream } from "./stream.ts";
@@ -149,48 +148,36 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
     if (this.header("expect")?.toLowerCase() === "100-continue") {
       this.#stream.writeHeaders([{ name: ":status", value: "100" }], false);
     }
-    const answer = await answerBy(protocol, this, peer);
-    await this.#respond(answer.status, headerList(answer), answer.body);
+    await this.#respond(await answerBy(protocol, this, peer));
     this.readable();
   }
 
   /** Responds with an error of the host. If the response has begun, resets the stream. */
-  refuse({ status, body }: Refusal): void {
+  refuse(refusal: Refusal): void {
     if (this.#responding) this.#stream.reset(ErrorCode.INTERNAL_ERROR);
-    else void this.#respond(status, [["content-type", "application/json"]], body);
+    else void this.#respond(settle(toAnswer(refusal), this.method));
     this.readable();
   }
 
-  async #respond(
-    status: number,
-    headers: Iterable<[string, string]>,
-    body: BareAnswer["body"],
-  ): Promise<void> {
+  async #respond({ status, headers, body }: SettledAnswer): Promise<void> {
     const stream = this.#stream;
-    const content = typeof body === "string" ? utf8(body) : body;
     const fields = responseFields(status, headers);
-    if (content instanceof Uint8Array) fields.push({ name: "content-length", value: String(content.length) });
     if (headerOf(fields, "date") === null) {
       fields.push({ name: "date", value: new Date(this.#clock.wall()).toUTCString() });
     }
-    const bodiless = content === null || this.method === "HEAD" || stream.closed;
+    const isStream = body instanceof BodyReader;
+    const bodiless = stream.closed || !isStream && body.length === 0;
     this.#responding = true;
     stream.writeHeaders(fields, bodiless);
-    if (content instanceof ReadableStream) {
-      await (bodiless ? content.cancel() : this.#pipe(content.getReader()));
-    } else if (!bodiless) stream.write(content, true);
+    if (isStream) await (bodiless ? body.cancel() : this.#pipe(body));
+    else if (!bodiless) stream.write(body, true);
   }
 
-  async #pipe(reader: ReadableStreamDefaultReader<Uint8Array>): Promise<void> {
+  async #pipe(body: BodyReader): Promise<void> {
     const stream = this.#stream;
-    this.signal.addEventListener("abort", () => {
-      reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
-    });
-    for (let next = await reader.read(); !next.done; next = await reader.read()) {
-      if (!(next.value instanceof Uint8Array)) {
-        throw new TypeError("A response's body must yield Uint8Arrays");
-      }
-      if (next.value.length === 0 || stream.write(next.value, false)) continue;
+    this.signal.addEventListener("abort", () => body.cancel());
+    for (let chunk = await body.read(); chunk !== undefined; chunk = await body.read()) {
+      if (stream.write(chunk, false)) continue;
       await new Promise<void>((resolve) => this.#wakeWriter = resolve);
     }
     stream.write(EMPTY, true);
@@ -198,7 +185,7 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
 }
 
 /** @throws {TypeError} If HTTP does not allow a header. */
-function responseFields(status: number, headers: Iterable<[string, string]>): HeaderField[] {
+function responseFields(status: number, headers: SettledAnswer["headers"]): HeaderField[] {
   const fields = [{ name: ":status", value: String(status) }];
   for (const [given, value] of headers) {
     const name = given.toLowerCase();

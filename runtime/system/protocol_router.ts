@@ -17,7 +17,7 @@ export type AnswerProtocol = FetchProtocol & Required<Pick<Protocol, "answer">>;
 
 /** A protocol that may serve a site. */
 export interface SiteProtocol extends Protocol {
-  /** Whether requests pass an application. They then need a scope, and a server that tracers know. @default {false} */
+  /** Whether its responses come from an application. @default {true if it has no `answer`} */
   readonly hasApp?: boolean | undefined;
 }
 
@@ -206,7 +206,7 @@ export function forbiddenMethod({ method }: RequestHead): Refusal | undefined {
 }
 
 /** Converts an error response to an answer. */
-export function toAnswer({ status, body }: Refusal): BareAnswer {
+export function toAnswer({ status, body }: Refusal): BareAnswer & Refusal {
   return { status, headers: { "content-type": "application/json" }, body };
 }
 

@@ -5,9 +5,10 @@
  * @module
  */
 
-import type { BareAnswer, BareRequest, Peer } from "./host.ts";
-import type { FetchProtocol } from "./protocol_router.ts";
+import type { BareRequest, Peer } from "./host.ts";
+import type { FetchProtocol, SiteProtocol } from "./protocol_router.ts";
 import { pathOfUrl } from "./request_path.ts";
+import { settle, type SettledAnswer, type WebAnswer } from "./settled_answer.ts";
 
 /** A request, with what its host knows about the URL that the client has used. */
 export interface HostRequest extends BareRequest {
@@ -17,24 +18,34 @@ export interface HostRequest extends BareRequest {
   readonly absoluteUrl?: string | undefined;
 }
 
-/** An answer that may have been a `Response`. */
-export interface WebAnswer extends BareAnswer {
-  /** The reason phrase. @default {the usual phrase of the status, also for `""`} */
-  readonly statusText?: string;
-}
-
 /** Most requests have the host of the previous request, which saves parsing it. */
 let last: { readonly host: string; readonly secure: boolean; readonly origin: string } | undefined;
 
-/** Returns the answer of a protocol. Only a protocol without `answer` needs a `Request`. */
-export function answerBy(
-  protocol: FetchProtocol,
+/** Whether a `Response` with a text gets a type, as the standard demands. Asked late, because Node loads that class slowly. */
+let textsHaveType: boolean | undefined;
+
+/** Returns the answer of a protocol, ready to be sent. Only a protocol without `answer` needs a `Request`. */
+export async function answerBy(
+  protocol: FetchProtocol & SiteProtocol,
   request: HostRequest,
   peer: Peer,
-): WebAnswer | Promise<WebAnswer> {
-  if (protocol.answer !== undefined) return protocol.answer(request, peer);
-  return Promise.resolve(protocol.fetch(webRequestOf(request, sentUrlOf(request)), peer))
-    .then((response) => answerOf(response));
+): Promise<SettledAnswer> {
+  const answer = protocol.answer === undefined
+    ? answerOf(await protocol.fetch(webRequestOf(request, sentUrlOf(request)), peer))
+    : await protocol.answer(request, peer);
+  const { hasApp = protocol.answer === undefined } = protocol;
+  return settle(hasApp ? withType(answer) : answer, request.method);
+}
+
+/**
+ * Bun adds the type of a text only in its own server, and does not tell whether a body was a text. A browser would run a body
+ * without a type as a page.
+ */
+function withType(answer: WebAnswer): WebAnswer {
+  if (answer.body === null || answer.headers["content-type"] !== undefined) return answer;
+  textsHaveType ??= new Response("").headers.has("content-type");
+  if (textsHaveType) return answer;
+  return { ...answer, headers: { ...answer.headers, "content-type": "text/plain;charset=utf-8" } };
 }
 
 /** Returns the URL that the client has used. The `url` of a bare request may have another host. */

@@ -13,13 +13,12 @@
 import type { Socket } from "node:net";
 import process from "node:process";
 import { setImmediate } from "node:timers";
-import { utf8 } from "../../../runtime/util/bytes.ts";
 import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
 import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
-import type { WebAnswer } from "../../../runtime/system/web_messages.ts";
-import { type BodyStart, latin1, readAtOnce } from "../http_bridge.ts";
-import { ResponseHead } from "./response_head.ts";
+import { BodyReader, settle, type SettledAnswer } from "../../../runtime/system/settled_answer.ts";
+import { latin1 } from "../http_bridge.ts";
+import { type ResponseHead, responseHead } from "./response_head.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
 
 /**
@@ -127,11 +126,10 @@ class ShortRequestReader implements FastPath {
     this.#connection.served++;
     try {
       const answer = this.#host.asOwnRequest(() => protocol.answer(request, this.#connection.peer));
-      if (isPromise(answer)) {
-        answer.then((answer) => this.#send(answer, protocol)).catch((error) =>
-          this.#fail(error, { head: request, protocol })
-        );
-      } else this.#send(answer, protocol);
+      const sent = isPromise(answer)
+        ? answer.then((given) => this.#answer(given, protocol))
+        : this.#answer(answer, protocol);
+      if (sent) sent.catch((error) => this.#fail(error, { head: request, protocol }));
     } catch (error) {
       this.#fail(error, { head: request, protocol });
     }
@@ -149,43 +147,44 @@ class ShortRequestReader implements FastPath {
   }
 
   #fail(error: unknown, about: { readonly head: RequestHead; readonly protocol: AnswerProtocol }): void {
-    if (this.#socket.writable) this.#send(this.#host.failed(error, about), about.protocol);
+    if (this.#socket.writable) void this.#answer(this.#host.failed(error, about), about.protocol);
   }
 
-  /** @throws {TypeError} If HTTP does not allow a header of the answer. Nothing is sent then. */
-  #send(answer: WebAnswer, protocol: AnswerProtocol): void {
+  /** Throws or rejects only if nothing was sent. */
+  #answer(answer: BareAnswer, protocol: AnswerProtocol): Promise<void> | void {
+    const settled = settle(answer, this.#request!.method);
+    return isPromise(settled)
+      ? settled.then((given) => this.#send(given, protocol))
+      : this.#send(settled, protocol);
+  }
+
+  #send(answer: SettledAnswer, protocol: AnswerProtocol): void {
     const { draining, leaving, keepAlive } = this.#host;
     const isLast = draining || leaving === true || this.#connection.aged === true;
-    const head = new ResponseHead(answer, isLast ? undefined : keepAlive);
-    const { body } = answer;
-    if (!(body instanceof ReadableStream)) return this.#sendWhole(head, body ?? "");
-    if (head.takesBody) return void this.#stream(head, body.getReader(), protocol);
-    body.cancel().catch(() => {});
-    this.#sendWhole(head, "");
+    const head = responseHead(answer, isLast ? undefined : keepAlive);
+    const { body, isChunked } = answer;
+    if (!(body instanceof BodyReader)) return this.#sendWhole(head, body, isChunked);
+    const request = this.#request!;
+    this.#pipe(head, body, isChunked).catch((error) => {
+      if (this.#socket.writable) this.#host.failed(error, { head: request, protocol });
+      // The response ends without its last chunk, so the client notices that it is incomplete.
+      this.#socket.destroy();
+    });
   }
 
-  #sendWhole(head: ResponseHead, content: Uint8Array | string): void {
+  #sendWhole({ text: lines, isLast }: ResponseHead, body: Uint8Array, isChunked: boolean): void {
     const socket = this.#socket;
     // The client disconnected, so nobody can receive the response.
     if (!socket.writable) return;
-    const body = head.takesBody ? content : "";
-    const length = Buffer.byteLength(body);
-    const lines = head.text(length);
-    if (head.isChunked(length)) {
+    if (isChunked) {
       this.#write(lines);
-      this.#writeChunk(body);
+      if (body.length > 0) this.#writeChunk(body);
       this.#write(LAST_CHUNK);
-    } else if (length > SHORT) {
+    } else if (body.length > SHORT) {
       this.#write(lines);
       socket.write(body);
-    } else if (typeof body !== "string") this.#write(lines + latin1(body));
-    else {
-      const text = lines + body;
-      // Headers have one byte per character, so only those in ASCII can be written as UTF-8 with the body.
-      if (Buffer.byteLength(text) === lines.length + length) socket.write(text);
-      else this.#write(lines + latin1(utf8(body)));
-    }
-    this.#sent(head.isLast);
+    } else this.#write(lines + latin1(body));
+    this.#sent(isLast);
   }
 
   /** Writes text, one byte per character. Bun gets bytes, as in `writeHeadsAsBytes`. */
@@ -193,47 +192,20 @@ class ShortRequestReader implements FastPath {
     return this.#socket.write(IS_BUN ? Buffer.from(text, "latin1") : text, "latin1");
   }
 
-  /** The stream of a route may also yield texts. */
-  #writeChunk(chunk: Uint8Array | string): boolean {
-    const length = Buffer.byteLength(chunk);
-    if (length === 0) return true;
-    this.#write(`${length.toString(16)}\r\n`);
+  #writeChunk(chunk: Uint8Array): boolean {
+    this.#write(`${chunk.length.toString(16)}\r\n`);
     this.#socket.write(chunk);
     return this.#write("\r\n");
   }
 
-  async #stream(
-    head: ResponseHead,
-    reader: ReadableStreamDefaultReader<Uint8Array>,
-    protocol: AnswerProtocol,
-  ): Promise<void> {
-    const request = this.#request!;
-    let start: BodyStart | undefined;
-    try {
-      start = await readAtOnce(reader);
-      if (start.next === undefined) this.#sendWhole(head, start.first ?? "");
-      else await this.#pipe(head, reader, start);
-    } catch (error) {
-      if (start === undefined) return this.#fail(error, { head: request, protocol });
-      if (this.#socket.writable) this.#host.failed(error, { head: request, protocol });
-      // The response ends without its last chunk, so the client notices that it is incomplete.
-      this.#socket.destroy();
-    }
-  }
-
   /** Streams a body. Waits while the client reads slowly. */
-  async #pipe(
-    head: ResponseHead,
-    reader: ReadableStreamDefaultReader<Uint8Array>,
-    { first, next }: BodyStart,
-  ): Promise<void> {
+  async #pipe(head: ResponseHead, body: BodyReader, isChunked: boolean): Promise<void> {
     const socket = this.#socket;
-    const isChunked = head.isChunked(undefined);
     let room: () => void = () => {};
     // In the next turn: a stream whose chunks are always ready would otherwise keep the thread.
     const hasRoom = (): void => void setImmediate(room);
     const gone = () => {
-      reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
+      body.cancel();
       room();
     };
     const write = (chunk: Uint8Array): Promise<void> | undefined => {
@@ -242,17 +214,16 @@ class ShortRequestReader implements FastPath {
         socket.cork();
         process.nextTick(() => socket.uncork());
       }
-      const takesMore = isChunked ? this.#writeChunk(chunk) : chunk.length === 0 || socket.write(chunk);
+      const takesMore = isChunked ? this.#writeChunk(chunk) : socket.write(chunk);
       return takesMore ? undefined : new Promise((resolve) => room = resolve);
     };
     if (!socket.writable) return gone();
     socket.on("drain", hasRoom);
     socket.on("close", gone);
     try {
-      this.#write(head.text(undefined));
-      if (first !== undefined) await write(first);
-      for (let read = await next!; !read.done && socket.writable; read = await reader.read()) {
-        await write(read.value);
+      this.#write(head.text);
+      for (let chunk = await body.read(); chunk !== undefined && socket.writable; chunk = await body.read()) {
+        await write(chunk);
       }
       if (!socket.writable) return gone();
       if (isChunked) this.#write(LAST_CHUNK);

@@ -7,6 +7,7 @@ import { connect as connectTls } from "node:tls";
 import { concat, text, utf8 } from "../../../runtime/util/bytes.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { BareAnswer, BareRequest, Host, Protocol } from "../../../runtime/system/host.ts";
+import { answerOf } from "../../../runtime/system/web_messages.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
@@ -594,17 +595,18 @@ const RESPONSES: Record<string, () => Response> = {
     new Response(slowly(utf8("a"), utf8("bc")), { headers: { "content-length": "3" } }),
   "the headers of Hono's streams": () => new Response(slowly(utf8("a")), { headers: CHUNKED }),
   "those headers and a whole body": () => new Response(utf8("a"), { headers: CHUNKED }),
+  "another transfer coding": () => new Response(utf8("a"), { headers: { "transfer-encoding": "gzip" } }),
   "those headers and no body": () => new Response(null, { headers: CHUNKED }),
 };
 
 for (const [what, respond] of Object.entries(RESPONSES)) {
   test(`a response with ${what} is written as node:http writes it`, async () => {
-    const fetch = (request: Request) =>
-      request.url.endsWith("/end") ? new Response("end!", { status: 410 }) : respond();
+    const answer = (request: BareRequest) =>
+      answerOf(request.url.endsWith("/end") ? new Response("end!", { status: 410 }) : respond());
     const written: unknown[] = [];
     // A repeated header moves the connection to node:http.
     for (const repeated of ["", "x-a: 1\r\nx-a: 2\r\n"]) {
-      await using wire = await Wire.serving({ name: "test", matches: () => true, fetch });
+      await using wire = await Wire.to(answer);
       wire.write(`GET / HTTP/1.1\r\nhost: x\r\n${repeated}\r\n`);
       await until(() => wire.received !== "");
       wire.write("GET /end HTTP/1.1\r\nhost: x\r\n\r\n");
@@ -620,8 +622,9 @@ for (const [what, respond] of Object.entries(RESPONSES)) {
 test("a whole body is sent with its real length, whatever its response says", async () => {
   for (const repeated of ["", "x-a: 1\r\nx-a: 2\r\n"]) {
     for (const body of ["short", null]) {
-      const fetch = () => new Response(body, { headers: { "content-length": "1000" } });
-      await using wire = await Wire.serving({ name: "test", matches: () => true, fetch });
+      await using wire = await Wire.to(() =>
+        answerOf(new Response(body, { headers: { "content-length": "1000" } }))
+      );
       wire.write(`GET / HTTP/1.1\r\nhost: x\r\n${repeated}\r\n`);
       const received = await wire.until((received) => received.endsWith(`\r\n\r\n${body ?? ""}`));
       assert.deepEqual(plain(received).match(/content-length: \d+/g), [
@@ -670,21 +673,32 @@ test("a draining host closes a connection once its large body has left", async (
 });
 
 test("a response can close its connection, which does not abort the signal of its request", async () => {
-  let signal: AbortSignal;
-  await using wire = await Wire.serving({
-    name: "test",
-    matches: () => true,
-    fetch(request) {
-      signal = request.signal;
-      return new Response("!", { headers: { connection: "close" } });
-    },
-  });
-  wire.write(post("input"));
-  assert.deepEqual((await wire.until(whole)).match(/connection: .*/g), ["connection: close"]);
-  await wire.end();
-  wire.socket.destroy();
-  await wire.host.drain(new AbortController().signal);
-  assert.equal(signal.aborted, false);
+  let signal: BareRequest["signal"];
+  const fetch = (request: BareRequest) => {
+    signal = request.signal;
+    return new Response("!", { headers: { connection: "close" } });
+  };
+  for (const answer of [undefined, (request: BareRequest) => answerOf(fetch(request))]) {
+    await using wire = await Wire.serving({ name: "test", matches: () => true, fetch, answer });
+    wire.write(post("input"));
+    assert.deepEqual((await wire.until(whole)).match(/connection: .*/g), ["connection: close"]);
+    await wire.end();
+    wire.socket.destroy();
+    await wire.host.drain(new AbortController().signal);
+    assert.equal(signal.aborted, false);
+  }
+});
+
+test("the last response of a draining host says so, also if it asks to keep its connection", async () => {
+  for (const repeated of ["", "x-a: 1\r\nx-a: 2\r\n"]) {
+    await using wire = await Wire.to(() => {
+      void wire.host.drain(new AbortController().signal);
+      return { status: 200, headers: { connection: "keep-alive" }, body: "!" };
+    });
+    wire.write(`GET / HTTP/1.1\r\nhost: x\r\n${repeated}\r\n`);
+    assert.deepEqual((await wire.until(whole)).match(/connection: .*/gi), ["connection: close"]);
+    await wire.end();
+  }
 });
 
 test("a status or a phrase that HTTP cannot carry gets the client an error", async () => {

@@ -4,73 +4,56 @@
  * @module
  */
 
-import type { WebAnswer } from "../../../runtime/system/web_messages.ts";
+import type { SettledAnswer } from "../../../runtime/system/settled_answer.ts";
 
 const NAME = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/;
 const NO_VALUE = /[^\t\x20-\x7e\x80-\xff]/;
 
-/**
- * The head of a response, whose end depends on the body. A route may have set the headers about the connection and the
- * body's length itself: Hono's streams do, and so does a response from `fetch`.
- */
-export class ResponseHead {
+/** The head of a response. */
+export interface ResponseHead {
+  /** All its lines, with one character for each byte. */
+  readonly text: string;
   /** Whether the connection closes after the response. */
   readonly isLast: boolean;
-  /** Whether its status allows a body. */
-  readonly takesBody: boolean;
-  readonly #lines: string;
-  readonly #length: string | undefined;
-  readonly #encoding: string | undefined;
-
-  /**
-   * @param keepAlive How long the idle connection is kept, in ms; `undefined` if the server closes it.
-   * @throws {TypeError} If HTTP does not allow the status or a header.
-   */
-  constructor({ status, statusText, headers, cookies }: WebAnswer, keepAlive: number | undefined) {
-    if (!(status >= 100 && status <= 999) || statusText && NO_VALUE.test(statusText)) {
-      throw new TypeError(`A response has a status that HTTP cannot carry: ${status}`);
-    }
-    const { connection } = headers;
-    this.isLast = keepAlive === undefined || connection !== undefined && /\bclose\b/i.test(connection);
-    this.takesBody = status >= 200 && status !== 204 && status !== 304;
-    this.#length = headers["content-length"];
-    this.#encoding = headers["transfer-encoding"];
-    let lines = `HTTP/1.1 ${status} ${statusText || (REASONS[status] ?? "unknown")}\r\n`;
-    for (const name in headers) {
-      const line = headerLine(name, headers[name]!);
-      if (name !== "content-length" && !(name === "connection" && this.isLast)) lines += line;
-    }
-    if (cookies !== undefined) { for (const cookie of cookies) lines += headerLine("set-cookie", cookie); }
-    if (headers.date === undefined) lines += date();
-    if (this.isLast) lines += "connection: close\r\n";
-    else if (connection === undefined) {
-      lines += "connection: keep-alive\r\n";
-      if (headers["keep-alive"] === undefined) lines += `keep-alive: timeout=${keepAlive! / 1_000}\r\n`;
-    }
-    this.#lines = lines;
-  }
-
-  /** Whether a body of this length is sent in chunks. The length of a stream is `undefined`. */
-  isChunked(length: number | undefined): boolean {
-    return this.takesBody &&
-      (this.#encoding !== undefined || length === undefined && this.#length === undefined);
-  }
-
-  /** Returns the whole head for a body of this length, with one character for each byte. */
-  text(length: number | undefined): string {
-    if (this.isChunked(length)) {
-      const isNamed = /\bchunked\b/i.test(this.#encoding ?? "");
-      return `${this.#lines}${isNamed ? "" : "transfer-encoding: chunked\r\n"}\r\n`;
-    }
-    // Hono copies the headers of a response into the one that replaces it, so the given length may be wrong.
-    const sent = this.takesBody ? length ?? this.#length : this.#length;
-    return sent === undefined ? `${this.#lines}\r\n` : `${this.#lines}content-length: ${sent}\r\n\r\n`;
-  }
 }
 
-function headerLine(name: string, value: string): string {
-  if (NAME.test(name) && !NO_VALUE.test(value)) return `${name}: ${value}\r\n`;
-  throw new TypeError(`A response has a header that HTTP cannot carry: ${JSON.stringify(name)}`);
+/**
+ * Returns the head of a response. A handler may have set the headers about the connection itself.
+ *
+ * @param keepAlive How long the idle connection is kept, in ms; `undefined` if the server closes it.
+ * @throws {TypeError} As {@link checkHead}.
+ */
+export function responseHead(answer: SettledAnswer, keepAlive: number | undefined): ResponseHead {
+  checkHead(answer);
+  const { status, statusText, headers, isChunked } = answer;
+  const own = (wanted: string): string | undefined => headers.find(([name]) => name === wanted)?.[1];
+  const connection = own("connection");
+  const isLast = keepAlive === undefined || connection !== undefined && /\bclose\b/i.test(connection);
+  let text = `HTTP/1.1 ${status} ${statusText || (REASONS[status] ?? "unknown")}\r\n`;
+  let length = "";
+  for (const [name, value] of headers) {
+    if (name === "content-length") length = `${name}: ${value}\r\n`;
+    else if (!(name === "connection" && isLast)) text += `${name}: ${value}\r\n`;
+  }
+  if (own("date") === undefined) text += date();
+  if (isLast) text += "connection: close\r\n";
+  else if (connection === undefined) {
+    text += "connection: keep-alive\r\n";
+    if (own("keep-alive") === undefined) text += `keep-alive: timeout=${keepAlive! / 1_000}\r\n`;
+  }
+  if (isChunked && own("transfer-encoding") === undefined) text += "transfer-encoding: chunked\r\n";
+  return { text: `${text}${length}\r\n`, isLast };
+}
+
+/** @throws {TypeError} If HTTP/1.1 does not allow the status or a header of a response. */
+export function checkHead({ status, statusText, headers }: SettledAnswer): void {
+  if (!(status >= 100 && status <= 999) || NO_VALUE.test(statusText)) {
+    throw new TypeError(`A response has a status that HTTP cannot carry: ${status}`);
+  }
+  for (const [name, value] of headers) {
+    if (NAME.test(name) && !NO_VALUE.test(value)) continue;
+    throw new TypeError(`A response has a header that HTTP cannot carry: ${JSON.stringify(name)}`);
+  }
 }
 
 let second = 0;

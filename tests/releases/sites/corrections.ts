@@ -4,6 +4,8 @@
  * @module
  */
 
+import process from "node:process";
+
 interface Correction {
   /** Matches the steps of the client. @default {any steps} */
   readonly sent?: RegExp;
@@ -12,6 +14,21 @@ interface Correction {
 }
 
 const CORRECTIONS: readonly Correction[] = [
+  // On Bun, an application's body had no type, and a browser ran it as a page.
+  ...process.versions.bun === undefined
+    ? []
+    : [{ lines: /^\+ content-type: text\/plain;charset=utf-8\n(?<between>)/m }],
+  // An application's whole body had no length in HTTP/1.0, so a cut one looked complete. A client that asks for it now keeps its
+  // connection.
+  {
+    sent: /HTTP\/1\.0.*Connection: keep-alive/,
+    lines:
+      /^- connection: close\n- body without an end: (.*)\n- the connection is closed\n(?:\+ .*\n){3}\+ body: \1\n\+ the connection goes on .*\n(?<between>)$/,
+  },
+  {
+    sent: /HTTP\/(?!1\.1)/,
+    lines: /^- body without an end: (.*)\n\+ content-length: \d+\n\+ body: \1\n(?<between>)/m,
+  },
   // Tracers missed the requests of an application. These now pass `node:http`, as some always did. It drops a header of this
   // name, and hands a request's body over in a later turn, so a route that sends it back sends a stream.
   {

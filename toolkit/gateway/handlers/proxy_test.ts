@@ -73,6 +73,11 @@ before(async () => {
 });
 after(() => stack.disposeAsync());
 
+test("a response without a type gets none from the proxy", async () => {
+  const { status, headers } = await rawRequest(api.host, "GET /one/page");
+  assert.deepEqual([status, headers.get("content-type")], [200, null]);
+});
+
 function upgrade(path: string, { headers = "", rest = "" } = {}) {
   const socket = connectTcp(Number(api.port), api.hostname).setEncoding("latin1");
   socket.write(
