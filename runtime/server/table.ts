@@ -36,6 +36,13 @@ export class EndpointStats extends CallStats {
   inflight = 0;
   /** Calls that ended with a declared error, by its name. They count as successful. */
   readonly declared: Map<string, number> = new Map();
+  /** Whether the endpoint changes nothing. The queue of a node knows an endpoint only by this object. */
+  readonly readOnly: boolean;
+
+  constructor(readOnly: boolean = false) {
+    super();
+    this.readOnly = readOnly;
+  }
 }
 
 /** One endpoint, ready to be called. */
@@ -103,7 +110,7 @@ export function serviceEntry(
       definition: endpoint,
       service: definition,
       handle: intercept(trackingHandlerStart(interceptors), checked(endpoint, method, options.platform)),
-      stats: new EndpointStats(),
+      stats: new EndpointStats(endpoint.readOnly),
       internal: false,
     });
   }

@@ -2,7 +2,7 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, createService, SILENT } from "../../mod.ts";
+import { connect, createService, Method, Service, SILENT } from "../../mod.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../runtime/registry/memory.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { simulate } from "../../testing/simulate.ts";
@@ -55,3 +55,41 @@ test("a simulated node answers at nearly its capacity, and refuses the other cal
 test("without the queue, it refuses no call, and answers none in time", async () => {
   assert.deepEqual(await peak({ overloadQueue: false }), { deadline_exceeded: 40 });
 });
+
+test("only a read-only method lets a call pass the canceled calls that it replaces", () =>
+  simulate(async (simulation) => {
+    @Service("catalog")
+    class Catalog {
+      @Method({ readOnly: true })
+      async search() {
+        await this.save();
+      }
+
+      @Method()
+      async save() {
+        node.block(300);
+        await simulation.sleep(0);
+      }
+    }
+    const options = { registry: "file", broker: "memory", log: SILENT };
+    const node = simulation.spawn(
+      "node",
+      (system) => createService({ ...options, system }).handle(Catalog).start(),
+    );
+    await node.result;
+    await simulation.spawn("caller", async (system) => {
+      const catalog = (await connect({ ...options, system, policy: { timeout: 60_000 } })).client("catalog");
+      await catalog.search();
+      const waits = {};
+      for (const method of ["save", "search"]) {
+        for (let key = 0; key < 30; key++) {
+          await using _canceled = catalog[method]();
+          await sleep(system.clock, 80);
+        }
+        const began = system.clock.now();
+        await catalog[method]();
+        waits[method] = system.clock.now() - began;
+      }
+      assert.ok(waits.save > 5_000 && waits.search < 1_500, JSON.stringify(waits));
+    }).result;
+  }, { seeds: 1, verify: false }));

@@ -88,6 +88,36 @@ test("a burst after a lasting overload runs whole, and the next overload is noti
   assert.ok(usefulShare(again, { from: from + 2_500, until }) > 0.9);
 });
 
+test("after each lasting overload, canceled calls again run before the later calls of a shared connection", () => {
+  const node = new ModelNode();
+  const plan = { ...save, holds: 10, leavesAfter: 500 };
+  for (let overload = 0; overload < 2; overload++) {
+    node.run(steady({ from: node.now, until: node.now + 4_000, every: 5 }, plan));
+    // A call that is alone behind canceled calls keeps its order even in an overload, so two calls follow.
+    const results = node.run([
+      ...burst(100, { ...plan, at: node.now }),
+      ...burst(2, { ...save, at: node.now + 600 }),
+    ]);
+    assert.deepEqual(node.started.slice(-results.length), results);
+  }
+});
+
+for (const readOnly of [true, false]) {
+  test(`a call ${readOnly ? "passes" : "waits for"} the calls that it replaces if readOnly is ${readOnly}`, () => {
+    const node = new ModelNode();
+    const search = { ...save, method: "search", readOnly, holds: 300 };
+    for (let word = 0; word < 2; word++) {
+      const [from, until] = [node.now, node.now + 2_400];
+      const results = node.run([
+        ...steady({ from, until, every: 80 }, { ...search, leavesAfter: 79 }),
+        { ...search, at: until },
+      ]);
+      assert.equal(results.at(-1).endedAt - until < 1_000, readOnly);
+      assert.ok(results.every(({ startedAt }) => startedAt !== undefined));
+    }
+  });
+}
+
 for (const timeout of [undefined, 1_000]) {
   test(`a caller that replaces its only call again and again keeps its order in a lasting overload, with a timeout of ${timeout}`, () => {
     const node = new ModelNode();

@@ -6,7 +6,8 @@
  * reading, and the calls wait here, where their deadlines and cancellations are known.
  *
  * A call whose caller has left is an orphan. It runs when no other call waits, or before a later call of its method on its
- * connection (`call_order.ts`). So a burst loses no call, and a lasting overload spends no time on orphans.
+ * connection (`call_order.ts`), unless the method is read-only. So a burst loses no call, and a lasting overload spends no
+ * time on orphans.
  *
  * `slices.ts` decides when handlers have the thread, `waiting_calls.ts` which calls are refused, and `pacer.ts` how fast
  * calls start whose work comes after I/O. `tuning.ts` has their numbers.
@@ -38,7 +39,8 @@ export interface CallQueueOptions {
 interface Lane {
   readonly waiting: WaitingCalls;
   readonly orphans: LinkedList<WaitingCall>;
-  readonly order: CallOrder;
+  /** `undefined` if the method is read-only. */
+  readonly order: CallOrder | undefined;
   readonly pacer: Pacer;
   /** How long its calls have had the thread, in ms. Only the differences between methods matter. */
   served: number;
@@ -169,7 +171,7 @@ export class CallQueue implements SlicedWork {
     this.#isStarting = true;
     const { waiting, orphans, order } = lane;
     const due = waiting.nextTurn();
-    const taker = order.takerOf(due, { orphans, isOverloaded: waiting.isOverloaded });
+    const taker = order?.takerOf(due, { orphans, isOverloaded: waiting.isOverloaded }) ?? due;
     if (taker.isOrphan) {
       // The call behind the orphans keeps its place, and must not hold up other connections and methods.
       if (due === waiting.oldest) waiting.overtake();
@@ -192,7 +194,7 @@ export class CallQueue implements SlicedWork {
     const lane: Lane = {
       waiting: new WaitingCalls((waiting, refusal) => this.#release(lane, waiting, refusal)),
       orphans: new LinkedList(),
-      order: new CallOrder(),
+      order: method.readOnly ? undefined : new CallOrder(),
       pacer: new Pacer(method),
       served: 0,
     };
@@ -206,7 +208,7 @@ export class CallQueue implements SlicedWork {
     this.#busy.add(lane);
     const arrival = this.#clock.now();
     lane.waiting.add(waiting, arrival);
-    lane.order.add(waiting, arrival);
+    lane.order?.add(waiting, arrival);
     this.size++;
     this.#bytes += waiting.bytes;
     // Running handlers here keeps the node from reading, so the transport's flow control slows the callers down.
@@ -234,7 +236,7 @@ export class CallQueue implements SlicedWork {
   #proceed(lane: Lane, waiting: WaitingCall, refusal: MuonError | undefined): void {
     this.#bytes -= waiting.bytes;
     this.size--;
-    lane.order.delete(waiting, refusal === undefined);
+    lane.order?.delete(waiting, refusal === undefined);
     waiting.proceed(refusal);
     if (refusal === undefined) lane.pacer.started(this.#clock.now());
     this.#passMarks();
@@ -266,7 +268,8 @@ export class CallQueue implements SlicedWork {
     this.#last = lane;
     this.#isStarting = true;
     // Callers need not leave in the order of their calls.
-    const orphan = lane.order.firstBefore(lane.orphans.first!.value);
+    const first = lane.orphans.first!.value;
+    const orphan = lane.order?.firstBefore(first) ?? first;
     this.#releaseOrphan(lane, orphan, this.#keeps(orphan, now));
     return true;
   }

@@ -25,6 +25,8 @@ import type { WaitingCalls } from "./waiting_calls.ts";
 export interface QueuedMethod {
   /** Number of its calls whose handler has started and not ended. */
   readonly inflight: number;
+  /** Whether it changes nothing, so that the order of its calls does not matter. @default {false} */
+  readonly readOnly?: boolean | undefined;
 }
 
 /** Decides when the calls of one method may start. All times are in ms, on the steady clock. */

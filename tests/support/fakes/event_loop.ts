@@ -17,6 +17,8 @@ export interface Plan {
   /** When it is sent. */
   readonly at: number;
   readonly method?: string;
+  /** Whether its method changes nothing. The first call of a method decides. @default {false} */
+  readonly readOnly?: boolean;
   /** The name of its connection. @default {one of its own} */
   readonly connection?: string;
   /** The timeout that the node learns. */
@@ -118,7 +120,7 @@ export class ModelNode {
   #send(plan: Plan): Result {
     const { at, method: endpoint = "work", timeout, leavesAfter = timeout, bytes = 0, upload = 0 } = plan;
     const result: Result = { ...plan, isAnswered: false };
-    const method = this.#methods.get(endpoint) ?? { inflight: 0 };
+    const method = this.#methods.get(endpoint) ?? { inflight: 0, readOnly: plan.readOnly };
     this.#methods.set(endpoint, method);
     const signal = { aborted: false, reason: undefined as MuonError | undefined };
     const body = plan.streams ? undefined : { length: bytes };
