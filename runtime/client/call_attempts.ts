@@ -183,7 +183,7 @@ export class CallAttempts implements AttemptedCall {
   async #try(): Promise<unknown> {
     const { aroundAttempt } = this.#plan.client;
     const attempt = this.current ?? this.#begin(
-      pickNow(this.#plan, this.tried) ?? await pickLater(this.#plan, this.tried, this.signal),
+      pickNow(this.#plan, this.tried) ?? await pickLater(this.#plan, this.tried, this),
       this.#now(),
     );
     const output = await (aroundAttempt === undefined ? this.#call.send() : aroundAttempt(this.#call));

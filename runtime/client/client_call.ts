@@ -28,6 +28,7 @@ import type { CallPlan } from "./client_core.ts";
 import { whileSending } from "./inputs.ts";
 import { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
+import { missingError } from "./pick_node.ts";
 import { furtherCalls, isReopened, noAnswers, type OpenedStream, ReopenedStream } from "./reopened_stream.ts";
 
 /** One call of a client, with all its attempts. Interceptors get it as their {@link Invocation}. */
@@ -250,6 +251,10 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
 
   /** Ends the call on both sides. The caller gets the error at once. */
   cancel(error: MuonError): void {
+    // Nobody knows when a signal's time will be up, so the wait for a missing service could not end before.
+    if (error.status === "deadline_exceeded" && this.attempt === 1 && this.node === undefined) {
+      error = missingError(this.#plan) ?? error;
+    }
     if (!this.#life.abort(error)) return;
     this.#attempts.cancel(error);
     this.#reopened?.cancel(error);

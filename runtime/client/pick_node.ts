@@ -8,6 +8,7 @@
 import { MuonError } from "../model/errors.ts";
 import { DATABASES, isDatabase } from "../model/record/foreign_nodes.ts";
 import type { PickContext } from "../model/selection.ts";
+import { awaitsMissing } from "../selector/registry_selector.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
 import { untilAborted } from "../util/async.ts";
 import type { CallPlan } from "./client_core.ts";
@@ -15,6 +16,12 @@ import { isBalanced, pickOfAddress } from "./direct_address.ts";
 
 /** Ids of the nodes on which the call has failed. */
 type Tried = readonly string[] | undefined;
+
+/**
+ * How long before its deadline a call stops waiting for a missing service: a share of its time, and at most some ms. A
+ * handler whose own deadline is the same can then still respond without that service.
+ */
+const RESERVE = { share: 0.1, most: 50 };
 
 /** Picks a node. Returns `undefined` if the call has to wait, for the registry or for the schemas of a version. */
 export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
@@ -31,12 +38,16 @@ export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
 }
 
 /** Waits for what {@link pickNow} needs, then picks a node. Rejects if the signal is aborted. */
-export async function pickLater(plan: CallPlan, tried: Tried, signal: AbortSignal): Promise<Pick> {
+export async function pickLater(
+  plan: CallPlan,
+  tried: Tried,
+  { signal, deadline }: { readonly signal: AbortSignal; readonly deadline: number | undefined },
+): Promise<Pick> {
   if (plan.options?.address !== undefined) {
     return await plan.client.balanced!.pickLater(plan.options, contextAtAddress(plan, tried), signal);
   }
-  const { client: { selector, own }, target: { service } } = plan;
-  const ready = selector.ready(service);
+  const { client: { own }, target: { service } } = plan;
+  const ready = readyInTime(plan, deadline);
   if (ready !== undefined && own?.serves(service)) {
     await untilAborted(own.awaitLookup(service, ready), signal);
     const pick = pickOwn(plan);
@@ -47,6 +58,28 @@ export async function pickLater(plan: CallPlan, tried: Tried, signal: AbortSigna
     await untilAborted(checked, signal);
   }
   return pickKnown(plan, tried);
+}
+
+/** As `Selector.ready`. The lookup is shared by all calls, so it cannot end its wait for a missing service in time for each. */
+function readyInTime({ client, target }: CallPlan, deadline: number | undefined): Promise<void> | undefined {
+  const { selector, system: { clock } } = client;
+  const ready = selector.ready(target.service);
+  if (ready === undefined || deadline === undefined || !awaitsMissing(selector, target.service)) return ready;
+  const left = Math.max(0, deadline - clock.now());
+  const late = Promise.withResolvers<void>();
+  const timer = clock.after(Math.floor(left - Math.min(left * RESERVE.share, RESERVE.most)), late.resolve);
+  return Promise.race([ready, late.promise]).finally(() => timer.cancel());
+}
+
+/** Returns the error for a missing service, if the call waits only for that service to appear. */
+export function missingError(plan: CallPlan): MuonError | undefined {
+  const { client: { selector }, options, target } = plan;
+  if (options?.address !== undefined || !awaitsMissing(selector, target.service)) return undefined;
+  try {
+    selector.pick(contextOf(plan, undefined));
+  } catch (error) {
+    return MuonError.from(error);
+  }
 }
 
 /** Whether the selector knows another node for the call. */

@@ -12,7 +12,14 @@ import { RecordWatch } from "../model/record/record_watch.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { warnOfNames } from "../util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
-import type { ExpiredRecords, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
+import {
+  type ExpiredRecords,
+  type Registry,
+  type RegistryEvent,
+  WAITS_FOR_MISSING,
+  waitsForMissing,
+  type WatchOptions,
+} from "./registry.ts";
 
 /** Options of {@link createCachedRegistry}. */
 export interface CachedRegistryOptions {
@@ -81,6 +88,10 @@ class Cache implements CachedRegistry {
 
   get away(): number {
     return this.#watch?.away ?? 0;
+  }
+
+  get [WAITS_FOR_MISSING](): boolean {
+    return waitsForMissing(this.#options.registry);
   }
 
   whyMissing(service: string): string | undefined {

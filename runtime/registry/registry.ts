@@ -102,6 +102,14 @@ export interface Registry extends AsyncDisposable {
   watch(options?: WatchOptions): AsyncIterable<RegistryEvent>;
 }
 
+/** Key of a property that is `true` while a registry's lookups have their answer, and only wait for a missing service to appear. */
+export const WAITS_FOR_MISSING: unique symbol = Symbol("muon.waitsForMissing");
+
+/** Reads {@link WAITS_FOR_MISSING}, which only muon's own registries have. */
+export function waitsForMissing(registry: Registry): boolean {
+  return (registry as { readonly [WAITS_FOR_MISSING]?: boolean })[WAITS_FOR_MISSING] === true;
+}
+
 /**
  * Keeps a registered record alive: renews it, or registers it again if the registry has lost it or cannot renew.
  *

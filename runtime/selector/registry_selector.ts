@@ -12,7 +12,7 @@ import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, RunInContext, System } from "../system/platform.ts";
 import { below } from "../system/random.ts";
 import { BROKER_SERVICE } from "../model/record/record.ts";
-import type { Registry } from "../registry/registry.ts";
+import { type Registry, waitsForMissing } from "../registry/registry.ts";
 import { warnOfNames } from "../util/unknown_options.ts";
 import { ejectionOf, type EjectionPolicy } from "./ejection.ts";
 import {
@@ -107,6 +107,11 @@ export function probeReadiness(selector: Selector, ask: AskHealth, results: Prob
   if (selector instanceof RegistrySelector) selector.probing = { ask, results };
 }
 
+/** Whether `ready` of a selector only waits for a service to appear. `pick` may then be called, and says that it is missing. */
+export function awaitsMissing(selector: Selector, service: string): boolean {
+  return selector instanceof RegistrySelector && selector.awaitsMissing(service);
+}
+
 class RegistrySelector implements Selector {
   readonly name: string;
   readonly ejections: Map<string, number> = new Map();
@@ -170,6 +175,10 @@ class RegistrySelector implements Selector {
       this.#loading.set(service, loading);
     }
     return untilAborted(loading, options?.signal);
+  }
+
+  awaitsMissing(service: string): boolean {
+    return waitsForMissing(this.#options.registry) && this.candidates(service).length === 0;
   }
 
   pick(call: PickContext): Picked {

@@ -107,6 +107,23 @@ simulated(
   },
 );
 
+simulated(
+  "the members of another host neither reserve a seed's port nor keep it from being taken over",
+  async (sim) => {
+    const old = await start(sim, "old", { machine: "a" });
+    const next = await start(sim, "next", { machine: "a" });
+    await next.registry.register(node("next"), TTL);
+    await start(sim, "stays", { address: "0.0.0.0:7946" });
+    const leaves = await start(sim, "leaves", { address: "0.0.0.0:7946" });
+    await sim.sleep(2_000);
+    await leaves.registry[Symbol.asyncDispose]();
+    await sim.sleep(2_000);
+    await old.registry[Symbol.asyncDispose]();
+    await sim.sleep(4_000);
+    assert.equal(await ids((await start(sim, "late")).registry), "next");
+  },
+);
+
 simulated("only the first seed of a ring waits for a missing service, and only for 3 s", async (sim) => {
   const timeOf = async ({ registry }) => {
     const began = sim.elapsed;
@@ -117,6 +134,62 @@ simulated("only the first seed of a ring waits for a missing service, and only f
   assert.deepEqual([await timeOf(first), await timeOf(first)], [3, 0]);
   assert.equal(await timeOf(await start(sim, "b", { seeds: ["a", "b"] })), 0);
   assert.equal(await timeOf(await start(sim, "local", { seeds: [], keys: [] })), 0);
+});
+
+/** Connects on the machine of the seed, or on another machine. */
+const meshOn = (sim, machine, options = {}) =>
+  sim.spawn(`mesh on ${machine}`, (system) => connect({ system, ...options }), {
+    machine,
+    env: { MUON_REGISTRY: "gossip://a", MUON_GOSSIP_KEY: KEY },
+  }).result;
+
+simulated("a call of a lone seed says before its deadline that a service is unavailable", async (sim) => {
+  const seen = [];
+  const noting = (next) => (call) =>
+    next(call).catch((error) => (seen.push(error.status), Promise.reject(error)));
+  const mesh = await meshOn(sim, "a", { callInterceptors: [noting] });
+  const missing = { status: "unavailable", notProcessed: true, detail: /^No node of service "ads"/ };
+  for (const timeout of [700, 20, 700, 60_000]) {
+    const [began, waitEnds] = [sim.elapsed, Math.min(timeout, 3_000 - sim.elapsed)];
+    await assert.rejects(mesh.call("ads", "Ads.Get", {}, { timeout }), missing);
+    const waited = sim.elapsed - began;
+    assert.ok(waited < timeout && waited >= 0.85 * waitEnds, `${waited} of ${timeout} ms`);
+    assert.deepEqual(seen.splice(0), ["unavailable"]);
+  }
+});
+
+simulated("a signal's timeout ends the wait of a lone seed as a deadline does", async (sim) => {
+  const mesh = await meshOn(sim, "a");
+  const statusAfter = async (reason) => {
+    const abort = new AbortController();
+    const call = mesh.call("ads", "Ads.Get", {}, { signal: abort.signal }).catch(({ status }) => status);
+    await sim.sleep(500);
+    abort.abort(reason);
+    return await call;
+  };
+  const late = new DOMException("too late", "TimeoutError");
+  assert.deepEqual([await statusAfter(late), await statusAfter(), await statusAfter(late)], [
+    "unavailable",
+    "canceled",
+    "unavailable",
+  ]);
+});
+
+simulated("a restarted seed's call waits for the ring, although a shorter call has given up", async (sim) => {
+  const old = await start(sim, "a");
+  await sim.spawn(
+    "b",
+    (system) => createService({ system, name: "ads", address: "0.0.0.0:0", insecure: true }).start(),
+    {
+      env: { MUON_REGISTRY: "gossip://a", MUON_GOSSIP_KEY: KEY },
+    },
+  ).result;
+  await sim.sleep(20_000);
+  old.process.crash();
+  const mesh = await meshOn(sim, "a");
+  const [short, long] = [2, 2_900].map((timeout) => mesh.call("ads", "Debug.Health", {}, { timeout }));
+  await assert.rejects(short, { status: "unavailable" });
+  await long;
 });
 
 simulated("a member warns once if UDP does not get through", async (sim) => {
@@ -153,6 +226,33 @@ simulated("a member whose machine has lost its address goes on at the new addres
   assert.deepEqual(a.registry.members().slice(1).map(({ address }) => address), [b.registry.address]);
   assert.equal(await ids(a.registry), "b");
 });
+
+for (const outage of [7_000, 60_000]) {
+  simulated(
+    `a member with a second interface is found again after each loss of its link for ${outage} ms`,
+    async (sim) => {
+      const a = await start(sim, "a");
+      const bridge = "172.17.0.1";
+      let hasLink = true;
+      const prepare = (platform) =>
+        platform.ownAddress = (asked) => hasLink && asked !== bridge ? sim.addressOf("b") : bridge;
+      const b = await start(sim, "b", { prepare });
+      await b.registry.register(node("b"), TTL);
+      for (let loss = 0; loss < 2; loss++) {
+        hasLink = false;
+        const heal = sim.partition("b");
+        await sim.sleep(outage);
+        hasLink = true;
+        heal();
+        await sim.sleep(30_000);
+        assert.deepEqual(a.registry.members().slice(1).map(({ address }) => address), [
+          `${sim.addressOf("b")}:7946`,
+        ]);
+        assert.equal(await ids(a.registry), "b");
+      }
+    },
+  );
+}
 
 simulated("a service is not ready while its machine lacks the address that muon has chosen", async (sim) => {
   let owned = ["10.200.0.1"];

@@ -17,7 +17,7 @@ import { toHex } from "../../util/bytes.ts";
 import { counter, gauge } from "../../util/metrics_text.ts";
 import { RecordHub } from "../hub.ts";
 import { byNode, checkDeregistration, checkRegistration, keyOf } from "../registration.ts";
-import type { Registry, RegistryEvent, WatchOptions } from "../registry.ts";
+import { type Registry, type RegistryEvent, WAITS_FOR_MISSING, type WatchOptions } from "../registry.ts";
 import { Absences } from "./absences.ts";
 import { Catalogue } from "./catalogue.ts";
 import { metaOf, revisionOf } from "./record_messages.ts";
@@ -161,6 +161,10 @@ export class RingRegistry implements GossipRegistry {
     return this.#seeds.outage?.ms ?? 0;
   }
 
+  get [WAITS_FOR_MISSING](): boolean {
+    return this.#mayBeUnfound;
+  }
+
   members(): GossipMember[] {
     return [this.#swim.self, ...this.#swim.members.ring.filter(isLive).map(({ info }) => info)]
       .map((info) => ({ name: info.name, address: formatPeer(info) }));
@@ -293,11 +297,12 @@ export class RingRegistry implements GossipRegistry {
 
   #followAddress(): void {
     this.#timers.after(ADDRESS_CHECK, () => {
-      const { currentIp, log } = this.#options;
+      const { address: first, currentIp, log } = this.#options;
       const old = this.#swim.self.ip;
-      const ip = currentIp!(old) ?? old;
+      // An interface without a link is not listed. Its substitute may be a bridge that no other host reaches, and must not stay.
+      const ip = currentIp!(first.ip) ?? old;
       if (ip !== old) {
-        log.warn("this machine has lost its address; gossip goes on at another one", { old, ip });
+        log.warn("the addresses of this machine have changed; gossip goes on at another one", { old, ip });
         this.#swim.change({ ip });
       }
       this.#followAddress();
