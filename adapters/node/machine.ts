@@ -9,6 +9,7 @@ import type { Cluster } from "node:cluster";
 import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
+import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
 import type { Datagrams, PeerTlsOptions, Platform, System } from "../../runtime/system/platform.ts";
@@ -24,7 +25,7 @@ import { stateDirectory } from "./state_directory.ts";
 import { PARENT_TERMINAL } from "../../runtime/system/log.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "./tls_check.ts";
-import { containRejections } from "./unhandled_rejections.ts";
+import { containRejections, ignoreCutStreams } from "./unhandled_rejections.ts";
 import { windowsFiles } from "./windows_files.ts";
 
 /** The part of the system that each runtime provides itself. */
@@ -105,7 +106,7 @@ export function hasParentTerminal(env: Platform["env"]): boolean {
 function machinePlatform(
   { hangupIgnored = () => false, importMapped, procFiles, ...own }: Own,
   options: SystemOptions,
-): Platform {
+): Platform & IgnoresCutStreams {
   const env = own.env ?? ((name: string) => process.env[name]);
   let outlivesTerminal: boolean | undefined;
   const writeError = own.writeError ?? outputWriter(2);
@@ -186,6 +187,7 @@ function machinePlatform(
       return own.serve(host);
     },
     containRejections,
+    [IGNORE_CUT_STREAMS]: ignoreCutStreams,
     onSignal(signal, callback) {
       // Check this before the first listener is added: from then on, Deno catches all signals.
       outlivesTerminal ??= /(?:^|\/)nohup$/.test(env("_") ?? "") || hangupIgnored();

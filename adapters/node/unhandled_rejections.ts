@@ -7,13 +7,19 @@
 
 import type { AsyncLocalStorage } from "node:async_hooks";
 import process from "node:process";
+import { setImmediate } from "node:timers";
+import { isCutStream } from "../../runtime/model/endless.ts";
 import type { ContainedTurn } from "../../runtime/system/platform.ts";
 
 type Report = ContainedTurn["report"];
 
+/** Marks the listener of each copy of muon in the process. Otherwise each copy would leave a rejection to the other. */
+const OWN_LISTENER = Symbol.for("muon.rejectionListener");
+
 let reports: AsyncLocalStorage<Report> | undefined;
 let latestReport: Report | undefined;
 let openTurns = 0;
+let ignoresCutStreams = false;
 let isListening = false;
 
 /** See `Platform.containRejections`. Bun does not say where a rejection comes from, so there all of a turn are reported. */
@@ -29,25 +35,34 @@ export async function containRejections(
     reports.run(report, work);
     await endOfTurn();
   } finally {
-    if (--openTurns === 0) listen(false);
+    if (--openTurns === 0) listen(ignoresCutStreams);
   }
+}
+
+/** See `IgnoresCutStreams`. It has no end, because a loop that is busy with an item gets its error at any later time. */
+export function ignoreCutStreams(): void {
+  ignoresCutStreams = true;
+  listen(true);
 }
 
 function listen(wanted: boolean): void {
   if (wanted === isListening) return;
   isListening = wanted;
   const change = wanted ? "on" : "off";
-  process[change]("unhandledRejection", onUnhandled);
+  process[change]("unhandledRejection", Object.assign(onUnhandled, { [OWN_LISTENER]: true }));
   process[change]("rejectionHandled", preventWarning);
 }
 
 function onUnhandled(reason: unknown): void {
-  const report = process.versions.bun === undefined ? reports!.getStore() : latestReport;
-  if (report !== undefined) return report(reason);
-  if (process.listenerCount("unhandledRejection") > 1) return;
+  if (isCutStream(reason)) return;
+  const report = process.versions.bun === undefined ? reports?.getStore() : latestReport;
+  if (openTurns > 0 && report !== undefined) return report(reason);
+  if (process.listeners("unhandledRejection").some((listener) => !(OWN_LISTENER in listener))) return;
   // The runtime decides what happens without a listener.
   listen(false);
   void Promise.reject(reason);
+  // The process may survive that.
+  if (ignoresCutStreams) setImmediate(() => listen(true));
 }
 
 /** Without a listener, Node warns when a reported promise is awaited after all. */

@@ -18,10 +18,10 @@ const MAX_TIMER = 2 ** 31 - 1;
 export interface EndableCall {
   /** Called when the deadline has passed. */
   expire(): void;
-  /** Called when a signal is aborted. */
+  /** Called when a signal is aborted, or at the end of a stop. */
   cancel(error: MuonError): void;
-  /** Called when the client stops, after {@link CallLifetime.endAtStop}. */
-  finish(): void;
+  /** Called when the client begins to stop, after {@link CallLifetime.endAtStop}. */
+  disconnect(): void;
 }
 
 /** The time that a call has, and the signals that cancel it. */

@@ -9,6 +9,7 @@ import { captureContext, clockInContext } from "../system/async_context.ts";
 import type { CallOptions } from "../model/call.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import type { HasEdition } from "../model/edition.ts";
+import { cutStream, IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Candidate, PickContext } from "../model/selection.ts";
 import type { Interceptor, Invocation } from "../model/interceptor.ts";
@@ -217,15 +218,21 @@ export class RpcClient implements AsyncDisposable {
     return this.#core.calls.stats;
   }
 
-  /** Waits until the calls in flight have finished or the signal is aborted. Ends those that read an endless stream. */
+  /** Waits until the calls in flight have finished or the signal is aborted. It does not wait for endless streams. */
   drain(signal: AbortSignal): Promise<void> {
-    for (const call of this.#core.endless) call.finish();
+    for (const call of this.#core.endless) call.disconnect();
     return this.#core.connections.drain(signal);
   }
 
   /** Ends every call and closes every connection. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#core.connections[Symbol.asyncDispose]();
+    const { connections, endless, system } = this.#core;
+    if (connections.isDraining && endless.size > 0) {
+      // A background loop often has no `catch`. Its error must not end the process before the rest of the stop.
+      (system.platform as IgnoresCutStreams)[IGNORE_CUT_STREAMS]?.();
+      for (const call of endless) call.cancel(cutStream());
+    }
+    await connections[Symbol.asyncDispose]();
   }
 
   /** Waits until the end of this turn of the event loop. A caller that awaits its call has done so by then. */

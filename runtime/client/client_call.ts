@@ -13,6 +13,7 @@
 
 import { Values } from "../model/context.ts";
 import type { Kind } from "../model/definition.ts";
+import { leftEndless } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Invocation } from "../model/interceptor.ts";
 import { Metadata } from "../model/metadata.ts";
@@ -29,7 +30,7 @@ import { whileSending } from "./inputs.ts";
 import { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
 import { missingError } from "./pick_node.ts";
-import { furtherCalls, isReopened, noAnswers, type OpenedStream, ReopenedStream } from "./reopened_stream.ts";
+import { furtherCalls, isReopened, type OpenedStream, ReopenedStream } from "./reopened_stream.ts";
 
 /** One call of a client, with all its attempts. Interceptors get it as their {@link Invocation}. */
 export class ClientCall implements RetriedCall, CallHandle, EndableCall {
@@ -261,12 +262,9 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
     this.#lose(error);
   }
 
-  /** Ends an endless stream, because its reader stops. An error could end the process before the rest of the stop. */
-  finish(): void {
-    const { pending } = this.#plan;
-    this.#reopened?.finish();
-    if (!pending.settled && isReopened(this.#plan, this.#attempts)) pending.stream(noAnswers());
-    this.cancel(canceled());
+  /** Takes an endless stream off its connection. Its reader waits, as after the stop of the stream's node. */
+  disconnect(): void {
+    this.#attempts.cancel(leftEndless());
   }
 
   /** Ends the call at its deadline. If the call waits only for the response, the connection does this instead. */

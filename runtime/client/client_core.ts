@@ -14,6 +14,7 @@ import type { PolicyProvider } from "../model/policy_provider.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
 import type { TimerWheel } from "../util/timer_wheel.ts";
 import type { Connection } from "../transport/transport.ts";
+import type { MuonError } from "../model/errors.ts";
 import type { OpenSpan } from "../model/span.ts";
 import type { Traced } from "../model/trace.ts";
 import type { BalancedAddresses } from "./balanced_addresses.ts";
@@ -66,7 +67,7 @@ export interface ClientCore {
   /** Open connections, shared by all calls. */
   readonly connections: ConnectionPool;
   /** The calls that only read an endless stream. A stop ends them, instead of waiting. */
-  readonly endless: Set<{ finish(): void }>;
+  readonly endless: Set<{ disconnect(): void; cancel(error: MuonError): void }>;
   /** Asks nodes for the options of methods that no record lists. */
   readonly methods: DeclaredMethods;
   /** Codecs for inputs and responses, by content type. */

@@ -83,6 +83,7 @@ export class ConnectionPool implements AsyncDisposable {
   readonly #all = new Set<Pooled>();
   readonly #connects = new Map<string, Opening>();
   #idleTimer: Timer | undefined;
+  #isDraining = false;
   #closed = false;
 
   /** @param transports In order of preference. */
@@ -404,7 +405,13 @@ export class ConnectionPool implements AsyncDisposable {
 
   /** Waits until the calls in flight have finished or the signal is aborted. */
   async drain(signal: AbortSignal): Promise<void> {
+    this.#isDraining = true;
     await Promise.all([...this.#all].map(({ connection }) => connection.drain(signal)));
+  }
+
+  /** Whether {@link ConnectionPool.drain} has been called. */
+  get isDraining(): boolean {
+    return this.#isDraining;
   }
 
   /** Whether the pool has been disposed. */

@@ -6,7 +6,7 @@
 
 import { isEndOfEndless, ONE_STREAM } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
-import { Metadata } from "../model/metadata.ts";
+import type { Metadata } from "../model/metadata.ts";
 import type { Stream } from "../model/call.ts";
 import { untilAborted } from "../util/async.ts";
 import type { CallPlan, ClientCore } from "./client_core.ts";
@@ -63,12 +63,6 @@ export function furtherCalls(
   };
 }
 
-/** Returns a stream that has ended without an item. */
-export function noAnswers(): Answers {
-  const none = Promise.resolve(Metadata.EMPTY);
-  return { header: () => none, trailer: none, cancel(): void {}, async *[Symbol.asyncIterator]() {} };
-}
-
 /** Joins the streams of several calls. Its header is that of the first, and its trailer that of the last. */
 export class ReopenedStream implements Answers {
   readonly #client: ClientCore;
@@ -78,7 +72,6 @@ export class ReopenedStream implements Answers {
   readonly #first: Promise<OpenedStream>;
   readonly #items: AsyncGenerator<unknown, void>;
   #current: Pick<OpenedStream, "cancel"> | undefined;
-  #isFinished = false;
 
   /**
    * @param first `undefined` if the stop has come before the first item.
@@ -101,12 +94,6 @@ export class ReopenedStream implements Answers {
 
   get trailer(): Promise<Metadata> {
     return this.#trailer.promise;
-  }
-
-  /** Lets the reader's loop end without an error when the call is canceled. */
-  finish(): void {
-    this.#isFinished = true;
-    this.#trailer.resolve(Metadata.EMPTY);
   }
 
   cancel(error: MuonError): void {
@@ -136,7 +123,6 @@ export class ReopenedStream implements Answers {
         }
       }
     } catch (error) {
-      if (this.#isFinished) return;
       this.cancel(MuonError.from(error));
       throw error;
     }
@@ -151,6 +137,8 @@ export class ReopenedStream implements Answers {
       const timer = clock.after(Math.ceil(random.next() * PAUSE), pause.resolve, { background: false });
       await untilAborted(pause.promise, signal).finally(() => timer.cancel());
       signal.throwIfAborted();
+      // The reader's own service stops, and will cancel this stream when it closes its connections.
+      if (connections.isDraining) continue;
       const call = this.#current = this.#call();
       try {
         await call;
@@ -162,7 +150,8 @@ export class ReopenedStream implements Answers {
         });
       } catch (error) {
         const { status, notProcessed } = MuonError.from(error);
-        const mayPass = status === "unavailable" || status === "resource_exhausted" && notProcessed;
+        const mayPass = isEndOfEndless(error) || status === "unavailable" ||
+          status === "resource_exhausted" && notProcessed;
         if (!mayPass || connections.isClosed || clock.now() >= latest) throw error;
       }
     }

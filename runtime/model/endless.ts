@@ -6,7 +6,7 @@
  */
 
 import { ENDLESS_ID } from "./call.ts";
-import { MuonError } from "./errors.ts";
+import { givenReason, MuonError, withReason } from "./errors.ts";
 
 /** Key of an endpoint's metadata that is `true` with the option `endless`. */
 export const ENDLESS = "muon_endless";
@@ -24,7 +24,32 @@ export function endOfEndless(): MuonError {
   return new MuonError("unavailable", "this node stops: call the method again", { id: ENDLESS_ID });
 }
 
-/** Whether an error is one of {@link endOfEndless}, from any process. */
+/** Creates the error with which a stop takes a stream that its service reads off the connection. The node is not at fault. */
+export function leftEndless(): MuonError {
+  return new MuonError("canceled", "The caller canceled the call", { id: ENDLESS_ID });
+}
+
+/** Whether an error is one of {@link endOfEndless}, from any process, or of {@link leftEndless}. */
 export function isEndOfEndless(error: unknown): boolean {
   return error instanceof MuonError && error.id === ENDLESS_ID;
+}
+
+/** Creates the error of a loop over an endless stream, when the service that runs the loop has stopped. */
+export function cutStream(): MuonError {
+  const detail = "The service that reads this stream has stopped";
+  return withReason(new MuonError("unavailable", detail, { id: "muon.client" }), "reader_stopped");
+}
+
+/** Whether a thrown value is an error of {@link cutStream} in this process, or a copy of one. */
+export function isCutStream(thrown: unknown): boolean {
+  return thrown instanceof MuonError && !thrown.answered && givenReason(thrown) === "reader_stopped";
+}
+
+/** Key of the method of {@link IgnoresCutStreams}. */
+export const IGNORE_CUT_STREAMS: unique symbol = Symbol("muon.ignoreCutStreams");
+
+/** What muon's own platforms have besides the members of a `Platform`. */
+export interface IgnoresCutStreams {
+  /** From now on, an unhandled rejection with an error of {@link cutStream} does not end the process. */
+  readonly [IGNORE_CUT_STREAMS]?: () => void;
 }

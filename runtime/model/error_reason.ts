@@ -44,6 +44,8 @@ export type ErrorReason =
   | "server_down"
   /** The node refuses a call because it stops. */
   | "stopping"
+  /** The service that reads an endless stream has stopped. */
+  | "reader_stopped"
   /** A server no longer has the changes since the version that a watch asks for. */
   | "version_too_old"
   /** The command line has a flag that does not exist. */

@@ -55,9 +55,9 @@ function world(body, options = {}) {
       warn: (message, fields) => warnings.push({ message, ...fields }),
       with: () => log,
     };
-    const start = (name, more = {}) =>
+    const start = (name, more = {}, node = name) =>
       sim.spawn(name, async (system) => {
-        const service = createService({ ...MESH, system, log, grpc: true, ...more }).handle(new Prices(name));
+        const service = createService({ ...MESH, system, log, grpc: true, ...more }).handle(new Prices(node));
         await service.start();
         return service;
       }).result;
@@ -70,8 +70,9 @@ function world(body, options = {}) {
       await service.stop();
       return clock.now() - began;
     };
-    const startReader = async () => {
+    const startReader = async (handler?) => {
       const service = createService({ ...MESH, system, log, name: "cart" });
+      if (handler !== undefined) service.handle(handler);
       await service.start();
       return service;
     };
@@ -247,6 +248,17 @@ test("the option needs a stream that can begin again", () => {
   );
 });
 
+/** Resolves with the items of a stream, followed by how it has ended. */
+async function outcomeOf(stream) {
+  const seen = [];
+  try {
+    for await (const item of stream) seen.push(item);
+    return [...seen, "end"];
+  } catch ({ status }) {
+    return [...seen, status];
+  }
+}
+
 for (const transport of ["ws", "http", "grpc"]) {
   test(`over ${transport}, a stop does not wait for an endless stream that the service reads`, () =>
     world(async ({ startReader, stop, clock, warnings }) => {
@@ -254,23 +266,75 @@ for (const transport of ["ws", "http", "grpc"]) {
       const options = { transport, timeout: 60_000 };
       const prices = reader.client("prices");
       // The second stream has no first item yet.
-      const reads = [{}, { then: "silent" }].map((asked) => Array.fromAsync(prices.watch(asked, options)));
+      const calls = [{}, { then: "silent" }].map((asked) => prices.watch(asked, options));
+      const reads = calls.map(outcomeOf);
       await sleep(clock, 1_000);
       assert.ok(await stop(reader) < 1_500);
-      assert.deepEqual(await Promise.all(reads), [["old wait"], []]);
+      assert.deepEqual(await Promise.all(reads), [["old wait", "unavailable"], ["unavailable"]]);
+      for (const { trailer } of calls) await assert.rejects(trailer, { status: "unavailable" });
       assert.deepEqual(warnings, []);
     }));
 }
 
-test("a reader that waits for a restarting node ends without an error when its own service stops", () =>
+test("a reader that waits for a restarting node fails when its own service stops", () =>
   world(async ({ startReader, stop, old, clock }) => {
     const reader = await startReader();
-    const read = Array.fromAsync(reader.client("prices").watch());
+    const read = outcomeOf(reader.client("prices").watch());
     await sleep(clock, 1_000);
     await old.stop();
     await sleep(clock, 3_000);
     assert.ok(await stop(reader) < 1_500);
-    assert.deepEqual(await read, ["old wait"]);
+    assert.deepEqual(await read, ["old wait", "unavailable"]);
+  }));
+
+test("the loops fail only after the service's other calls, and their method is not called again", () =>
+  world(async ({ start, startReader, old, clock }) => {
+    const reader = await startReader();
+    const prices = reader.client("prices");
+    const ends = [];
+    const read = (call) => outcomeOf(call).then((outcome) => ends.push(outcome));
+    // These two are opened again at the next node, and the second still waits for its first item there.
+    const reads = [{}, { then: "silent" }].map((asked) => read(prices.watch(asked, { timeout: 60_000 })));
+    await sleep(clock, 1_000);
+    await old.stop();
+    const node = await start("again", {}, "old");
+    await sleep(clock, 3_000);
+    const [left, finite] = [prices.watch(), await prices.finite()];
+    reads.push(read(left));
+    await sleep(clock, 1_000);
+    const stopped = reader.stop();
+    await sleep(clock, 5_000);
+    assert.deepEqual(ends, []);
+    const { requests, inflight } = (await node.call("prices", "Debug.Stats")).endpoints["Prices.Watch"];
+    assert.deepEqual([requests, inflight], [3, 0]);
+    left.cancel();
+    await reads[2];
+    finite.cancel();
+    await Promise.all([stopped, ...reads]);
+    assert.deepEqual(ends.sort(), [["old wait", "canceled"], ["old wait", "old wait", "unavailable"], [
+      "unavailable",
+    ]]);
+  }));
+
+test("a stop fails the loops of handlers, of detached contexts and of waitUntil when its time is up", () =>
+  world(async ({ startReader, stop, mesh, clock }) => {
+    const reads = [];
+    const read = (caller) => (reads.push(outcomeOf(caller.client("prices").watch())), reads.at(-1));
+    @Service("cart")
+    class Cart {
+      @Method()
+      async follow(_, ctx: Context) {
+        read(ctx.detach({ timeout: 600_000 }));
+        ctx.waitUntil(read(reader));
+        await read(reader);
+      }
+    }
+    const reader = await startReader(Cart);
+    const called = mesh.client("cart").follow(undefined, { timeout: 600_000 }).catch(() => {});
+    await sleep(clock, 1_000);
+    assert.ok(await stop(reader) < 11_000);
+    assert.deepEqual(await Promise.all(reads), Array(3).fill(["old wait", "unavailable"]));
+    await called;
   }));
 
 test("a stop still waits for a stream that can end by itself", () =>

@@ -8,6 +8,10 @@
 import type { AcceptedLine } from "./golden.ts";
 import type { AcceptedFailure } from "./verdict.ts";
 
+const CUT_STREAM =
+  "The test expects that a stop ends a loop over an endless stream without an error. The code after " +
+  "the loop then acted on a state that had never come.";
+
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
@@ -18,6 +22,30 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "The test expects that muon checks a file before it opens it. That check dropped the locks of the " +
       "process, so confirmed writes were lost. A file that is damaged inside can now abort the process.",
     endsProcess: true,
+  },
+  {
+    file: "tests/calls/endless_streams_test.ts",
+    test: "over ws, a stop does not wait for an endless stream that the service reads",
+    kind: "corrected wrong result",
+    reason: CUT_STREAM,
+  },
+  {
+    file: "tests/calls/endless_streams_test.ts",
+    test: "over http, a stop does not wait for an endless stream that the service reads",
+    kind: "corrected wrong result",
+    reason: CUT_STREAM,
+  },
+  {
+    file: "tests/calls/endless_streams_test.ts",
+    test: "over grpc, a stop does not wait for an endless stream that the service reads",
+    kind: "corrected wrong result",
+    reason: CUT_STREAM,
+  },
+  {
+    file: "tests/calls/endless_streams_test.ts",
+    test: "a reader that waits for a restarting node ends without an error when its own service stops",
+    kind: "corrected wrong result",
+    reason: CUT_STREAM,
   },
 ];
 
