@@ -12,7 +12,7 @@ import {
   Service,
   SILENT,
 } from "../../mod.ts";
-import { isEndless } from "../../runtime/model/endless.ts";
+import { IGNORE_CUT_STREAMS, isEndless } from "../../runtime/model/endless.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { simulate } from "../../testing.ts";
 
@@ -76,7 +76,17 @@ function world(body, options = {}) {
       await service.start();
       return service;
     };
-    await body({ old, start, startReader, stop, mesh, clock, warnings, prices: mesh.client("prices") });
+    await body({
+      old,
+      start,
+      startReader,
+      stop,
+      mesh,
+      system,
+      clock,
+      warnings,
+      prices: mesh.client("prices"),
+    });
   }, { seeds: 2 });
 }
 
@@ -335,6 +345,21 @@ test("a stop fails the loops of handlers, of detached contexts and of waitUntil 
     assert.ok(await stop(reader) < 11_000);
     assert.deepEqual(await Promise.all(reads), Array(3).fill(["old wait", "unavailable"]));
     await called;
+  }));
+
+test("only a stop that cuts a stream changes how the process treats unhandled rejections", () =>
+  world(async ({ startReader, mesh, prices, clock, system }) => {
+    let changes = 0;
+    system.platform[IGNORE_CUT_STREAMS] = () => changes++;
+    const [idle, reader] = [await startReader(), await startReader()];
+    const reads = [prices.watch(), reader.client("prices").watch()].map(outcomeOf);
+    await sleep(clock, 1_000);
+    await idle.stop();
+    await mesh[Symbol.asyncDispose]();
+    assert.equal(changes, 0);
+    await reader.stop();
+    assert.equal(changes, 1);
+    await Promise.all(reads);
   }));
 
 test("a stop still waits for a stream that can end by itself", () =>
