@@ -28,24 +28,28 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     test: "over ws, a stop does not wait for an endless stream that the service reads",
     kind: "corrected wrong result",
     reason: CUT_STREAM,
+    endsProcess: true,
   },
   {
     file: "tests/calls/endless_streams_test.ts",
     test: "over http, a stop does not wait for an endless stream that the service reads",
     kind: "corrected wrong result",
     reason: CUT_STREAM,
+    endsProcess: true,
   },
   {
     file: "tests/calls/endless_streams_test.ts",
     test: "over grpc, a stop does not wait for an endless stream that the service reads",
     kind: "corrected wrong result",
     reason: CUT_STREAM,
+    endsProcess: true,
   },
   {
     file: "tests/calls/endless_streams_test.ts",
     test: "a reader that waits for a restarting node ends without an error when its own service stops",
     kind: "corrected wrong result",
     reason: CUT_STREAM,
+    endsProcess: true,
   },
 ];
 

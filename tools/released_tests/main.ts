@@ -32,7 +32,7 @@ import { MOVED } from "./moved.ts";
 import { type ReleasedRunner, runnerIn } from "./runner.ts";
 import { type PublicTest, publicTestsIn } from "./selection.ts";
 import { entriesIn, replaceSource } from "./tree.ts";
-import { unacceptedFailures, withFailingTest } from "./verdict.ts";
+import { unacceptedFailures, withFailingTests } from "./verdict.ts";
 
 const shared = await realpath(await mkdtemp(join(tmpdir(), "muon-released-")));
 const root = join(shared, LAST_RELEASE);
@@ -132,8 +132,10 @@ async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] 
   if (unknown !== undefined) {
     throw new Error(`${LAST_RELEASE} has no test file of public behaviour at ${unknown.file}.`);
   }
-  for (const { file, test } of ACCEPTED.filter(({ endsProcess }) => endsProcess)) {
-    await writeFile(join(root, file), withFailingTest(await readFile(join(root, file), "utf8"), test));
+  const harmful = ACCEPTED.filter(({ endsProcess }) => endsProcess);
+  for (const [file, entries] of Map.groupBy(harmful, ({ file }) => file)) {
+    const source = await readFile(join(root, file), "utf8");
+    await writeFile(join(root, file), withFailingTests(source, entries.map(({ test }) => test)));
   }
   console.log(
     `The tests of ${LAST_RELEASE}. tools/released_tests/accepted.ts lists ${ACCEPTED.length} failures and ` +

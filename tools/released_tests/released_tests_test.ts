@@ -10,7 +10,7 @@ import { RUNTIMES } from "../runtimes.ts";
 import { expectGolden } from "./golden.ts";
 import { publicTestsIn } from "./selection.ts";
 import { entriesIn, replaceSource } from "./tree.ts";
-import { unacceptedFailures, withFailingTest } from "./verdict.ts";
+import { unacceptedFailures, withFailingTests } from "./verdict.ts";
 
 const parent = mkdtempSync(join(tmpdir(), "muon-trees-"));
 after(() => rmSync(parent, { recursive: true }));
@@ -188,10 +188,17 @@ test("an entry accepts one failure in one file, and must go when its test passes
   assert.deepEqual(left({ failed: [], missing: ["redis"] }), []);
 });
 
-test("only the test that would end its process fails at its start, and it must exist", () => {
-  const source = 'test("a b", async () => {});\ntest("a", async () => {});';
-  assert.match(withFailingTest(source, "a"), /^test\("a b", async \(\) => \{\}\);\ntest\("a", .* throw /);
-  assert.throws(() => withFailingTest(source, "b"), /does not have/);
+test("only the tests that would end their process fail at their start", () => {
+  const source = 'test("a b", () => {});\nfor (const name of ["a", "b"]) {\n  test(name, () => {});\n}';
+  const failed = [];
+  new Function("test", withFailingTests(source, ["a", "b"]))((name, body) => {
+    try {
+      body();
+    } catch {
+      failed.push(name);
+    }
+  });
+  assert.deepEqual(failed, ["a", "b"]);
 });
 
 test("--quick runs the golden test, and the light files that need no program and no private source", async () => {

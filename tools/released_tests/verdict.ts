@@ -18,15 +18,21 @@ export interface AcceptedFailure extends Excuse {
   readonly file: string;
   /** The name of the test, as the task prints it after `FAILED`. If several failed tests have it, list each. */
   readonly test: string;
-  /** Whether the test would end its process, and with it the other tests. It then fails without running. @default {false} */
+  /**
+   * Whether the test would end its process, or fail later tests with its unhandled rejections. It then fails without running.
+   *
+   * @default {false}
+   */
   readonly endsProcess?: boolean;
 }
 
-/** Returns the source of a test file in which one test fails at its start. */
-export function withFailingTest(source: string, test: string): string {
-  const start = `test(${JSON.stringify(test)}, async () => {`;
-  if (!source.includes(start)) throw new Error(`The release's test file does not have: ${start}`);
-  return source.replace(start, () => `${start} throw new Error("this test would end its process");`);
+/** Returns the source of a test file in which the tests with these names fail at their start. A name may be computed. */
+export function withFailingTests(source: string, tests: readonly string[]): string {
+  return `${source.replaceAll(/^( *)test\(/gm, "$1testOrFail(")}
+function testOrFail(name, ...rest) {
+  if (!${JSON.stringify(tests)}.includes(name)) return test(name, ...rest);
+  return test(name, () => { throw new Error("this test would harm the others of its process"); });
+}`;
 }
 
 /**
