@@ -289,6 +289,7 @@ test("a row that the schema refuses confirms no form", async () => {
   await using mesh = await connect(optionsOf());
   await mesh.use(raw).set("1", { email: "abc" });
   assert.equal(await mesh.use(usersOf(Plain.transform(same))).count({ where: { email: "ABC" } }), 0);
+  assert.equal(await mesh.use(usersOf(User.readonly())).count({ where: { email: "ABC" } }), 0);
 });
 
 test("where folds no case if an option of a union keeps the field without declaring it", async () => {
@@ -359,6 +360,8 @@ const DERIVED = {
   "an undeclared field": Address.transform(withLogin),
   "an optional field": Address.extend({ login: z.string().nullish() }).transform(withLogin),
   "a required field": Address.extend({ login: z.string().regex(/^[a-z]+$/i) }).transform(withLogin),
+  "a required field of two types": Address.extend({ login: z.string().min(1).or(z.boolean()) })
+    .transform(withLogin as never),
   "zod's overwrite": Address.extend({ login: z.string() }).overwrite(withLogin as never),
   "valibot": v.pipe(v.object({ email: v.string() }), v.transform(withLogin)),
   "another library": z3.object({ email: z3.string() }).transform(withLogin),
