@@ -99,7 +99,11 @@ const WHOLE: Record<string, [() => Partial<BareAnswer>, string, number | null]> 
     6,
   ],
   "a stream with the length 0": [() => ({ headers: sized(0), body: slowly(["a", "b"]) }), "ab", null],
-  "a stream whose length is no number": [() => ({ headers: sized("1, 1"), body: slowly(["a"]) }), "a", null],
+  "a stream whose length is not just digits": [
+    () => ({ headers: sized("1e1"), body: slowly(["a"]) }),
+    "a",
+    null,
+  ],
   "a stream with a length and chunks": [
     () => ({ headers: { ...sized(1), "transfer-encoding": "chunked" }, body: slowly(["a", "b"]) }),
     "ab",
@@ -204,6 +208,11 @@ for (const [writer, send] of Object.entries(WRITERS)) {
     assert.ok(atTurn < 3_000, `${atTurn}`);
   });
 }
+
+test("a 304 keeps the length of what it stands for", async () => {
+  await using host = await serving(() => ({ status: 304, headers: sized(9) }));
+  assert.equal((await rawRequest(host.address, "HEAD /")).headers.get("content-length"), "9");
+});
 
 test("the head of a stream is sent before its first chunk is there", async () => {
   await using host = await serving(() => ({ body: new ReadableStream() }));
