@@ -271,23 +271,17 @@ for (const Router of [RegExpRouter, TrieRouter]) {
     }).get("/own/:id", (c) => c.text("own")).onError(() => assert.fail("onError was called"));
     const { send, typed } = siteOf(app);
     const after = async (pending) => (await pending.catch(() => {}), seen);
-    const order = ["/orders/:id", "/orders/:id"];
-    assert.deepEqual(await after(send("/orders/a%2Fb%25")), [...order, "a/b%", undefined, 2]);
+    // After `next()`, Hono 4 stays at the route that has responded, and Hono 5 returns to the middleware's route.
+    const at = (path, id?) => "mount" in app ? [path, path, id] : [path, "/*", undefined];
+    assert.deepEqual(await after(send("/orders/a%2Fb%25")), [...at("/orders/:id", "a/b%"), undefined, 2]);
     assert.deepEqual(await after(send("/orders/broken", { method: "HEAD" })), [
-      ...order,
-      "broken",
+      ...at("/orders/:id", "broken"),
       "internal",
       2,
     ]);
-    assert.deepEqual(await after(typed.get({ id: "lost" })), [...order, "lost", undefined, 2]);
-    assert.deepEqual(await after(typed.unrouted()), [
-      "/shop/unrouted",
-      "/shop/unrouted",
-      undefined,
-      undefined,
-      2,
-    ]);
-    assert.deepEqual(await after(send("/own/7")), ["/own/:id", "/own/:id", "7", undefined, 3]);
+    assert.deepEqual(await after(typed.get({ id: "lost" })), [...at("/orders/:id", "lost"), undefined, 2]);
+    assert.deepEqual(await after(typed.unrouted()), [...at("/shop/unrouted"), undefined, 2]);
+    assert.deepEqual(await after(send("/own/7")), [...at("/own/:id", "7"), undefined, 3]);
     assert.deepEqual(await after(send("/nothing")), ["/*", "/*", undefined, undefined, 2]);
     assert.equal(app.router.name, Router.name);
   });

@@ -40,7 +40,8 @@ before(async () => {
 after(() => rm(app, { recursive: true, force: true }));
 
 test("it has less than 6.5 kB, minified and gzipped", () => {
-  const { length } = gzipSync(script);
+  // At its default level, Bun's library compresses less than the program gzip does.
+  const { length } = gzipSync(script, { level: 9 });
   assert.ok(length < 6_500, `${length} bytes`);
 });
 

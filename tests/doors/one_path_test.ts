@@ -154,7 +154,7 @@ test("with the edition, a method gets exactly the route and the value that its g
     .use("/:kind/:id", async (c, next) => {
       seen = `/${c.req.param("kind")}/${c.req.param("id")}${c.get("route") ?? ""}`;
       await next();
-      if (c.res.ok) assert.equal(routePath(c).endsWith("/me"), c.get("route") !== undefined);
+      if (c.res.ok) assert.equal(routePath(c, -1).endsWith("/me"), c.get("route") !== undefined);
     });
   const { get } = siteOf(Modern, app);
   const { pick, spell, slash } = chance(2);
