@@ -134,7 +134,7 @@ async function uniqueForms(
   const sample = mayIgnore ? await rows.sample() : undefined;
   const [ofSample, ...inSample] = sample === undefined
     ? []
-    : await readsIn(sample, { schema, field, values });
+    : await readsIn(sample, { schema, field, changes: values.map((value) => ({ [field]: value })) });
   for (const [at, given] of values.entries()) {
     const proposed = await formsOf(given, ways, storedForm);
     if (sample !== undefined) {
@@ -151,7 +151,7 @@ async function uniqueForms(
   for (const entry of await rows.having(field, [...proposedFor.keys()])) {
     const form = fieldOf(entry, field);
     for (const given of proposedFor.get(form) ?? []) {
-      const [read, withGiven] = await readsIn(entry, { schema, field, values: [given] });
+      const [read, withGiven] = await readsIn(entry, { schema, field, changes: [{ [field]: given }] });
       if (read === undefined || viewOf(withGiven) !== viewOf(read)) continue;
       // If the value has changed the sample into this form, too, then the form does not come from other fields.
       const isShown = ofSample !== undefined && ofSample !== form && inSample[values.indexOf(given)] === form;
@@ -168,41 +168,54 @@ interface SchemaField {
 }
 
 /**
- * Returns what a stored row reads in a field: as it is, and then with each of some values there. The row as it is gets parsed
- * last, because a transform may keep what it has seen last, as an identity map does.
+ * Returns what a stored row reads in a field: as it is, and then with each of some changes. The row as it is gets parsed last,
+ * because a transform may keep what it has seen last, as an identity map does.
  */
 async function readsIn(
   entry: Pick<KvEntry, "value">,
-  { schema, field, values }: SchemaField & { readonly values: readonly (DbValue | undefined)[] },
+  { schema, field, changes }: SchemaField & { readonly changes: readonly Fields[] },
 ): Promise<unknown[]> {
   const read = async (change: Fields): Promise<unknown> =>
     Object(await parsed(schema, { ...rowOf(entry.value), ...change }))[field];
   const reads: unknown[] = [];
-  for (const value of values) reads.push(await read({ [field]: value }));
+  for (const change of changes) reads.push(await read(change));
   return [await read({}), ...reads];
 }
 
 /**
  * Whether a value is the reason why a row reads the same with it. A function of the row may instead derive the field from other
- * fields, either always or as the fallback for a value that it cannot use.
+ * fields, either always or as the fallback for a value that it cannot use. So a change of the value must change what the row
+ * reads, and a change of another field must not, unless the value differs from the row's only in case or surrounding space.
  */
 async function comesFrom(
   given: DbValue,
-  { entry, ...where }: SchemaField & { readonly entry: Pick<KvEntry, "value"> },
+  { entry, schema, field }: SchemaField & { readonly entry: Pick<KvEntry, "value"> },
 ): Promise<boolean> {
-  const [read, ...withoutValue] = await readsIn(entry, { ...where, values: [undefined, null, ""] });
-  const isSame = (other: unknown): boolean => viewOf(other) === viewOf(read);
-  if (withoutValue.some(isSame) && fold(String(given)) !== fold(String(read))) return false;
-  const reads = await readsIn(entry, { ...where, values: neighborsOf(given) });
-  return reads.some((other) => other !== undefined && !isSame(other));
+  const anyMatters = async (changes: readonly Fields[]): Promise<boolean> => {
+    const [read, ...changed] = await readsIn(entry, { schema, field, changes });
+    return changed.some((other) => other !== undefined && viewOf(other) !== viewOf(read));
+  };
+  if (!await anyMatters(neighborsOf(given).map((value) => ({ [field]: value })))) return false;
+  const { [field]: stored, ...others } = rowOf(entry.value);
+  if (fold(String(given)) === fold(String(stored))) return true;
+  return !await anyMatters(neighborsOf(others).map((row) => ({ ...row as Fields, [field]: given })));
 }
 
-/** Returns other values that are so similar that a schema is likely to accept some. A text differs in one of up to 32 places. */
-function neighborsOf(value: DbValue): DbValue[] {
+/**
+ * Returns other values that are so similar that a schema is likely to accept some. A text differs in one of up to 32 places, an
+ * object in one field, and a list in its first item.
+ */
+function neighborsOf(value: unknown): unknown[] {
   if (typeof value === "number") return [value + 1, value * 2];
+  if (Array.isArray(value)) return neighborsOf(value[0]).map((first) => value.with(0, first));
+  if (typeof value === "object" && value !== null) {
+    return Object.entries(value).flatMap(([name, part]) =>
+      neighborsOf(part).map((other) => ({ ...value, [name]: other }))
+    );
+  }
   if (typeof value !== "string") return [];
   const texts: string[] = [];
-  for (let at = value.length - 1; at >= 0; at -= Math.ceil(value.length / 32)) {
+  for (let at = 0; at < value.length; at += Math.ceil(value.length / 32)) {
     texts.push(value.slice(0, at) + String.fromCharCode(value.charCodeAt(at) ^ 1) + value.slice(at + 1));
   }
   return texts;

@@ -401,6 +401,42 @@ for (
   });
 }
 
+test("where finds no row by a value that makes its schema fall back to other fields", async () => {
+  const sources = {
+    text: (name) => `${name}@shop`,
+    nested: (name) => ({ names: [name] }),
+    number: (name) => name.length,
+  };
+  const loginOf = (source) =>
+    typeof source === "number" ? `no${source}` : source.names?.[0] ?? source.split("@")[0];
+  for (const sourceOf of Object.values(sources)) {
+    await using mesh = await connect(optionsOf());
+    const schema = z.object({ role: z.enum(["user"]), source: z.any(), login: z.string().min(1) })
+      .transform((user) => ({
+        ...user,
+        login: user.login.includes("@") ? loginOf(user.source) : user.login,
+      }));
+    const { users, keysOf } = loginsOf(mesh, schema);
+    for (const name of ["admin", "bob"]) {
+      await users.set(name, { role: "user", source: sourceOf(name), login: "@" });
+      assert.deepEqual(await keysOf(loginOf(sourceOf(name))), [name]);
+      assert.deepEqual(await keysOf("@", "eve@shop", "admin@"), []);
+    }
+  }
+});
+
+test("where finds a row by its typed value, also if its fallback would be the same", async () => {
+  await using mesh = await connect(optionsOf());
+  const { users, keysOf } = loginsOf(
+    mesh,
+    Address.extend({ login: z.string().optional() }).transform(withFallback),
+  );
+  for (const name of ["A. Admin", "B. Bob"]) {
+    await users.set(name, { email: name, login: name });
+    assert.deepEqual([await keysOf(name), await keysOf("...")], [[name], []]);
+  }
+});
+
 test("where finds the only row by any value that a function of the row turns into its own", async () => {
   const cases: [z.ZodType, (login: never) => unknown, unknown, unknown][] = [
     [z.string(), lettersOf, "(A. Bob)", "(A. Rob)"],
