@@ -118,7 +118,7 @@ const rest: Table = {
   text:
     `Requests with a browser's headers, compared with Hono on the runtime's own server. Both check a method's input and output
 with zod. The middleware is \`requestId\` and \`secureHeaders\`. muon serves as \`fetchHandler\` on that server, or at its public
-port, which uses \`node:net\` to limit connections and slow clients.`,
+port, which uses \`node:net\` to limit connections and slow clients. With middleware, a request also passes \`node:http\`, so that tracers see it.`,
   head: "the server's CPU for a request, µs",
   rows: [
     ...site(SERVERS.port, {
