@@ -33,7 +33,8 @@ function readable(...flags: string[]) {
   const { file, args, env } = runCommand(currentRuntime(), "tests/fixtures/talker.ts", flags);
   const child = spawn(file, args, {
     cwd: ROOT,
-    env: { ...process.env, ...env, MICRO_REGISTRY_ADDRESS: join(directory, "registry") },
+    // If the tests run under `nohup`, an inherited `_` would make the service ignore SIGHUP.
+    env: { ...process.env, ...env, _: file, MICRO_REGISTRY_ADDRESS: join(directory, "registry") },
   });
   return { child, exited: once(child, "close").then(([code]) => code as number | null) };
 }

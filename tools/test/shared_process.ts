@@ -16,7 +16,7 @@ import { readReport } from "./junit.ts";
 import { type Section, sectionsOf } from "./next_file.ts";
 import { runProcess } from "./process.ts";
 
-/** What Bun prints for an error outside of a test. Its JUnit report lacks such errors. */
+/** What Bun prints for an error outside of a test. Its JUnit report may lack such errors. */
 const UNHANDLED = "# Unhandled error between tests";
 
 /** Runs the files one after the other. If the process ends early, the only outcome is that of the file that was running. */
@@ -57,7 +57,8 @@ export async function runTogether(files: readonly string[], options: RunOptions)
   const outcomes = await Promise.all(files.map(async (file, index) => {
     const [own, next] = stderr.slice(index) as [Section, Section];
     const results = readReport(xml, stdout[index]?.text, nameOf(index));
-    const uncaught = own.text.includes(UNHANDLED) ? ["an error that nobody caught"] : [];
+    const isUnreported = own.text.includes(UNHANDLED) && !results.failed.includes("(unhandled error)");
+    const uncaught = isUnreported ? ["an error that nobody caught"] : [];
     return withTests({
       ...results,
       file,
