@@ -196,7 +196,7 @@ async function comesFrom(
     return changed.some((other) => other !== undefined && viewOf(other) !== viewOf(read));
   };
   if (!await anyMatters(neighborsOf(given).map((value) => ({ [field]: value })))) return false;
-  const { [field]: stored, ...others } = rowOf(entry.value);
+  const { [field]: stored, ...others } = rowOf(entry.value) ?? {};
   if (fold(String(given)) === fold(String(stored))) return true;
   return !await anyMatters(neighborsOf(others).map((row) => ({ ...row as Fields, [field]: given })));
 }
