@@ -18,6 +18,7 @@ const names = [
     name,
   ) => `docs/${name}`),
   ...(await readdir(join(ROOT, "contributing"))).map((name) => `contributing/${name}`),
+  "examples/README.md",
 ];
 const pages: ReadonlyMap<string, string> = new Map(
   await Promise.all(names.map(async (name) => {
