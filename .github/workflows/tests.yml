@@ -2,6 +2,7 @@ name: tests
 
 on:
   push:
+  pull_request:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
@@ -15,7 +16,7 @@ env:
 
 jobs:
   ci:
-    if: github.event_name == 'push'
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     # The tests use the servers of Debian 12. They create network namespaces, which needs --privileged, and
@@ -38,7 +39,7 @@ jobs:
       - run: .ci/run
 
   systems:
-    if: github.event_name == 'push'
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
     strategy:
       fail-fast: false
       matrix:
@@ -56,7 +57,7 @@ jobs:
       - run: npx -y deno@2.9.6 task test:long platforms/this_system
 
   long:
-    if: github.event_name != 'push'
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
