@@ -18,7 +18,7 @@ import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host
 import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
 import { BodyReader, settle, type SettledAnswer } from "../../../runtime/system/settled_answer.ts";
 import { latin1 } from "../http_bridge.ts";
-import { type ResponseHead, responseHead } from "./response_head.ts";
+import { type HeadText, responseHead } from "./response_head.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
 
 /**
@@ -172,7 +172,7 @@ class ShortRequestReader implements FastPath {
     });
   }
 
-  #sendWhole({ text: lines, isLast }: ResponseHead, body: Uint8Array, isChunked: boolean): void {
+  #sendWhole({ text: lines, isLast }: HeadText, body: Uint8Array, isChunked: boolean): void {
     const socket = this.#socket;
     // The client disconnected, so nobody can receive the response.
     if (!socket.writable) return;
@@ -199,7 +199,7 @@ class ShortRequestReader implements FastPath {
   }
 
   /** Streams a body. Waits while the client reads slowly. */
-  async #pipe(head: ResponseHead, body: BodyReader, isChunked: boolean): Promise<void> {
+  async #pipe(head: HeadText, body: BodyReader, isChunked: boolean): Promise<void> {
     const socket = this.#socket;
     let room: () => void = () => {};
     // In the next turn: a stream whose chunks are always ready would otherwise keep the thread.

@@ -10,7 +10,7 @@ const NAME = /^[!#$%&'*+\-.^_`|~\dA-Za-z]+$/;
 const NO_VALUE = /[^\t\x20-\x7e\x80-\xff]/;
 
 /** The head of a response. */
-export interface ResponseHead {
+export interface HeadText {
   /** All its lines, with one character for each byte. */
   readonly text: string;
   /** Whether the connection closes after the response. */
@@ -23,7 +23,7 @@ export interface ResponseHead {
  * @param keepAlive How long the idle connection is kept, in ms; `undefined` if the server closes it.
  * @throws {TypeError} As {@link checkHead}.
  */
-export function responseHead(answer: SettledAnswer, keepAlive: number | undefined): ResponseHead {
+export function responseHead(answer: SettledAnswer, keepAlive: number | undefined): HeadText {
   checkHead(answer);
   const { status, statusText, headers, isChunked } = answer;
   const own = (wanted: string): string | undefined => headers.find(([name]) => name === wanted)?.[1];
