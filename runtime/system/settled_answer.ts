@@ -104,7 +104,7 @@ export class BodyReader {
     return (await this.#readSoon())?.done ? bytes : undefined;
   }
 
-  /** Sets the length that the client was told, in bytes. */
+  /** Sets the length that `content-length` declares, in bytes. */
   expect(length: number | undefined): void {
     this.#length = length;
   }
