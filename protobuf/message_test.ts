@@ -28,8 +28,8 @@ import {
 import { Color, ItemSchema, OfferSchema } from "../tests/fixtures/proto/shop_pb.ts";
 import { until } from "../testing/conformance/real_time.ts";
 import { randomMessage } from "../tests/support/random_messages.ts";
-import { createClient } from "../toolkit/browser/mod.ts";
-import { browserCalls, defineWeb } from "../toolkit/gateway/site/mod.ts";
+import { createClient } from "../web/client/mod.ts";
+import { browserCalls, defineWeb } from "../web/site/mod.ts";
 import { registryOf } from "./files.ts";
 import { message } from "./mod.ts";
 

@@ -5,7 +5,7 @@
  */
 import process from "node:process";
 import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { serve, settings } from "../load.ts";
 import { start } from "../peers/hono_app.ts";
 import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "./site.ts";

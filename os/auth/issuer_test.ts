@@ -7,7 +7,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { elapse } from "../../tests/support/elapse.ts";
 import { KEY, LOGIN, METADATA, openId } from "../../tests/support/fakes/openid.ts";
 import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
-import { identifyBy } from "../../toolkit/gateway/authorize.ts";
+import { identifyBy } from "../../web/access/authorize.ts";
 import { allow } from "../mod.ts";
 
 const down = () => new Response(null, { status: 503 });

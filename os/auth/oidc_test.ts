@@ -7,7 +7,7 @@ import { SILENT } from "../../mod.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { blocksOf } from "../../tests/support/snippets.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
-import { identifyBy } from "../../toolkit/gateway/authorize.ts";
+import { identifyBy } from "../../web/access/authorize.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { auth } from "../mod.ts";
 

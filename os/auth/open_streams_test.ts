@@ -10,8 +10,8 @@ import { elapse } from "../../tests/support/elapse.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { authorizeBy, identifyAndRemember, identifyBy } from "../../toolkit/gateway/authorize.ts";
-import { createGateway } from "../../toolkit/gateway/gateway.ts";
+import { authorizeBy, identifyAndRemember, identifyBy } from "../../web/access/authorize.ts";
+import { createGateway } from "../../web/gateway/gateway.ts";
 import { allow, auth } from "../mod.ts";
 import { authenticator } from "./authenticator.ts";
 

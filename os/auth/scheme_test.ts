@@ -11,7 +11,7 @@ import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { mounted } from "../../tests/support/mounted.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
+import { authorizeBy } from "../../web/access/authorize.ts";
 import { accountOf, allow, allowAnyone, allowPublic, auth, cached, once, tokenOf } from "../mod.ts";
 
 const process = { settings: { auth_scheme: "Token" } };

@@ -5,8 +5,8 @@ import { z } from "zod";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
-import { authorizeBy } from "../../toolkit/gateway/authorize.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
+import { authorizeBy } from "../../web/access/authorize.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
 import {
   accountOf,
   allowAnyone,
@@ -16,7 +16,7 @@ import {
   setTokenCookie,
   tokenOf,
 } from "../mod.ts";
-import { metadataOf } from "../../toolkit/inspect/unlisted_methods.ts";
+import { metadataOf } from "../../web/gateway/unlisted_methods.ts";
 
 @Service("shop", { forward: ["authorization"] })
 class Shop {

@@ -8,7 +8,7 @@ import { Values } from "../../runtime/model/context.ts";
 import { toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import { bearer } from "../../tests/support/worlds/auth_world.ts";
 import { guardReading, shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { accountOf, allow, auth, cached, once } from "../mod.ts";
 import { CallerFields, FOR_CACHE } from "./caller.ts";
 import { Reads, recordReads } from "./reads.ts";

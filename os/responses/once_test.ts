@@ -7,7 +7,7 @@ import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { AuthWorld, bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { guardReading, shopWith, storeWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { createGateway } from "../../toolkit/gateway/gateway.ts";
+import { createGateway } from "../../web/gateway/gateway.ts";
 import { allow, auth, kv, once } from "../mod.ts";
 import { GRACE } from "./claims.ts";
 

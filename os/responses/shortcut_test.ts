@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { elapse } from "../../tests/support/elapse.ts";
 import { AuthWorld, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { shopWith, twoNodes } from "../../tests/support/worlds/shortcuts.ts";
-import { createGateway } from "../../toolkit/gateway/gateway.ts";
+import { createGateway } from "../../web/gateway/gateway.ts";
 import { cached, once } from "../mod.ts";
 
 const K = { idempotencyKey: "k" };

@@ -4,8 +4,8 @@ import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { bearer, statusOf } from "../../tests/support/worlds/auth_world.ts";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
-import { exposureOf } from "../../toolkit/inspect/exposure.ts";
-import { metadataOf } from "../../toolkit/inspect/unlisted_methods.ts";
+import { exposureOf } from "../../web/routing/exposure.ts";
+import { metadataOf } from "../../web/gateway/unlisted_methods.ts";
 import { accountOf, allow, auth, workflowCallOf } from "../mod.ts";
 
 const signals = { go: z.void() };

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { tag } from "../../toolkit/browser/tagged_json.ts";
-import { routeRequest } from "../../toolkit/browser/route_request.ts";
+import { tag } from "../../web/client/tagged_json.ts";
+import { routeRequest } from "../../web/client/route_request.ts";
 import { seeded } from "../system/random.ts";
 import { isWrittenFor } from "./written_request.ts";
 

@@ -18,8 +18,8 @@ import {
 import { once, Workflow, workflows } from "../../os/mod.ts";
 import { message, proto } from "../../protobuf/mod.ts";
 import { inMemory } from "../../testing.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
 import { CartService, ItemSchema, Shop } from "../fixtures/proto/shop_pb.ts";
 
 const Id = z.object({ id: z.string() });

@@ -10,8 +10,8 @@ import { Hono } from "hono";
 import * as z from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { startMuon } from "../support/command.ts";
 
 const cell = new Int32Array(new SharedArrayBuffer(4));

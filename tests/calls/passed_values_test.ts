@@ -10,7 +10,7 @@ import { auth, configStore, event, kv, limit, sessions, table, Workflow, workflo
 import { createMemoryTransport, MemoryNetwork } from "../../runtime/transport/memory/memory.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
 
 const Item = z.object({ n: z.number(), inner: z.object({ list: z.array(z.number()) }) });
 /** It reads its value only after a wait, and would refuse what the caller leaves in its object. */

@@ -6,7 +6,7 @@ import { connect, createService, definitionOf, Method, Service, SILENT } from ".
 import { system } from "../../preset.ts";
 import { byEndpoint } from "../../runtime/selector/filters.ts";
 import { inMemory } from "../../testing.ts";
-import { Catalog } from "../../toolkit/inspect/catalog.ts";
+import { Catalog } from "../../web/gateway/catalog.ts";
 
 @Service("shop", { handler: "Cart" })
 class Cart {

@@ -16,15 +16,9 @@ import { z } from "zod";
 import { edge } from "../../edge.ts";
 import { type Context, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
-import {
-  browserCalls,
-  defineWeb,
-  getConnInfo,
-  openApiDocument,
-  staticFiles,
-} from "../../toolkit/gateway/site/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
+import { browserCalls, defineWeb, getConnInfo, openApiDocument, staticFiles } from "../../web/site/mod.ts";
 import { publicDoor, siteDoors } from "../support/doors.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "muon-routes-"));

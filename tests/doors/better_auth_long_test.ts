@@ -3,7 +3,7 @@
 // test: posix
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { createClient } from "../../toolkit/browser/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { blockWith, Project } from "../support/project.ts";
 

@@ -6,8 +6,8 @@ import { test } from "node:test";
 import * as z from "zod";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
 import { realLimit } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { commandDoor, publicDoor } from "../support/doors.ts";
 
 const aborted = (signal) =>

@@ -9,7 +9,7 @@ import { cached, once } from "../../os/mod.ts";
 import { clientAddressOf } from "../../runtime/system/peer_address.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor } from "../support/doors.ts";
 
 const CLIENT = { clientAddress: "203.0.113.7" };

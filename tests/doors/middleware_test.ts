@@ -19,9 +19,9 @@ import { edge } from "../../edge.ts";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { cached, once as onlyOnce } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { createGateway, exposedMethods, rpc } from "../../toolkit/gateway/mod.ts";
-import { browserCalls, defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { createGateway, exposedMethods, rpc } from "../../web/gateway/mod.ts";
+import { browserCalls, defineWeb } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
 const ran = [];

@@ -5,8 +5,8 @@ import { test } from "node:test";
 import { Hono } from "hono";
 import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import { ApiDoor } from "../../toolkit/gateway/api_door.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { ApiDoor } from "../../web/routing/api_door.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("shop")
 class Shop {

@@ -11,7 +11,7 @@ import { after, before, test } from "node:test";
 import { z } from "zod";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
 import { accountOf, allow, allowPublic, auth } from "../../os/mod.ts";
-import { defineWeb, openApiHandler } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb, openApiHandler } from "../../web/site/mod.ts";
 import { without } from "../../tools/programs.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { Orders } from "../fixtures/rest_orders.ts";

@@ -6,8 +6,8 @@ import { z } from "zod";
 import { connect, type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { simulate } from "../../testing.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { commandDoor, publicDoor, siteDoors } from "../support/doors.ts";
 
 const aborted = (signal) =>

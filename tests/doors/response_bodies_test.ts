@@ -13,7 +13,7 @@ import type { BareAnswer } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { siteDoors } from "../support/doors.ts";
 import { rawRequest, type RawResponse, socketTo } from "../support/raw_http.ts";
 

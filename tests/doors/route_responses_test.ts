@@ -7,7 +7,7 @@ import { type Context, createService, Method, MuonError, Service, SILENT } from 
 import { limit } from "../../os/router/limit.ts";
 import { jsonLogger } from "../../runtime/system/log.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
 import { startMuon } from "../support/command.ts";
 import { rawRequest } from "../support/raw_http.ts";
 

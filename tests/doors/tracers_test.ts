@@ -6,7 +6,7 @@ import { Server } from "node:http";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { createService, Method, Service } from "../../mod.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { IN_PROCESS, siteDoors } from "../support/doors.ts";
 
 const spans = new AsyncLocalStorage<string>();

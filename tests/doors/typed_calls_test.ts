@@ -9,9 +9,9 @@ import { contract } from "../../decorators/contract.ts";
 import { edge } from "../../edge.ts";
 import { connect, type Context, createService, Method, Service, SILENT, type Throws } from "../../mod.ts";
 import { message } from "../../protobuf/mod.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
-import { browserCalls, defineWeb, typedCalls } from "../../toolkit/gateway/site/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
+import { browserCalls, defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { FieldsSchema } from "../fixtures/proto/fields_pb.ts";
 import { IN_PROCESS } from "../support/doors.ts";
 

@@ -5,8 +5,8 @@ import { z } from "zod";
 import { edge } from "../../edge.ts";
 import { Method, Service, SILENT } from "../../mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { defineWeb, typedCalls } from "../../toolkit/gateway/site/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { fetchDoor } from "../support/doors.ts";
 
 const random = seeded(83);

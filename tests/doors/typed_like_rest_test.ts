@@ -23,7 +23,7 @@ import { secureHeaders } from "hono/secure-headers";
 import { timeout } from "hono/timeout";
 import { timing } from "hono/timing";
 import { trimTrailingSlash } from "hono/trailing-slash";
-import { defineWeb, typedCalls } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { without } from "../../tools/programs.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { publicDoor } from "../support/doors.ts";

@@ -9,8 +9,8 @@ import { z } from "zod";
 import { contract } from "../../decorators/contract.ts";
 import { edge } from "../../edge.ts";
 import { type Context, Method, Service, SILENT } from "../../mod.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { defineWeb, openApiDocument, typedCalls } from "../../toolkit/gateway/site/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { defineWeb, openApiDocument, typedCalls } from "../../web/site/mod.ts";
 
 const SITE = "http://localhost";
 const ROUTES = "/.well-known/muon/routes";

@@ -9,8 +9,8 @@ import { Method, Service } from "../../mod.ts";
 import { Workflow } from "../../os/mod.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { browserCalls, defineWeb, typedCalls } from "../../toolkit/gateway/site/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { browserCalls, defineWeb, typedCalls } from "../../web/site/mod.ts";
 import { commandDoor, doorAt, edgeDoor, publicDoor } from "../support/doors.ts";
 
 const random = seeded(64);

@@ -5,10 +5,10 @@ import { connect } from "node:http2";
 import { after, test } from "node:test";
 import { Hono } from "hono";
 import { createService, Method, Service, SILENT } from "../../mod.ts";
-import { TAGGED_JSON } from "../../toolkit/browser/tagged_json.ts";
-import { seedPaths } from "../../toolkit/gateway/handlers/seed_paths.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
-import { browserCalls, defineWeb, openApiDocument } from "../../toolkit/gateway/site/mod.ts";
+import { TAGGED_JSON } from "../../web/client/tagged_json.ts";
+import { seedPaths } from "../../web/handlers/seed_paths.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
+import { browserCalls, defineWeb, openApiDocument } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
 let held = { entered: Promise.withResolvers(), released: Promise.withResolvers() };

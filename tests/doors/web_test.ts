@@ -10,15 +10,15 @@ import { Hono } from "hono";
 import { z } from "zod";
 import { edge } from "../../edge.ts";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
 import {
   browserCalls,
   clientAddressOf,
   defineWeb,
   openApiDocument,
   staticFiles,
-} from "../../toolkit/gateway/site/mod.ts";
+} from "../../web/site/mod.ts";
 import { runMuon } from "../support/command.ts";
 import { commandDoor, edgeDoor, IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 

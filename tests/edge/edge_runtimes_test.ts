@@ -350,7 +350,7 @@ if (currentRuntime() === "node") {
         alias: {
           "@muon/muon": join(folder, "muon", "mod.js"),
           "@muon/muon/edge": join(folder, "muon", "edge.js"),
-          "@muon/muon/web": join(folder, "muon", "toolkit", "gateway", "site", "mod.js"),
+          "@muon/muon/web": join(folder, "muon", "web", "site", "mod.js"),
           zod: join(ROOT, "node_modules", "zod", "index.js"),
         },
         bundle: true,

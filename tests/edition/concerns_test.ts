@@ -6,7 +6,7 @@ import { z } from "zod";
 import { definitionOf, Method, Service, Subscribe } from "../../mod.ts";
 import { allow } from "../../os/mod.ts";
 import { openRowsOf } from "../../runtime/server/edition_rows.ts";
-import { defineWeb } from "../../toolkit/gateway/site/mod.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { ProtoShop } from "../fixtures/proto_shop.ts";
 
 function rowsOf(name, classes, process = {}) {

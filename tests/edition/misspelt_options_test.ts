@@ -20,7 +20,7 @@ import {
 import { definePlugin } from "../../plugin.ts";
 import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
 import { inMemory, VirtualClock } from "../../testing.ts";
-import { createGateway, staticFiles } from "../../toolkit/gateway/mod.ts";
+import { createGateway, staticFiles } from "../../web/gateway/mod.ts";
 
 const mesh = await connect({ ...inMemory({ isolated: true }), log: SILENT });
 after(() => mesh[Symbol.asyncDispose]());

@@ -51,7 +51,9 @@ describe("the pages", () => {
 
     test(`${page}: the files it names are there`, () => {
       const named = [
-        ...text.matchAll(/`((?:runtime|engines|os|toolkit|adapters|tests|tools|examples|bench)\/[\w./-]+)`/g),
+        ...text.matchAll(
+          /`((?:runtime|engines|os|web|toolkit|adapters|tests|tools|examples|bench)\/[\w./-]+)`/g,
+        ),
       ];
       assert.deepEqual(
         named.map(([, path = ""]) => path).filter((path) => !existsSync(join(ROOT, path))),

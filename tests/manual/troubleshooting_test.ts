@@ -13,7 +13,7 @@ import * as z from "zod";
 import { connect, createService, jsonLogger, Method, Service, SILENT } from "../../mod.ts";
 import { allow, auth, Every, Workflow, workflows } from "../../os/mod.ts";
 import { createVirtualSystem, inMemory, simulate, VirtualClock } from "../../testing.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 
 @Service("shop")

@@ -7,7 +7,7 @@ import { B3InjectEncoding, B3Propagator } from "@opentelemetry/propagator-b3";
 import { InMemorySpanExporter, SimpleSpanProcessor, TracerProvider } from "@opentelemetry/sdk-trace";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
 import "../support/fakes/context_manager.ts";
 
 const TRACE = "80f198ee56343ba864fe8b2a57d3eff7";

@@ -27,7 +27,7 @@ import { event, kv, workflows } from "../../os/mod.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
 import { startMuon } from "../support/command.ts";
 import "../support/fakes/context_manager.ts";
 import { shopWith } from "../support/worlds/workflow_world.ts";

@@ -47,7 +47,7 @@ test("a service that uses the defaults loads no code of other registries and bro
   const loaded = await loadedWith(DEFAULTS, "deprecated/mod.ts");
   assert.ok(loaded.has("runtime/transport/http/server.ts"));
   const others = [...loaded].filter((file) =>
-    /^engines|^toolkit|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|runtime\/http2|(mucp|grpc)\/(server|connection)/
+    /^engines|^toolkit|^web|protobuf\/|^testing|registry\/(memory|mdns|denokv)|broker\/(memory|http)|runtime\/http2|(mucp|grpc)\/(server|connection)/
       .test(
         file,
       )

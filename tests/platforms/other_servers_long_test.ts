@@ -9,7 +9,7 @@ import { availableParallelism } from "node:os";
 import { text } from "node:stream/consumers";
 import { after, test } from "node:test";
 import { until } from "../../testing/conformance/real_time.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
+import { createClient } from "../../web/client/mod.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { rawRequest } from "../support/raw_http.ts";
 import { NEEDS_LINUX } from "../support/systems.ts";

@@ -40,7 +40,7 @@ const OWN_SUITES = {
     { file: "tests/transports/large_messages_test.ts" },
     { file: "tests/transports/own_host_test.ts", only: "refuses a subprotocol" },
     { file: "tests/transports/tls_test.ts", only: "by its address|suggest TLS|sends its certificate" },
-    { file: "toolkit/web/server_test.ts" },
+    { file: "toolkit/dashboard/server_test.ts" },
   ],
   node: [{ file: "runtime/broker/sqlite/sqlite_test.ts" }],
 };

@@ -9,8 +9,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { edge } from "../../edge.ts";
 import { createService, type ServiceOptions, SILENT, system } from "../../mod.ts";
-import { createGateway } from "../../toolkit/gateway/mod.ts";
-import type { Web } from "../../toolkit/gateway/site/mod.ts";
+import { createGateway } from "../../web/gateway/mod.ts";
+import type { Web } from "../../web/site/mod.ts";
 import { startMuon } from "./command.ts";
 import { type RawRequest, rawRequest, type RawResponse } from "./raw_http.ts";
 

@@ -25,8 +25,8 @@ import { safe, type Throws } from "../../runtime/model/declared_errors.ts";
 import type { Interceptor } from "../../runtime/model/interceptor.ts";
 import type { Input } from "../../runtime/model/schema/input.ts";
 import type { Service as Served } from "../../runtime/service/service.ts";
-import { createClient } from "../../toolkit/browser/mod.ts";
-import { createQueries } from "../../toolkit/browser/queries.ts";
+import { createClient } from "../../web/client/mod.ts";
+import { createQueries } from "../../web/client/queries.ts";
 import { CartService, type GetItemRequest, ItemSchema } from "../fixtures/proto/shop_pb.ts";
 import { type Equal, is } from "./equal.ts";
 

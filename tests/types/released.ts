@@ -9,7 +9,7 @@ import {
   type Workflows,
   workflows,
 } from "../../os/mod.ts";
-import type { Gateway, GatewayHandler } from "../../toolkit/gateway/mod.ts";
+import type { Gateway, GatewayHandler } from "../../web/gateway/mod.ts";
 
 declare class Shop {
   order(item: string, flow: Flow): Promise<string>;

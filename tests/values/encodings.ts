@@ -17,9 +17,9 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import { Value } from "../../runtime/protobuf/well_known.ts";
 import * as responses from "../../os/responses/response.ts";
 import * as facts from "../../os/workflow/replay/facts.ts";
-import { tag, untag } from "../../toolkit/browser/tagged_json.ts";
-import { taggedJson } from "../../toolkit/gateway/browser_calls.ts";
-import { jsonOfOutput } from "../../toolkit/gateway/json_outputs.ts";
+import { tag, untag } from "../../web/client/tagged_json.ts";
+import { taggedJson } from "../../web/calls/browser_calls.ts";
+import { jsonOfOutput } from "../../web/gateway/json_outputs.ts";
 import { packed } from "../support/suites/packed_properties.ts";
 import { CBOR, type Column, fits, JSON_TEXT, REFUSED, UNSPECIFIED } from "./expected.ts";
 

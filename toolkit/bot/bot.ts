@@ -12,7 +12,7 @@ import { showCommand } from "../cli/commands/help.ts";
 import { allowChange, type Guest, runAsGuest, writeGuestFailure } from "../cli/guest.ts";
 import { allServices, type KnownService, memberOf, methodsOf } from "../cli/services.ts";
 import { clean } from "../cli/view/style.ts";
-import { fields } from "../web/stats.ts";
+import { fields } from "../dashboard/stats.ts";
 import { wordsOf } from "./words.ts";
 import { fromBase64, looseText } from "../../runtime/util/bytes.ts";
 

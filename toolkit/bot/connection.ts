@@ -10,7 +10,7 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { CommandError } from "../cli/command.ts";
 import { networkReason } from "../process/network_error.ts";
-import { fields } from "../web/stats.ts";
+import { fields } from "../dashboard/stats.ts";
 import type { InputContext } from "./input.ts";
 
 /** An object from the chat system. Its fields are not checked. */

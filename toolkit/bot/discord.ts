@@ -9,7 +9,7 @@ import process from "node:process";
 import { sleep } from "../../plugin.ts";
 import { CommandError } from "../cli/command.ts";
 import { VERSION } from "../cli/version.ts";
-import { fields } from "../web/stats.ts";
+import { fields } from "../dashboard/stats.ts";
 import { codeBlock, type Json, JsonSocket, reconnecting, requestJson } from "./connection.ts";
 import type { Input, InputContext, Message } from "./input.ts";
 

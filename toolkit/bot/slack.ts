@@ -6,7 +6,7 @@
  */
 
 import { CommandError } from "../cli/command.ts";
-import { fields } from "../web/stats.ts";
+import { fields } from "../dashboard/stats.ts";
 import { codeBlock, type Json, JsonSocket, reconnecting, requestJson } from "./connection.ts";
 import type { Input, InputContext, Message } from "./input.ts";
 

@@ -15,7 +15,7 @@ import {
   type Identify,
   identifyBy,
   namesService,
-} from "../gateway/authorize.ts";
+} from "../../web/access/authorize.ts";
 
 type Server = NonNullable<AuthorizeByOptions["server"]>;
 type AuthFlags<S extends Server> =

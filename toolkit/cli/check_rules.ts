@@ -10,7 +10,7 @@ import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { authOf } from "../gateway/tokens.ts";
+import { authOf } from "../../web/access/tokens.ts";
 import { readUsage } from "../inspect/resources.ts";
 
 /** What is wrong, and what to do. */

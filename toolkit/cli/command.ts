@@ -6,7 +6,7 @@
 
 import type { CommandLine } from "../process/command_line.ts";
 import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord } from "../../plugin.ts";
-import { CommandError } from "../process/command_error.ts";
+import { CommandError } from "../../runtime/config/command_error.ts";
 
 /** Where a command writes, and how. */
 export interface Io {
@@ -152,4 +152,4 @@ export function interrupted({ signal }: Pick<Io, "signal">): Promise<never> {
 /** The reason of {@link Io.signal} after SIGTERM, with which a supervisor stops a server. */
 export class Terminated extends Error {}
 
-export { listOf } from "../process/flag_list.ts";
+export { listOf } from "../../runtime/config/flag_list.ts";

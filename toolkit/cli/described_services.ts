@@ -6,7 +6,7 @@
 
 import type { Description } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { metadataOf } from "../inspect/unlisted_methods.ts";
+import { metadataOf } from "../../web/gateway/unlisted_methods.ts";
 import { type COMMON_FLAGS, type Io, wrongUse } from "./command.ts";
 import { describeFile, type DescribeOptions } from "./describe_file.ts";
 import { type Described, describeRecord } from "./nodes.ts";

@@ -87,9 +87,10 @@ test("with --json, each line of output is JSON", () => {
   }
 });
 
-test("the text of each error in toolkit/ is in a golden file", () => {
+test("the text of each error in toolkit/ and web/ is in a golden file", () => {
   const shown = transcripts().join("");
-  const texts = read(TOOLKIT, /(?<!_test)\.ts$/).flatMap((source) =>
+  const sources = [TOOLKIT, join(ROOT, "web")].flatMap((folder) => read(folder, /(?<!_test)\.ts$/));
+  const texts = sources.flatMap((source) =>
     [...source.matchAll(/\b(?:wrongUse|new (?:Command|Option)Error|writeFailure|writeNote|io\.err)\(/g)]
       .flatMap((call) => stringsOfCall(source.slice(call.index + call[0].length)))
   );

@@ -9,9 +9,9 @@ import { randomBytes } from "node:crypto";
 import { errorReason } from "../../runtime/model/errors.ts";
 import { redact } from "../../runtime/system/redact.ts";
 import type { CommandLine, ServiceOverrides } from "../process/command_line.ts";
-import { errorForOutside, redactedError } from "../serving/outside_error.ts";
+import { errorForOutside, redactedError } from "../../web/gateway/outside_error.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
-import type { Exposure } from "../inspect/exposure.ts";
+import type { Exposure } from "../../web/routing/exposure.ts";
 import {
   checkCommonFlags,
   CommandError,

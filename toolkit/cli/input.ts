@@ -9,7 +9,7 @@ import { createReadStream } from "node:fs";
 import { readJson } from "../../runtime/util/json.ts";
 import type { ValueRecord } from "../../plugin.ts";
 import { encodingOf, fileJson, fileText } from "../../runtime/util/text_file.ts";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 
 /** What an error suggests. */

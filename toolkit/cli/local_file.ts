@@ -6,7 +6,7 @@
 
 import { statSync } from "node:fs";
 import { isMissing } from "../../runtime/system/system_error.ts";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 import { type CommandError, wrongUse } from "./command.ts";
 
 /**

@@ -9,7 +9,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { askEach, isWebServer, lacksEndpoint, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Node, ServiceRecord } from "../../plugin.ts";
 import { type Described, describeRecord } from "../inspect/describe_record.ts";
-import { isUnlisted } from "../inspect/unlisted_methods.ts";
+import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
 export { type Described, describeRecord, toNode };
 

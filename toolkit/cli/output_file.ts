@@ -5,7 +5,7 @@
  */
 
 import { writeFile } from "node:fs/promises";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 import type { Io } from "./command.ts";
 import { wrongUse } from "./command.ts";
 

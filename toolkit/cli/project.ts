@@ -10,7 +10,7 @@ import process from "node:process";
 import { looseText } from "../../runtime/util/bytes.ts";
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 
 /** Name of the file. */
 export const PROJECT_FILE = "muon.json";

@@ -8,9 +8,9 @@ import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { startNotes } from "../../tests/support/notes.ts";
-import { Catalog } from "./catalog.ts";
+import { Catalog } from "../../web/gateway/catalog.ts";
 import { readCommandLine } from "../process/command_line.ts";
-import { Monitor } from "../web/monitor.ts";
+import { Monitor } from "../dashboard/monitor.ts";
 
 const NAME = "go.micro.db.shop";
 

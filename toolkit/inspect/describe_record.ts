@@ -8,8 +8,8 @@ import { toNode } from "../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import type { Description } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { describeNodes } from "./describe_nodes.ts";
-import { withMethods } from "./unlisted_methods.ts";
+import { describeNodes } from "../../web/gateway/describe_nodes.ts";
+import { withMethods } from "../../web/gateway/unlisted_methods.ts";
 
 /** The line of a command that has the flag `--timeout`. */
 export type LineWithTimeout = CommandLine<

@@ -21,11 +21,11 @@ import { lacksNoEffect } from "../../os/workflow/inspect/request.ts";
 import { ERROR_ID } from "../../os/workflow/replay/facts.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
-import { CommandError } from "../process/command_error.ts";
+import { CommandError } from "../../runtime/config/command_error.ts";
 import { describeRecord, type LineWithTimeout } from "./describe_record.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { isUnlisted } from "./unlisted_methods.ts";
+import { isUnlisted } from "../../web/gateway/unlisted_methods.ts";
 
 /** A workflow that some nodes run. */
 export interface KnownWorkflow {

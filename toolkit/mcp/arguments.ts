@@ -17,10 +17,10 @@ import {
   mapSchema,
   resolved,
   type Schema,
-} from "../inspect/json_schema.ts";
+} from "../../web/openapi/json_schema.ts";
 import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { schemaOf } from "../inspect/value_schema.ts";
+import { schemaOf } from "../../web/openapi/value_schema.ts";
 
 /** The arguments of a tool. */
 export interface Arguments {

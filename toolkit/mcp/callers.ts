@@ -14,7 +14,7 @@ import {
   type Identify,
   identifyAndRemember,
   metadataOf,
-} from "../gateway/authorize.ts";
+} from "../../web/access/authorize.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { McpServer } from "./protocol.ts";

@@ -9,8 +9,8 @@ import { MAX_BATCH } from "../../runtime/transport/mucp/json_rpc_2.ts";
 import { VERSION } from "../cli/version.ts";
 import { jsonLine } from "../cli/view/json.ts";
 import { readJson } from "../../runtime/util/json.ts";
-import { isObject } from "../inspect/json_schema.ts";
-import { errorForOutside } from "../serving/outside_error.ts";
+import { isObject } from "../../web/openapi/json_schema.ts";
+import { errorForOutside } from "../../web/gateway/outside_error.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { Tools } from "./tools.ts";
 

@@ -8,12 +8,12 @@ import { type Mesh, MuonError } from "../../mod.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
-import type { Called } from "../gateway/authorize.ts";
-import type { Catalog } from "../inspect/catalog.ts";
-import type { Exposure } from "../inspect/exposure.ts";
+import type { Called } from "../../web/access/authorize.ts";
+import type { Catalog } from "../../web/gateway/catalog.ts";
+import type { Exposure } from "../../web/routing/exposure.ts";
 import { jsonLine } from "../cli/view/json.ts";
-import { errorForOutside } from "../serving/outside_error.ts";
-import { isObject, type Schema } from "../inspect/json_schema.ts";
+import { errorForOutside } from "../../web/gateway/outside_error.ts";
+import { isObject, type Schema } from "../../web/openapi/json_schema.ts";
 import { type Arguments, argumentsOf } from "./arguments.ts";
 
 /** A tool, as `tools/list` returns it. */

@@ -8,8 +8,8 @@ import { connect, type Context, createService, Method, Service, SILENT } from ".
 import { inMemory } from "../../testing.ts";
 import { runningSystem } from "../../tests/support/running_clock.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
-import { Catalog } from "../inspect/catalog.ts";
-import { exposureOf } from "../inspect/exposure.ts";
+import { Catalog } from "../../web/gateway/catalog.ts";
+import { exposureOf } from "../../web/routing/exposure.ts";
 import { respond } from "./http.ts";
 import { McpServer } from "./protocol.ts";
 import { Tools } from "./tools.ts";

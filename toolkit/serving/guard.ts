@@ -18,7 +18,7 @@ import { createHash, timingSafeEqual } from "node:crypto";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { isLoopback } from "../../runtime/system/host_port.ts";
 import { httpStatus, type Status } from "../../mod.ts";
-import { PAGE_HEADERS, withPagePolicy } from "./page_policy.ts";
+import { PAGE_HEADERS, withPagePolicy } from "../../web/routing/page_policy.ts";
 import { Cors, pageHeaders } from "../../runtime/system/cors.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 

@@ -20,10 +20,10 @@ import type {
 } from "../../runtime/system/host.ts";
 import type { SiteProtocol } from "../../runtime/system/protocol_router.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
-import { checkedOption, OptionError } from "../process/option_error.ts";
+import { checkedOption, OptionError } from "../../runtime/config/option_error.ts";
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
-import { LOGGED } from "./outside_error.ts";
+import { LOGGED } from "../../web/gateway/outside_error.ts";
 
 /** Fewest characters of a token. */
 const SHORTEST_TOKEN = 16;

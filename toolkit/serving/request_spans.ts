@@ -8,7 +8,7 @@
 import { Metadata } from "../../runtime/model/metadata.ts";
 import { TRACEPARENT, validTraceparent } from "../../runtime/model/trace.ts";
 import type { OpenTelemetry } from "../../runtime/tracing/open_telemetry.ts";
-import type { RequestObserver } from "./request_observer.ts";
+import type { RequestObserver } from "../../web/routing/request_observer.ts";
 
 /** Others count as `_OTHER`, so that callers cannot create names without limit. */
 const METHODS: readonly string[] = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"];

@@ -8,7 +8,7 @@ import { StatsTable } from "../../runtime/model/stats_table.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { Latency } from "../../runtime/util/latency.ts";
 import { counter, histogram } from "../../runtime/util/metrics_text.ts";
-import type { RequestObserver } from "./request_observer.ts";
+import type { RequestObserver } from "../../web/routing/request_observer.ts";
 
 interface RouteStats {
   readonly route: string;

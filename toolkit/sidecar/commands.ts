@@ -13,7 +13,7 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { wrongUse } from "../cli/command.ts";
 import { type Guest, runAsGuest } from "../cli/guest.ts";
 import { streamCommand } from "../cli/command_stream.ts";
-import { fields } from "../web/stats.ts";
+import { fields } from "../dashboard/stats.ts";
 
 /** Runs the command in a request, and responds with its output. */
 export async function serveCommand(

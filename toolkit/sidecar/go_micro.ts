@@ -26,9 +26,9 @@ import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import type { EventPublisher } from "../cli/command.ts";
 import { checkedRecord } from "../cli/record.ts";
 import { allServices, findService } from "../cli/services.ts";
-import { headersOf } from "../gateway/handlers/seed_request.ts";
-import { redactedError } from "../serving/outside_error.ts";
-import { publishingAs } from "../gateway/publishing.ts";
+import { headersOf } from "../../web/handlers/seed_request.ts";
+import { redactedError } from "../../web/gateway/outside_error.ts";
+import { publishingAs } from "../../web/gateway/publishing.ts";
 
 const READING = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
 const EMPTY: BareAnswer = { status: 200, headers: {}, body: null };

@@ -11,8 +11,8 @@ import type { ServiceDefinition } from "../../mod.ts";
 import type { AnySchema } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
 import { memberOfEndpoint } from "../cli/services.ts";
-import { mapSchema } from "../inspect/json_schema.ts";
-import { fields } from "../web/stats.ts";
+import { mapSchema } from "../../web/openapi/json_schema.ts";
+import { fields } from "../dashboard/stats.ts";
 
 type Json = Readonly<Record<string, unknown>>;
 

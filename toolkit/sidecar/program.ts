@@ -11,7 +11,7 @@ import { constants } from "node:os";
 import process from "node:process";
 import type { Clock } from "../../plugin.ts";
 import { Terminated, wrongUse } from "../cli/command.ts";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 import { askToStop, killProcess, stoppable } from "../process/child_process.ts";
 
 /** A running program. Disposing it asks it to stop, and kills it after its stop timeout. */

@@ -28,7 +28,7 @@ import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
-import type { Catalog } from "../inspect/catalog.ts";
+import type { Catalog } from "../../web/gateway/catalog.ts";
 import { CommandError, type EventPublisher } from "../cli/command.ts";
 import { allowChange, exposedMethod, type Guest } from "../cli/guest.ts";
 import { COMMAND_PATH } from "../cli/proxy.ts";
@@ -41,18 +41,18 @@ import {
   type Identify,
   identifyAndRemember,
   metadataOf,
-} from "../gateway/authorize.ts";
-import { redactedError } from "../serving/outside_error.ts";
-import { checkedSocket } from "../gateway/checked_socket.ts";
-import { forwarder } from "../gateway/forward.ts";
-import { readRpc, type RpcRequest } from "../gateway/handlers/rpc.ts";
-import { exposed, type ExposedMethod } from "../gateway/routes.ts";
-import { carriedAccount, checkTopic, publishingAs } from "../gateway/publishing.ts";
+} from "../../web/access/authorize.ts";
+import { redactedError } from "../../web/gateway/outside_error.ts";
+import { checkedSocket } from "../../web/access/checked_socket.ts";
+import { forwarder } from "../../web/gateway/forward.ts";
+import { readRpc, type RpcRequest } from "../../web/handlers/rpc.ts";
+import { exposed, type ExposedMethod } from "../../web/routing/routes.ts";
+import { carriedAccount, checkTopic, publishingAs } from "../../web/gateway/publishing.ts";
 import { serveCommand } from "./commands.ts";
 import { brokerSocket, publishRaw, registryRequest, registrySocket } from "./go_micro.ts";
 import type { HealthCheck } from "./health.ts";
-import { calledByName } from "../gateway/by_name.ts";
-import { Schemas } from "../gateway/schemas.ts";
+import { calledByName } from "../../web/routing/by_name.ts";
+import { Schemas } from "../../web/gateway/schemas.ts";
 
 /** All that a sidecar serves. */
 export const SIDECAR_PATHS: readonly string[] = [

@@ -12,7 +12,7 @@ import { SILENT } from "../../mod.ts";
 import type { OwnFlags } from "../../plugin.ts";
 import { wrongUse } from "../cli/command.ts";
 import { fileJson, settingsText } from "../../runtime/util/text_file.ts";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsOf } from "./openapi.ts";
 import { freePort } from "./program.ts";

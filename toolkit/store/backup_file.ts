@@ -10,7 +10,7 @@ import type { DbField } from "../../os/store/db.ts";
 import { isField, isName } from "../../os/store/names.ts";
 import { checkFormat } from "../../runtime/model/stored_format.ts";
 import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/util/bytes.ts";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
 import { EVERYTHING, isChosen, isPartial, type Selection } from "./selection.ts";
 import { type Copied, refusal, type Source } from "./transfer.ts";

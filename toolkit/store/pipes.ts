@@ -9,7 +9,7 @@ import { appendFile, mkdtemp, open, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { fileReason } from "../process/file_error.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
 import { refusal } from "./transfer.ts";
 

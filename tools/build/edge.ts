@@ -25,9 +25,9 @@ export const EDGE_CHUNKS: readonly string[] = [
   "os/kv/bucket.js",
   "os/sync/every.js",
   "os/workflow/workflow.js",
-  "toolkit/gateway/handlers/openapi.js",
-  "toolkit/gateway/handlers/static_files.js",
-  "toolkit/inspect/value_schema.js",
+  "web/openapi/openapi.js",
+  "web/static/static_files.js",
+  "web/openapi/value_schema.js",
 ];
 
 /**

@@ -51,7 +51,7 @@ const STARTS = [
 ];
 
 /** These entries share no chunks with the library, which a page would have to load whole. */
-const BROWSER = ["toolkit/browser/mod.js", "toolkit/browser/queries.js", "decorators/contract.js"];
+const BROWSER = ["web/client/mod.js", "web/client/queries.js", "decorators/contract.js"];
 
 /** Is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");
@@ -108,7 +108,7 @@ process.exit(built ? 0 : 1);
 /** Replaces the JavaScript files of the sources by a few bundles. */
 async function putTogether(): Promise<void> {
   try {
-    await writeFile(join(out, "toolkit", "serving", "page_files.js"), await bundlePage());
+    await writeFile(join(out, "web", "static", "page_files.js"), await bundlePage());
     await unwrapImports();
     const { folder, metafile } = await split();
     const sources = (await readdir(out, { recursive: true })).filter((file) =>

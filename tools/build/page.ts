@@ -1,5 +1,5 @@
 /**
- * Bundles the pages of `muon web` and `muon api` into one module, which replaces `toolkit/serving/page_files.ts` in the npm package.
+ * Bundles the pages of `muon web` and `muon api` into one module, which replaces `web/static/page_files.ts` in the npm package.
  *
  * @module
  */
@@ -9,7 +9,7 @@ import { readFile } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { ROOT } from "../runtimes.ts";
 
-const PAGE = join(ROOT, "toolkit", "web", "page");
+const PAGE = join(ROOT, "toolkit", "dashboard", "page");
 
 /** Returns the source of a module with the page's files, minified, and with Preact and htm inside. */
 export async function bundlePage(): Promise<string> {

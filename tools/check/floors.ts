@@ -3,8 +3,9 @@
  *
  * | floor | where |
  * | --- | --- |
- * | 7 | `examples/`, `tests/`, `bench/`, `docs/`, `tools/`, `testing/conformance/`, every `*_test.ts`: not part of the package |
- * | 6 | `toolkit/` |
+ * | 8 | `examples/`, `tests/`, `bench/`, `docs/`, `tools/`, `testing/conformance/`, every `*_test.ts`: not part of the package |
+ * | 7 | `toolkit/` |
+ * | 6 | `web/` |
  * | 5 | `os/`, `protobuf/` |
  * | 4 | `mod.ts`, `preset.ts`, `assembler.ts`, `plugin.ts`, `edge.ts`, `testing.ts`: the entry files; `testing/` |
  * | 3 | `decorators/`, `deprecated/` |
@@ -23,7 +24,7 @@
 
 /** The place of a file in the project. */
 export interface Place {
-  /** Its floor, 0 to 7. `leaf`: an adapter. `none`: the file has no place yet. */
+  /** Its floor, 0 to 8. `leaf`: an adapter. `none`: the file has no place yet. */
   readonly floor: number | "leaf" | "none";
   /** The concept of a file on floor 1, such as `registry`. */
   readonly concept?: string;
@@ -68,9 +69,9 @@ const ENGINE_TABLES: readonly string[] = [
 const OUTBOX_TABLE = "os/outbox/open_outbox.ts";
 const IN_ENGINE = /^engines\/([^/]+)\/([^/]+)(?=\/)/;
 
-/** The folders of floor 6 that may import nothing from {@link TOOLKIT_PROGRAM}, not even types. */
-const TOOLKIT_LIBRARY = /^toolkit\/(?:gateway|serving|inspect)\//;
-const TOOLKIT_PROGRAM = /^toolkit\/(?:cli|web)\//;
+/** The folders of floor 7 that may import nothing from {@link TOOLKIT_PROGRAM}, not even types. */
+const TOOLKIT_LIBRARY = /^toolkit\/(?:serving|inspect)\//;
+const TOOLKIT_PROGRAM = /^toolkit\/(?:cli|dashboard)\//;
 
 const CONCEPTS = new Set(["plugin", "registry", "selector", "transport", "broker", "codec"]);
 const SHARED = new Set(["model", "system", "util", "http2", "engine_support"]);
@@ -83,7 +84,7 @@ const ENTRIES = new Set([
   "assembler.ts",
 ]);
 const BESIDE = new Set(["examples", "tests", "bench", "docs", "tools"]);
-const TOP = 7;
+const TOP = 8;
 
 /** Packages that the floors may import without `import()`. */
 const CORE_PACKAGES = /^(hono(\/.*)?|cbor-x\/encode)$/;
@@ -107,7 +108,8 @@ export function placeOf(file: string): Place {
   if (top === "adapters") return { floor: "leaf" };
   if (top === "decorators" || top === "deprecated") return { floor: 3 };
   if (top === "os" || top === "protobuf") return { floor: 5 };
-  if (top === "toolkit") return { floor: 6 };
+  if (top === "web") return { floor: 6 };
+  if (top === "toolkit") return { floor: 7 };
   if (top === "runtime") {
     if (rest.length > 0 && SHARED.has(second)) return { floor: 0 };
     if (CONCEPTS.has(second)) return { floor: 1, concept: second };
@@ -200,7 +202,7 @@ export function climbs(
   }
   if (TOOLKIT_LIBRARY.test(from) && TOOLKIT_PROGRAM.test(to)) {
     return no(
-      "the gateway, serving/ and inspect/ are libraries, which know neither the command nor the dashboard",
+      "serving/ and inspect/ are libraries, which know neither the command nor the dashboard",
     );
   }
   if (!options.type && climbsLayers(from, to)) {

@@ -258,7 +258,7 @@ const SEARCHES: ReadonlySet<unknown> = new Set([
 /** A `message` may be that of any library, but a `detail` is the text of a `MuonError`. */
 function texts(ctx: RuleContext): Visitor {
   const file = pathOf(ctx);
-  if (!/^(runtime|os|toolkit)\/.*(?<!_test|old_error_texts)\.ts$/.test(file)) return {};
+  if (!/^(runtime|os|web|toolkit)\/.*(?<!_test|old_error_texts)\.ts$/.test(file)) return {};
   const isDetail = (part: unknown): boolean => {
     const node = part as Syntax | undefined;
     return (node?.type === "MemberExpression" ? node.property as Syntax : node)?.name === "detail";

@@ -133,10 +133,21 @@ import { auth } from "../os/auth/auth.ts";
 import { files } from "../adapters/node/files.ts"; //! floors
 setTimeout(run, 1, auth, files);
 `,
-  "toolkit/gateway/door.ts": `
-export type { Usage } from "../web/model.ts"; //! floors
+  "toolkit/serving/server.ts": `
+export type { Usage } from "../dashboard/model.ts"; //! floors
 export { wrongUse } from "../cli/command.ts"; //! floors
-export { OptionError } from "../process/option_error.ts";
+export { killProcess } from "../process/child_process.ts";
+export { createGateway } from "../../web/gateway/gateway.ts";
+`,
+  "web/gateway/gateway.ts": `
+export { allow } from "../../os/auth/allow.ts";
+export { Admission } from "../access/admission.ts";
+export type { Usage } from "../../toolkit/dashboard/model.ts"; //! floors
+export { killProcess } from "../../toolkit/process/child_process.ts"; //! floors
+export { files } from "../../adapters/machine/files.ts"; //! floors
+`,
+  "os/auth/pages.ts": `
+export type { GatewayHandler } from "../../web/routing/handler.ts"; //! floors
 `,
   "decorators/service.ts": `
 import type { Server } from "../runtime/server/server.ts";

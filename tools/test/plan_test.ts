@@ -50,7 +50,7 @@ test("no run of test sees the machine's programs", () => {
 
 test("test has a file of each part of the product", () => {
   const partsOf = (files) =>
-    new Set(files.flatMap(({ path }) => /^(adapters|os|runtime|toolkit)\/\w+\//.exec(path)?.[0] ?? []));
+    new Set(files.flatMap(({ path }) => /^(adapters|os|runtime|toolkit|web)\/\w+\//.exec(path)?.[0] ?? []));
   assert.deepEqual(partsOf(files).difference(partsOf(quick)), new Set());
 });
 

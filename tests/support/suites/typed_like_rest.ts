@@ -9,7 +9,7 @@ import assert from "node:assert/strict";
 import { z } from "zod";
 import { type Context, Method, Service } from "../../../mod.ts";
 import { seeded } from "../../../runtime/system/random.ts";
-import { createClient } from "../../../toolkit/browser/mod.ts";
+import { createClient } from "../../../web/client/mod.ts";
 
 const Input = z.object({
   id: z.string(),

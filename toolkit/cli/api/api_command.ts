@@ -5,9 +5,9 @@
  */
 
 import type { Web } from "../../../runtime/rest/web.ts";
-import { matchesAny } from "../../inspect/exposure.ts";
-import type { ListedGateway } from "../../gateway/gateway.ts";
-import type { Routes } from "../../gateway/routes.ts";
+import { matchesAny } from "../../../web/routing/exposure.ts";
+import type { ListedGateway } from "../../../web/gateway/gateway.ts";
+import type { Routes } from "../../../web/routing/routes.ts";
 import { type Command, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";

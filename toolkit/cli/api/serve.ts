@@ -13,23 +13,23 @@ import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
-import { exposureOf } from "../../inspect/exposure.ts";
-import { type ListedGateway, openGateway } from "../../gateway/gateway.ts";
-import { docsPage } from "../../gateway/handlers/docs_page.ts";
-import { exposedMethods } from "../../gateway/handlers/exposed_methods.ts";
-import { openApiDocument } from "../../gateway/handlers/openapi.ts";
-import { typedCalls } from "../../gateway/handlers/typed_calls.ts";
-import { rpc } from "../../gateway/handlers/rpc.ts";
-import { seedPaths } from "../../gateway/handlers/seed_paths.ts";
-import { staticFiles } from "../../gateway/handlers/static_files.ts";
-import { routeNames } from "../../gateway/route_name.ts";
+import { exposureOf } from "../../../web/routing/exposure.ts";
+import { type ListedGateway, openGateway } from "../../../web/gateway/gateway.ts";
+import { docsPage } from "../../../web/openapi/docs_page.ts";
+import { exposedMethods } from "../../../web/handlers/exposed_methods.ts";
+import { openApiDocument } from "../../../web/openapi/openapi.ts";
+import { typedCalls } from "../../../web/handlers/typed_calls.ts";
+import { rpc } from "../../../web/handlers/rpc.ts";
+import { seedPaths } from "../../../web/handlers/seed_paths.ts";
+import { staticFiles } from "../../../web/static/static_files.ts";
+import { routeNames } from "../../../web/routing/route_name.ts";
 import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";
 import { apiAuthorize } from "../auth_flags.ts";
 import { checked, type COMMON_FLAGS, listOf, wrongUse } from "../command.ts";
-import { type GatewayHandler, withPaths } from "../../gateway/handler.ts";
-import { settingsOf } from "../../gateway/site/define.ts";
+import { type GatewayHandler, withPaths } from "../../../web/routing/handler.ts";
+import { settingsOf } from "../../../web/site/define.ts";
 import type { API_FLAGS } from "./flags.ts";
 import { loadWeb } from "./web_file.ts";
 import { whenPortIsFree } from "./handover.ts";
@@ -253,19 +253,19 @@ async function handlerNamed(
       if (topics === undefined) {
         throw wrongUse("Which topics may requests publish to?", "--api_topics 'webhooks,user.*'");
       }
-      const { events } = await import("../../gateway/handlers/events.ts");
+      const { events } = await import("../../../web/handlers/events.ts");
       return [events({ mesh, clock, namespace, topics: listOf(topics) })];
     }
     case "http":
     case "proxy":
     case "web": {
-      const { proxy } = await import("../../gateway/handlers/proxy.ts");
+      const { proxy } = await import("../../../web/handlers/proxy.ts");
       return [
         proxy({ exposure: exposureOf(expose), namespace, strip: name === "web", ca: options.tls?.ca, log }),
       ];
     }
     case "api": {
-      const { seedApi } = await import("../../gateway/handlers/seed_api.ts");
+      const { seedApi } = await import("../../../web/handlers/seed_api.ts");
       return [seedApi(namespace ?? "go.micro.api")];
     }
     default:

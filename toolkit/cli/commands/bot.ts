@@ -6,7 +6,7 @@ import { Bot, BOT_NAMESPACE } from "../../bot/bot.ts";
 import { serveChat } from "../../bot/chat.ts";
 import type { Input, InputContext } from "../../bot/input.ts";
 import { runShell } from "../../bot/shell.ts";
-import { exposureOf } from "../../inspect/exposure.ts";
+import { exposureOf } from "../../../web/routing/exposure.ts";
 import { openOps, STATS_ADDRESS } from "../../serving/ops.ts";
 import { defineCommand, listOf, wrongUse } from "../command.ts";
 import { reportBug } from "../errors.ts";

@@ -20,7 +20,7 @@ import { healthOfNodes } from "../node_health.ts";
 import { eachNode, isAlive, type NodeAnswer } from "../nodes.ts";
 import { allServices, memberOf, methodsOf, placeOf, shortIds, unreadableIn } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
-import { fields } from "../../web/stats.ts";
+import { fields } from "../../dashboard/stats.ts";
 import { clean, styleOf } from "../view/style.ts";
 import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
 
@@ -186,8 +186,8 @@ async function sameRoutes(records: readonly ServiceRecord[]): Promise<readonly F
     return [];
   }
   const [{ Routes }, { exposureOf }] = await Promise.all([
-    import("../../gateway/routes.ts"),
-    import("../../inspect/exposure.ts"),
+    import("../../../web/routing/routes.ts"),
+    import("../../../web/routing/exposure.ts"),
   ]);
   const { conflicts } = new Routes({ records }, { exposure: exposureOf(undefined) });
   return conflicts.map(({ http, first, second }) => ({

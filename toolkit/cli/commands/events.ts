@@ -5,7 +5,7 @@ import { processesOf } from "../../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { type Backlog, readBacklog } from "../../inspect/backlog.ts";
 import { readDeadLetters } from "../../inspect/dead_letters.ts";
-import { readStats } from "../../web/stats.ts";
+import { readStats } from "../../dashboard/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import * as actions from "../event_actions.ts";
 import { deliverChosen, printLater } from "../later_events.ts";

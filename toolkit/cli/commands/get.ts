@@ -2,7 +2,7 @@
 import { IGNORED_FACT } from "../../../os/config/live.ts";
 import type { EndpointRecord } from "../../../plugin.ts";
 import { readUsage, type Usage } from "../../inspect/resources.ts";
-import { isUnlisted, whyUnlisted } from "../../inspect/unlisted_methods.ts";
+import { isUnlisted, whyUnlisted } from "../../../web/gateway/unlisted_methods.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { type Described, describeRecord, withAllMethods } from "../nodes.ts";
 import {

@@ -1,8 +1,8 @@
 /** `muon mcp` */
 import { iterateUntil } from "../../../runtime/util/async.ts";
 import type { CommandLine } from "../../process/command_line.ts";
-import { Catalog } from "../../inspect/catalog.ts";
-import { exposureOf } from "../../inspect/exposure.ts";
+import { Catalog } from "../../../web/gateway/catalog.ts";
+import { exposureOf } from "../../../web/routing/exposure.ts";
 import { serveGuarded } from "../../serving/guarded_server.ts";
 import { forEachCaller } from "../../mcp/callers.ts";
 import { respond } from "../../mcp/http.ts";

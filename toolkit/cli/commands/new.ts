@@ -2,7 +2,7 @@
 import { mkdir, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { checkServiceName } from "../../../runtime/model/definition.ts";
-import { fileReason } from "../../process/file_error.ts";
+import { fileReason } from "../../../runtime/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { nameDeclarationsInFull, shareOwnPackage, VENDOR } from "../own_package.ts";

@@ -1,7 +1,7 @@
 /** `muon openapi` */
-import { exposureOf } from "../../inspect/exposure.ts";
-import { openApi } from "../../gateway/handlers/openapi.ts";
-import { Routes } from "../../gateway/routes.ts";
+import { exposureOf } from "../../../web/routing/exposure.ts";
+import { openApi } from "../../../web/openapi/openapi.ts";
+import { Routes } from "../../../web/routing/routes.ts";
 import { CommandError, defineCommand } from "../command.ts";
 import { describedServices } from "../described_services.ts";
 import { OUT_FLAG, writeOutput } from "../output_file.ts";

@@ -65,9 +65,9 @@ async function withAccount(
 ): Promise<{ readonly metadata: Metadata }> {
   const isGiven = metadata.has("authorization");
   if (!isGiven && !token) return { metadata };
-  const { publishingAs } = await import("../../gateway/publishing.ts");
+  const { publishingAs } = await import("../../../web/gateway/publishing.ts");
   if (isGiven) return await publishingAs(mesh, metadata, io.guest?.publisher?.account);
-  const { authOf } = await import("../../gateway/tokens.ts");
+  const { authOf } = await import("../../../web/access/tokens.ts");
   try {
     const account = encodeAccount(await authOf(mesh).verify(token!));
     return await publishingAs(mesh, metadata.with({ authorization: `Bearer ${token}` }), account);

@@ -2,8 +2,8 @@
 import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { checkListening, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
-import { Monitor } from "../../web/monitor.ts";
-import { webServer } from "../../web/server.ts";
+import { Monitor } from "../../dashboard/monitor.ts";
+import { webServer } from "../../dashboard/server.ts";
 import { checked, defineCommand, interrupted, listOf, wrongUse } from "../command.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
@@ -57,7 +57,7 @@ export default defineCommand({
     await using ops = await openOps(line, { mesh: await line.mesh() });
     await using apps = (namespace ?? cors ?? appsAddress) === undefined
       ? undefined
-      : await (await import("../../web/apps.ts")).serveApps(line, {
+      : await (await import("../../dashboard/apps.ts")).serveApps(line, {
         ...rules,
         address: appsAddress ?? `${address.replace(/:\d*$/, "")}:0`,
         namespace: namespace ?? NAMESPACE,

@@ -199,7 +199,7 @@ test("every method is served only to hosts and pages on loopback", async (t) => 
 });
 
 test("a site is served as in production, and restarts alone when its imports change", async (t) => {
-  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "web/site/mod.ts"))}";
     import { word } from "./word.ts";
     export default defineWeb({ handlers: [({ path }) => path === "/" ? { status: 200, headers: {}, body: word } : undefined] });`;
   const { muon, post, write, ready } = await devWithApi(t, { api_web: "web.ts" }, {
@@ -217,7 +217,7 @@ test("a site is served as in production, and restarts alone when its imports cha
 });
 
 test("no request is lost while a site restarts, and a script that it does not import restarts no site", async (t) => {
-  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "web/site/mod.ts"))}";
     import { existsSync } from "node:fs";
     import { word } from "./word.ts";
     export default defineWeb({ handlers: [async ({ path }) => {
@@ -251,7 +251,7 @@ test("no request is lost while a site restarts, and a script that it does not im
 });
 
 test("the dashboard gets the requests of the gateway, with and without a site", async (t) => {
-  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "web/site/mod.ts"))}";
     export default defineWeb({ expose: "shop" });`;
   await Promise.all([{}, { api_web: "web.ts" }].map(async (site) => {
     const { muon, post } = await devWithApi(t, site, { files: { "web.ts": web } });
@@ -274,9 +274,9 @@ test("the dashboard gets the requests of the gateway, with and without a site", 
 });
 
 test("a site starts before its page is built, and /docs does not hide that page", async (t) => {
-  const from = (path) => pathToFileURL(join(ROOT, "toolkit/gateway", path));
+  const from = (path) => pathToFileURL(join(ROOT, "web", path));
   const web = `import { defineWeb, staticFiles } from "${from("site/mod.ts")}"; import { docsPage } from "${
-    from("mod.ts")
+    from("gateway/mod.ts")
   }";
     export default defineWeb({ handlers: [docsPage, staticFiles("dist", { fallback: "index.html" })] });`;
   const { muon, cwd, address, write } = await devWithApi(t, { api_web: "web.ts" }, {
@@ -309,7 +309,7 @@ test("the variables of production's gateway change neither the gateway nor the f
     MUON_API_HOST: "shop.example",
   };
   const host = "shop.localhost";
-  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "toolkit/gateway/site/mod.ts"))}";
+  const web = `import { defineWeb } from "${pathToFileURL(join(ROOT, "web/site/mod.ts"))}";
     export default defineWeb({ expose: "shop" });`;
   for (const site of [{}, { api_web: "web.ts" }]) {
     const { post } = await devWithApi(t, { api_host: host, ...site }, {

@@ -5,7 +5,7 @@
  */
 
 import type { ValueRecord } from "../../../plugin.ts";
-import { isObject, type Schema, targetOf } from "../../inspect/json_schema.ts";
+import { isObject, type Schema, targetOf } from "../../../web/openapi/json_schema.ts";
 
 /** Objects within one another that are shown. */
 const MAX_DEPTH = 8;

@@ -27,7 +27,7 @@ import { secureHeaders } from "hono/secure-headers";
 import { timeout } from "hono/timeout";
 import { setMetric, timing } from "hono/timing";
 import { appendTrailingSlash, trimTrailingSlash } from "hono/trailing-slash";
-import { getConnInfo } from "../../../../toolkit/gateway/site/mod.ts";
+import { getConnInfo } from "../../../../web/site/mod.ts";
 import { journal } from "./journal.ts";
 
 /** Adds an event of a request to the journal. */

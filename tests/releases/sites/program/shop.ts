@@ -7,7 +7,7 @@
 import { tryGetContext } from "hono/context-storage";
 import * as z from "zod";
 import { type Context, Method, MuonError, Service } from "../../../../mod.ts";
-import { clientAddressOf } from "../../../../toolkit/gateway/site/mod.ts";
+import { clientAddressOf } from "../../../../web/site/mod.ts";
 import { journal } from "./journal.ts";
 
 const Any = z.unknown();

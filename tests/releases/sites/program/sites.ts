@@ -6,7 +6,7 @@
 
 import { type Context, Hono } from "hono";
 import { basicAuth } from "hono/basic-auth";
-import { defineWeb, staticFiles, typedCalls, type Web } from "../../../../toolkit/gateway/site/mod.ts";
+import { defineWeb, staticFiles, typedCalls, type Web } from "../../../../web/site/mod.ts";
 import { chosenAt, note } from "./middleware.ts";
 import { ownRoutes } from "./routes.ts";
 

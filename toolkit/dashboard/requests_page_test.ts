@@ -1,0 +1,85 @@
+/** The requests of a site on the page, in a real browser. */
+// test: once
+// test: programs
+import assert from "node:assert/strict";
+import process from "node:process";
+import { test } from "node:test";
+import { Hono } from "hono";
+import { basicAuth } from "hono/basic-auth";
+import { Method, Service } from "../../mod.ts";
+import { allow, auth } from "../../os/mod.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { launchChromium } from "../../tests/support/chromium.ts";
+import { IN_PROCESS, publicDoor } from "../../tests/support/doors.ts";
+import { startWeb } from "../../tests/support/shop.ts";
+import { without } from "../../tools/programs.ts";
+import { defineWeb } from "../../web/site/mod.ts";
+
+const MARKUP = "<img src=x onerror=alert(1)>";
+
+@Service("shop")
+class Shop {
+  @Method({ http: "GET /me", interceptors: [allow("*")] })
+  me() {}
+
+  @Method({ http: "POST /refund", interceptors: [allow("refunds")] })
+  refund() {}
+}
+
+const app = new Hono()
+  .use("/admin/*", basicAuth({ username: "root", password: "hunter2" }))
+  .get("/about", (c) => c.text("about"))
+  .get("/broken", () => Promise.reject(new Error("a bug")));
+const web = defineWeb({ app });
+
+test(
+  "the page lists methods, own routes and refusals with their accounts",
+  { skip: without("chromium") },
+  async () => {
+    process.env.MUON_TRACE_PAYLOADS = "true";
+    await using site = await publicDoor([Shop], { web }).finally(() =>
+      delete process.env.MUON_TRACE_PAYLOADS
+    );
+    await using unobserved = await publicDoor([Shop], { web, version: "2" });
+    const token = await site.service.use(auth).issue({ id: MARKUP });
+    await unobserved.send("GET /about");
+    await site.send("GET /about?code=hunter2");
+    await site.send("GET /admin/users", { headers: { authorization: `Basic ${btoa("root:wrong")}` } });
+    await site.send("GET /broken");
+    await site.send("GET /me");
+    await site.send("POST /refund", { headers: { authorization: `Bearer ${token}` } });
+    await site.send("GET /me", { headers: { cookie: `__Host-muon-token=${token}` } });
+
+    await using dashboard = await startWeb(IN_PROCESS);
+    await using browser = await launchChromium();
+    const page = await browser.newPage();
+    await page.setViewport({ width: 1100, height: 600 });
+    await page.goto(`${dashboard.url}#/requests`);
+    const rows = () =>
+      page.$$eval(
+        ".requests tbody tr",
+        (all) => all.map(({ cells }) => [1, 2, 3, 4].map((at) => cells[at].innerText).join("|")),
+      );
+    const shows = (wanted) =>
+      until(async () => String((await rows()).sort()) === String(wanted.sort())).catch(async () =>
+        assert.deepEqual((await rows()).sort(), wanted)
+      );
+    const failed = [
+      `POST /refund|403|${MARKUP}|shop refund`,
+      "GET /me|401||shop me",
+      "GET /broken|500||",
+      "GET /admin/users|401||",
+    ];
+    await shows([`GET /me|204|${MARKUP}|shop me`, ...failed, "GET /about|200||"]);
+    assert.equal(await page.$(".requests img"), null);
+    const sent = await (await fetch(new URL("/-/requests", dashboard.url))).text();
+    assert.ok(!sent.includes("hunter") && !sent.includes(token));
+
+    await page.click(".requests .choice button:last-child");
+    await shows(failed);
+    await page.type(".requests input", "post refund");
+    await shows(failed.filter((row) => row.startsWith("POST")));
+    await (await page.waitForSelector(".requests a.row")).click();
+    await page.waitForFunction(() => document.querySelector(".details h2")?.textContent === "shop refund");
+  },
+);

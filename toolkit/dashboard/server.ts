@@ -1,0 +1,230 @@
+/**
+ * What `muon web` serves: the page, what it shows, and what it does.
+ *
+ * @module
+ */
+
+import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
+import { readJson } from "../../runtime/util/json.ts";
+import type { CommandLine } from "../process/command_line.ts";
+import { httpStatus, MuonError } from "../../mod.ts";
+import { recordsOf } from "../../os/nodes/places.ts";
+import type { OperatorRequest } from "../../os/workflow/inspect/messages.ts";
+import { valuesOf } from "../../os/workflow/inspect/values.ts";
+import { readBody } from "../../runtime/util/body.ts";
+import { looseText } from "../../runtime/util/bytes.ts";
+import { CommandError } from "../cli/command.ts";
+import { toNode } from "../cli/nodes.ts";
+import { findNode, findService } from "../cli/services.ts";
+import { jsonLine, jsonText } from "../cli/view/json.ts";
+import { redriveDeadLetters } from "../inspect/dead_letters.ts";
+import { deliverEventNow, readLater } from "../inspect/later_events.ts";
+import { redactedError } from "../../web/gateway/outside_error.ts";
+import { readUsage } from "../inspect/resources.ts";
+import { WorkflowNodes } from "../inspect/workflows.ts";
+import { appRoutesOf } from "./app_routes.ts";
+import { tokenFor, tryCall } from "./call.ts";
+import { runInConsole } from "./console.ts";
+import type { Monitor } from "./monitor.ts";
+import { pageFile } from "../../web/static/page_files.ts";
+import { fields } from "./stats.ts";
+
+/** Largest body of a request, in bytes. */
+const LARGEST = 4_194_304;
+/** Updates that wait for a slow page. It is cut off then, connects again, and gets everything anew. */
+const WAITING = 30;
+
+/** What the routes need. */
+export interface WebServerOptions {
+  readonly line: CommandLine;
+  readonly monitor: Monitor;
+}
+
+type Route = (request: Request, url: URL) => Response | Promise<Response>;
+
+/**
+ * Creates the handler of all requests. Everything but the page's files is below `/-/`, which is no name of a service.
+ *
+ * | path | does |
+ * | --- | --- |
+ * | `GET /-/live` | an event stream of {@link Update}s |
+ * | `GET /-/service?name=` | what the service takes and returns |
+ * | `GET /-/resources?name=` | the state of its resources, for each version |
+ * | `GET /-/routes?name=` | the routes of its `service.app` |
+ * | `GET /-/payload?span=` | the input and output of a recorded call |
+ * | `GET /-/requests` | the latest HTTP requests of the site under `muon dev` |
+ * | `POST /-/call` | calls, and responds with what happens, a JSON object a line |
+ * | `POST /-/command` | runs a command of `muon`, and responds with its output |
+ * | `POST /-/redrive` | delivers dead letters again: `{"id"}` |
+ * | `GET /-/later?topic=&id=` | the next events for later |
+ * | `POST /-/deliver` | delivers an event for later now: `{"topic","id"}` |
+ * | `GET /-/workflows` | the workflows, each with its summary |
+ * | `POST /-/runs` | lists, shows or changes runs: `service`, and the input of `Debug.Workflows`. The action `values` decodes an export |
+ * | `GET /-/registry`, `POST /-/rpc` | Go Micro's `/registry` and `/rpc` |
+ */
+export function webServer({ line, monitor }: WebServerOptions): (request: Request) => Promise<Response> {
+  const routes: Readonly<Record<string, Route>> = {
+    "GET /-/live": (request) => live(monitor, request.signal),
+    "GET /-/service": async (_, url) =>
+      json(await monitor.descriptions.of(url.searchParams.get("name") ?? "")),
+    "GET /-/resources": async ({ signal }, url) => {
+      const records = await (await line.registry()).getService(url.searchParams.get("name") ?? "", {
+        signal,
+      });
+      return json(await Promise.all(records.map((record) => readUsage(line, record, signal))));
+    },
+    "GET /-/routes": async ({ signal }, url) =>
+      json(await appRoutesOf(line, url.searchParams.get("name") ?? "", signal)),
+    "GET /-/payload": (_, url) => json(monitor.payloads.of(url.searchParams.get("span") ?? "")),
+    "GET /-/requests": () => json(monitor.requests.latest),
+    "POST /-/call": async (request) => await tryCall(line, await bodyOf(request), request.signal),
+    "POST /-/command": async (request) => runInConsole(line, request, await bodyOf(request)),
+    "POST /-/redrive": async (request) => {
+      const { id } = fields(await bodyOf(request));
+      const records = await recordsOf(await line.registry());
+      const { again, letters: [skipped] = [], notRemoved: [left] = [], unread: [failed] } =
+        await redriveDeadLetters(line, {
+          records,
+          id: String(id),
+          signal: request.signal,
+        });
+      monitor.lettersChanged();
+      if (failed !== undefined && (again === 0 || id === "all")) throw failed.error;
+      if (left !== undefined) throw new MuonError("failed_precondition", left.reason);
+      if (skipped !== undefined) {
+        throw new MuonError(
+          "failed_precondition",
+          `Delivering ${again} again, but not ${skipped.id}: ${skipped.reason}`,
+        );
+      }
+      if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);
+      return json({ again });
+    },
+    "GET /-/later": async ({ signal }, url) => {
+      const { topic, id } = Object.fromEntries(url.searchParams);
+      const records = await recordsOf(await line.registry());
+      return json(await readLater(line, { topic, id }, { records, signal }));
+    },
+    "POST /-/deliver": async (request) => {
+      const { topic, id } = fields(await bodyOf(request));
+      const records = await recordsOf(await line.registry());
+      return json({ topic: await deliverEventNow(line, { topic, id }, { records, signal: request.signal }) });
+    },
+    "GET /-/workflows": async ({ signal }) =>
+      json(await new WorkflowNodes(line, signal).overview(await recordsOf(await line.registry()))),
+    "POST /-/runs": async (request) => await askAboutRuns(line, await bodyOf(request), request.signal),
+    "GET /-/registry": async (_, url) => await listRegistry(line, url.searchParams.get("service")),
+    "POST /-/rpc": async (request) => await rpc(line, await bodyOf(request), request.signal),
+  };
+  return async (request) => {
+    const url = new URL(request.url);
+    const { pathname } = url;
+    const method = request.method === "HEAD" ? "GET" : request.method;
+    try {
+      const route = routes[`${method} ${pathname}`];
+      if (route !== undefined) return await route(request, url);
+      const file = method === "GET"
+        ? await pageFile(pathname === "/" ? "index.html" : pathname.slice(1))
+        : undefined;
+      if (file === undefined) throw new MuonError("not_found", `nothing is served at ${method} ${pathname}`);
+      return new Response(file.text, { headers: { "content-type": file.type, "cache-control": "no-cache" } });
+    } catch (thrown) {
+      const error = thrown instanceof CommandError
+        ? new MuonError(thrown.status, thrown.message)
+        : redactedError(thrown);
+      return Response.json(error, { status: httpStatus(error) });
+    }
+  };
+}
+
+/** Sends an update each second, until the page is closed. */
+function live(monitor: Monitor, left: AbortSignal): Response {
+  const encoder = new TextEncoder();
+  let listening: Disposable | undefined;
+  const end = () => {
+    listening?.[Symbol.dispose]();
+    listening = undefined;
+  };
+  const body = new ReadableStream<Uint8Array>({
+    start(controller) {
+      listening = monitor.listen((update) => {
+        try {
+          if ((controller.desiredSize ?? 0) > -WAITING) {
+            return controller.enqueue(encoder.encode(`data: ${update}\n\n`));
+          }
+          controller.close();
+        } catch {
+          // The page has left, and its stream does not know yet.
+        }
+        end();
+      });
+      // Not every runtime cancels the body of a response whose client has left.
+      left.addEventListener("abort", end, { once: true });
+    },
+    cancel: end,
+  });
+  return new Response(body, {
+    headers: { "content-type": "text/event-stream", "cache-control": "no-store" },
+  });
+}
+
+/** Passes a request on to a node of the workflow, which checks its fields. */
+async function askAboutRuns(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
+  const { service, workflow, ...request } = fields(body);
+  const nodes = new WorkflowNodes(line, signal);
+  const known = await nodes.named(
+    await findService(await line.registry(), String(service), signal),
+    String(workflow),
+  );
+  if (request.action !== "values") return json(await nodes.ask(known, request as unknown as OperatorRequest));
+  const values = valuesOf(await nodes.ask(known, { ...request, action: "export" }));
+  // As text, because a browser would round the large integers of JSON.
+  return json(
+    values.map(({ value, ...rest }) => ({
+      ...rest,
+      text: value === undefined ? undefined : jsonText(value),
+    })),
+  );
+}
+
+/** Go Micro's `/registry`: the names of all services, or the records of one. */
+async function listRegistry(line: CommandLine, service: string | null): Promise<Response> {
+  const registry = await line.registry();
+  if (service !== null) {
+    const records = await registry.getService(service);
+    if (records.length === 0) throw new MuonError("not_found", `No node of service "${service}" is known`);
+    return json({ services: records });
+  }
+  const names = new Set((await registry.listServices()).map(({ name }) => name));
+  names.delete(BROKER_SERVICE);
+  return json({ services: [...names].sort().map((name) => ({ name })) });
+}
+
+/** Go Micro's `/rpc`: `{"service","method","request","address"}`. The request may be JSON within a text. */
+async function rpc(line: CommandLine, body: unknown, signal: AbortSignal): Promise<Response> {
+  const { service, endpoint, method = endpoint, request, address } = fields(body);
+  if (typeof service !== "string" || typeof method !== "string") {
+    throw new MuonError("invalid_argument", "service and method must be texts", { id: "go.micro.rpc" });
+  }
+  const mesh = await line.mesh();
+  const input = typeof request === "string" ? readJson(request) : request;
+  const node = typeof address === "string" && address !== ""
+    ? toNode(findNode(await findService(mesh.registry, service, signal), address))
+    : {};
+  return json(await mesh.call(service, method, input, { ...node, ...tokenFor(mesh, service), signal }));
+}
+
+async function bodyOf(request: Request): Promise<unknown> {
+  const text = looseText(await readBody(request, { limit: LARGEST, what: "input", id: "muon.web" }));
+  try {
+    return readJson(text);
+  } catch (error) {
+    throw new MuonError("invalid_argument", `the body is not JSON: ${(error as Error).message}`);
+  }
+}
+
+function json(value: unknown): Response {
+  return new Response(jsonLine(value ?? null), {
+    headers: { "content-type": "application/json", "cache-control": "no-store" },
+  });
+}

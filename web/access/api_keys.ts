@@ -1,0 +1,151 @@
+/**
+ * The file of API keys: a line for each key, as `NAME SHA256 PATTERNS scopes=SCOPES`.
+ *
+ * @module
+ */
+
+import { createHash } from "node:crypto";
+import { readFile } from "node:fs/promises";
+import type { Logger } from "../../mod.ts";
+import type { Clock } from "../../plugin.ts";
+import { looseFileText } from "../../runtime/util/text_file.ts";
+import { listOf } from "../../runtime/config/flag_list.ts";
+import { OptionError } from "../../runtime/config/option_error.ts";
+import { methodPatterns } from "../routing/exposure.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
+import { toHex } from "../../runtime/util/bytes.ts";
+
+/** What the file says about a key. */
+export interface ApiKey {
+  /** Name of its account. */
+  readonly name: string;
+  /** Its scopes, for rules. */
+  readonly scopes: readonly string[];
+  /** What it may call, as written. */
+  readonly patterns: readonly string[];
+  /** Whether it may call a method. */
+  readonly allows: ReturnType<typeof methodPatterns>;
+}
+
+/** Returns what the file says about a key now; `undefined` if it is not listed. */
+export type FindKey = (key: string) => Promise<ApiKey | undefined>;
+
+/** How long keys are used before their file is read again, in ms. */
+const KEYS_TTL = 1_000;
+const KEY_LINE =
+  /^(\S+)\s+([\da-f]{64})(?:\s+(?!scopes=|#)(?:'([^']*)'|"([^"]*)"|(\S+)))?(?:\s+scopes=([^\s'"]+))?(?:\s+#.*)?$/i;
+
+/**
+ * Reads a file of keys, and reads it again when it is used after a second.
+ *
+ * @throws {OptionError} If it cannot be read, or a line is wrong.
+ */
+export async function openKeys(
+  path: string,
+  { clock, log }: { readonly clock: Clock; readonly log: Logger },
+): Promise<FindKey> {
+  let text: string | undefined = await readText(path).catch((error: NodeJS.ErrnoException) => {
+    throw new OptionError(
+      `Cannot read the keys in ${path}: ${fileReason(error)}`,
+      "write it with a line for each key: muon help api",
+    );
+  });
+  let keys = parseKeys(text, { path, log }, (error) => {
+    throw error;
+  });
+  // A mistake in the file must not keep a revoked key valid.
+  const reload = async () => {
+    const latest = await readText(path).catch(({ code }: NodeJS.ErrnoException): undefined => {
+      if (text !== undefined) log.error("cannot read the API keys; all keys are refused", { path, code });
+    });
+    if (latest === text) return;
+    text = latest;
+    const before = keys;
+    keys = parseKeys(
+      text ?? "",
+      { path, log },
+      ({ message }) => log.error("an API key is ignored", { reason: message }),
+    );
+    const changes = changesBetween(before, keys);
+    if (Object.values(changes).some((names) => names !== "")) {
+      log.warn("the API keys have changed", { path, ...changes });
+    }
+  };
+  let readAt = clock.now();
+  let reloading: Promise<void> | undefined;
+  return async (key) => {
+    if (clock.now() - readAt > KEYS_TTL) {
+      readAt = clock.now();
+      reloading ??= reload().finally(() => reloading = undefined);
+    }
+    await reloading;
+    return keys.get(toHex(createHash("sha256").update(key).digest()));
+  };
+}
+
+/** A comment in an unknown encoding is no reason to refuse all keys. */
+async function readText(path: string): Promise<string> {
+  return looseFileText(await readFile(path));
+}
+
+/** Returns the keys by their hash. It skips a wrong line, after passing its error to `wrong`. */
+function parseKeys(
+  text: string,
+  { path, log }: { readonly path: string; readonly log: Logger },
+  wrong: (error: Error) => void,
+): ReadonlyMap<string, ApiKey> {
+  const keys = new Map<string, ApiKey>();
+  const firstLines = new Map<string, number>();
+  for (const [at, line] of text.split("\n").map((one) => one.trim()).entries()) {
+    if (line === "" || line.startsWith("#")) continue;
+    const [, name, digits = "", single, double, bare, scopes] = KEY_LINE.exec(line) ?? [];
+    const patterns = single ?? double ?? bare ?? "*";
+    const hash = digits.toLowerCase();
+    const firstLine = firstLines.get(hash);
+    if (firstLine === undefined) firstLines.set(hash, at + 1);
+    try {
+      // sha256sum prints "-" after the hash.
+      if (name === undefined || patterns === "-") {
+        throw new OptionError(
+          `Line ${at + 1} of ${path} must have a name, the SHA-256 of a key, and what it may call`,
+          "write acme HASH shop.orders,shop.catalog.* where HASH is the output of: printf %s KEY | sha256sum | cut -c-64",
+        );
+      }
+      const allows = methodPatterns(patterns, `Line ${at + 1} of ${path}`, { excludesAnyCase: true });
+      if (firstLine === undefined) {
+        keys.set(hash, { name, scopes: scopes?.split(",") ?? [], patterns: listOf(patterns), allows });
+        continue;
+      }
+      const lines = `${firstLine}, ${at + 1}`;
+      log.error("two lines have the same API key; it may call only what both allow", { path, lines });
+      const first = keys.get(hash);
+      if (first === undefined) continue;
+      keys.set(hash, { ...first, allows: (...called) => first.allows(...called) && allows(...called) });
+    } catch (error) {
+      wrong(error as Error);
+    }
+  }
+  return keys;
+}
+
+/** Lists the names whose keys were added, removed or changed. */
+function changesBetween(
+  before: ReadonlyMap<string, ApiKey>,
+  after: ReadonlyMap<string, ApiKey>,
+): Readonly<Record<"added" | "removed" | "changed", string>> {
+  const [gone, come] = [namesOnlyIn(before, after), namesOnlyIn(after, before)];
+  return {
+    added: come.filter((name) => !gone.includes(name)).join(", "),
+    removed: gone.filter((name) => !come.includes(name)).join(", "),
+    changed: come.filter((name) => gone.includes(name)).join(", "),
+  };
+}
+
+/** Lists the keys that the others lack, or have with other permissions. */
+function namesOnlyIn(
+  keys: ReadonlyMap<string, ApiKey>,
+  others: ReadonlyMap<string, ApiKey>,
+): readonly string[] {
+  return [...keys].filter(([hash, key]) => JSON.stringify(key) !== JSON.stringify(others.get(hash)))
+    .map(([, { name }]) => name);
+}

@@ -1,0 +1,24 @@
+/**
+ * The services that a door calls: those of a mesh, or those of this process.
+ *
+ * @module
+ */
+
+import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
+import type { Unrouted } from "../routing/handler.ts";
+import type { ExposedMethod } from "../routing/routes.ts";
+import type { SocketCall } from "./sockets.ts";
+
+/** Knows the exposed methods, and calls them. */
+export interface Backend extends Pick<Unrouted, "routes" | "catalog" | "absences"> {
+  /**
+   * Returns the version of a method by which to read a request, with its whole schemas.
+   *
+   * @throws {MuonError} `unavailable` if the method cannot be called now.
+   */
+  choose(method: ExposedMethod): ExposedMethod | Promise<ExposedMethod>;
+  /** Handles a call over HTTP. */
+  readonly accept: (call: HttpCall, target: ExposedMethod) => void;
+  /** Handles a call over a WebSocket. It rejects with the error that the client may see. */
+  readonly acceptSocket: (call: SocketCall) => Promise<void>;
+}

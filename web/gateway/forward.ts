@@ -1,0 +1,208 @@
+/**
+ * Passes calls from outside on to the mesh.
+ *
+ * @module
+ */
+
+import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
+import { toNode } from "../../os/nodes/places.ts";
+import type { Clock } from "../../plugin.ts";
+import { endOfEndless, isEndOfEndless, ONE_STREAM } from "../../runtime/model/endless.ts";
+import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
+import { repeatCheck } from "../../runtime/server/rechecks.ts";
+import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
+import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
+import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import { statusOf } from "../../runtime/rest/errors.ts";
+import { jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
+import { headersForRoute, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import { isStream } from "../../runtime/util/async.ts";
+import { MappedStream } from "../../runtime/util/map_stream.ts";
+import { errorForOutside, LOGGED } from "./outside_error.ts";
+import { RETRY_AFTER } from "../routing/absences.ts";
+import { taggedJson, withProgress } from "../calls/browser_calls.ts";
+import { askingForJson, jsonOfOutput } from "./json_outputs.ts";
+import type { Forward } from "./queued_calls.ts";
+import { type ExposedMethod, takesStream } from "../routing/routes.ts";
+import type { SocketCall } from "../calls/sockets.ts";
+import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
+
+/** Options of {@link forwarder}. */
+export interface ForwardOptions {
+  /** Makes the calls. */
+  readonly mesh: Pick<Mesh, "call">;
+  /** Log for the errors whose text callers do not get. */
+  readonly log: Logger;
+  /** Whether callers get the whole text of every error. */
+  readonly details: boolean;
+  /** Limits of this process. @default {LIMITS} */
+  readonly limits?: Required<Limits>;
+  /** Timeout in ms for a method that has none, and sends no stream. @default {that of the mesh} */
+  readonly timeout?: number | undefined;
+  /** Clock for {@link FIRST_EVENT}, and for the `recheck` of a method. @default {neither applies} */
+  readonly clock?: Clock;
+  /** Learns of the streams, for the stop. @default {the mesh reopens an endless stream, and its reader does not notice} */
+  readonly streams?: RunningStreams;
+}
+
+/** Longest timeout that a caller from outside can ask for, in ms, unless the method's own timeout is longer. */
+const MAX_TIMEOUT = 60_000;
+/**
+ * How long server-sent events wait for their first item before they begin, in ms. A service sends its headers with that
+ * item, and an error that comes earlier can still have its HTTP status.
+ */
+export const FIRST_EVENT = 500;
+/** The headers of a response for a service that is away. */
+const RETRY_SOON = Metadata.from({ "retry-after": String(RETRY_AFTER) });
+
+/** The reader connects again itself, so that its new call passes the middleware, and is admitted anew. */
+const READER_REOPENS = { [ONE_STREAM]: true } as CallOptions;
+
+/** Creates the function that handles the gateway's calls. */
+export function forwarder(options: ForwardOptions): Forward {
+  const { mesh, clock, log, streams, limits = LIMITS } = options;
+  const json = jsonWithin(limits);
+  const outputs = jsonForOutputs(limits);
+  const tagged = taggedJson(limits);
+  return (call, target, responded) => {
+    const { metadata, timeout } = call.head;
+    const usual = target.streams ? Infinity : options.timeout;
+    const longest = Math.max(MAX_TIMEOUT, options.timeout ?? 0, Number(target.method.metadata.timeout) || 0);
+    const how: CallOptions = {
+      metadata,
+      ...(timeout > 0
+        ? { timeout: Math.min(timeout, longest) }
+        : usual !== undefined && patienceFor(target, usual)),
+      ...(target.node && toNode(target.node)),
+      ...(target.weights && { weights: target.weights }),
+      ...(!target.tagged && askingForJson(mesh)),
+      ...(streams && target.endless && READER_REOPENS),
+    };
+    const value = target.tagged
+      ? tagged.decode(call.body!)
+      : withNativeTypes(Shape.of(target.input), json.decode(call.body!));
+    const encode = (output: unknown) => jsonOfOutput(output, target.tagged ? tagged : outputs);
+    const sent = mesh.call(target.service, target.endpoint, takesStream(target) ? single(value) : value, how);
+    const cancel = () => sent.cancel(call.signal.reason);
+    call.signal.addEventListener("abort", cancel, { once: true });
+    // The client may have left while the call waited. A stream would then stay open for nobody.
+    if (target.streams && call.signal.aborted) cancel();
+    const waiting = target.streams
+      ? clock?.after(FIRST_EVENT, () => call.begin()) ?? void call.begin()
+      : undefined;
+    const passHeader = (header: Metadata | undefined) => {
+      waiting?.cancel();
+      const outside = header?.size ? headersForRoute(header) : undefined;
+      if (!outside?.size) return;
+      if (!call.begun) return call.header(outside);
+      const { service, member: method } = target;
+      log.warn("the headers of a stream came after it had begun: send a first item at once", {
+        service,
+        method,
+      });
+    };
+    const stop = (error: MuonError) =>
+      call.stop(target.tagged ? withProgress(error, { target, metadata }) : error);
+    const beginChecks = () => clock && target.recheck && repeatCheck(clock, target.recheck, stop);
+    let checks = target.streams ? beginChecks() : undefined;
+    if (target.streams || target.endless) streams?.add(call, streamOf(target, stop));
+    const respond = async (output: unknown) => {
+      passHeader(await sent.header);
+      if (!isStream(output)) return call.reply(encode(output), withoutInternal(await sent.trailer));
+      checks ??= beginChecks();
+      streams?.add(call, streamOf(target, stop));
+      call.begin();
+      for await (const item of output) {
+        if (call.over) return;
+        await call.send(encode(item));
+      }
+      const trailer = await sent.trailer;
+      call.end(withoutInternal(trailer).with([...trailer].filter(([key]) => key === ENDED_BY_STOP)));
+    };
+    const ended = () => {
+      checks?.cancel();
+      streams?.delete(call);
+    };
+    sent.then(respond).then(ended, (thrown) => {
+      ended();
+      const { header, trailer } = MuonError.from(thrown);
+      const visible = loggedForOutside(thrown, { ...options, target });
+      const error = target.tagged
+        ? withProgress(visible, { target, metadata }, MuonError.from(thrown))
+        : visible;
+      if (!call.begun) passHeader(isAway(thrown) ? RETRY_SOON : header);
+      const outside = trailer && withoutInternal(trailer);
+      if (call.begun) call.fail(error, outside);
+      else call.refuse(error, statusOf(error), outside);
+    });
+    if (responded !== undefined) sent.then(responded, responded);
+  };
+}
+
+/** A call may reach any version of its method, so the gateway's stop ends it only if all are endless. */
+function streamOf(target: ExposedMethod, end: (error: MuonError) => void): RunningStream {
+  const { service, endpoint, versions = [target] } = target;
+  return { service, endpoint, end: versions.every(({ endless }) => endless) ? end : undefined };
+}
+
+/** Whether a call has found no node that serves, as while the registry still lists a node that has crashed. */
+function isAway(thrown: unknown): boolean {
+  const { status, answered, notProcessed, header } = MuonError.from(thrown);
+  return status === "unavailable" && (!answered || notProcessed) && !header?.size;
+}
+
+/** Creates the function that handles the gateway's calls over WebSockets. */
+export function socketForwarder(options: ForwardOptions): (call: SocketCall) => Promise<void> {
+  const { mesh, streams, limits = LIMITS } = options;
+  const [json, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
+  return async ({ target, metadata, input, signal, send }) => {
+    const decode = (bytes: Uint8Array): unknown =>
+      withNativeTypes(Shape.of(target.input), json.decode(bytes));
+    const stopped = new AbortController();
+    const call = {};
+    streams?.add(call, streamOf(target, (error) => stopped.abort(error)));
+    const how = {
+      metadata,
+      signal: target.endless ? AbortSignal.any([signal, stopped.signal]) : signal,
+      ...streams && target.endless && READER_REOPENS,
+      ...patienceFor(target),
+      ...target.weights && { weights: target.weights },
+      ...askingForJson(mesh),
+    };
+    try {
+      const value = input instanceof Uint8Array ? decode(input) : new MappedStream(input, decode);
+      for await (const item of mesh.call(target.service, target.endpoint, value, how)) {
+        if (item !== undefined) await send(jsonOfOutput(item, outputs));
+      }
+    } catch (error) {
+      throw loggedForOutside(stopped.signal.reason ?? error, { ...options, target });
+    } finally {
+      streams?.delete(call);
+    }
+  };
+}
+
+/** A stream may wait for something to happen for as long as its client stays, unless its method has a timeout. */
+function patienceFor({ method }: ExposedMethod, timeout: number = Infinity): CallOptions {
+  return method.metadata.timeout === undefined ? { timeout } : {};
+}
+
+async function* single(value: unknown): AsyncGenerator<unknown> {
+  yield value;
+}
+
+/** Returns the error that a client may see, and logs the original if that says more. */
+function loggedForOutside(
+  thrown: unknown,
+  { log, details, target: { service, member } }: ForwardOptions & { readonly target: ExposedMethod },
+): MuonError {
+  if (isEndOfEndless(thrown)) return endOfEndless();
+  const error = MuonError.from(thrown);
+  const outside = errorForOutside(error, service, { details });
+  // A deadline may be the caller's own, and so is an input that was refused here.
+  if (outside !== error && error.status !== "deadline_exceeded" && outside.id !== "muon.rest") {
+    log.warn("a call from outside failed", { service, method: member, error });
+    LOGGED.add(outside);
+  }
+  return outside;
+}

@@ -1,0 +1,271 @@
+/**
+ * The gateway: calls into the mesh for those who are no part of it, such as browsers, phones and partners.
+ *
+ * @module
+ */
+
+import { type Logger, type Mesh, type Peer, SILENT, system as systemOfRuntime } from "../../mod.ts";
+import type { Clock } from "../../plugin.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { type Limits, limitsOf } from "../../runtime/model/policy.ts";
+import { Cors } from "../../runtime/system/cors.ts";
+import type {
+  BareAnswer,
+  BareRequest,
+  MessageSocket,
+  ProxyAnswer,
+  RequestHead,
+} from "../../runtime/system/host.ts";
+import { responseOf } from "../../runtime/system/response.ts";
+import { type Exposure, exposureOf } from "../routing/exposure.ts";
+import { Admission, type AdmissionOptions } from "../access/admission.ts";
+import { methodTimeouts } from "../calls/browser_calls.ts";
+import type { GatewayCatalog, GatewayHandler } from "../routing/handler.ts";
+import { exposedMethods } from "../handlers/exposed_methods.ts";
+import { openApiDocument } from "../openapi/openapi.ts";
+import { typedCalls } from "../handlers/typed_calls.ts";
+import { queuedRequests, queueFor } from "./queued_calls.ts";
+import { recording } from "../routing/recorded_requests.ts";
+import type { Routes } from "../routing/routes.ts";
+import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
+import type { Web } from "../../runtime/rest/web.ts";
+import { RunningStreams } from "../../runtime/server/running_streams.ts";
+import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
+import { untilAborted } from "../../runtime/util/async.ts";
+import { type ApiArrival, ApiDoor, refuseUpgrade } from "../routing/api_door.ts";
+import { MeshBackend } from "./mesh_backend.ts";
+import { settingsOf } from "../site/define.ts";
+import { WEB_TIMEOUT } from "../site/options.ts";
+import { Site } from "../site/site.ts";
+
+/** Options of {@link createGateway}. */
+export interface GatewayOptions extends AdmissionOptions {
+  /** Finds and calls the services. */
+  readonly mesh: Mesh;
+  /**
+   * The site to serve, from `defineWeb`. `cors` and `handlers` add to its settings, and the other options replace them.
+   *
+   * @default {none}
+   */
+  readonly web?: Web | undefined;
+  /** Whether an `EventSource` connects again after muon has ended its stream. @default {only with `web`} */
+  readonly reconnectStreams?: boolean | undefined;
+  /** Methods that may be called, such as `shop.*,!shop.payments`. @default {only those that declare `http`} */
+  readonly expose?: string | Exposure;
+  /**
+   * Services that will run. Until each has registered, a request without a route gets 503, not 404. If the site has a
+   * `prefix`, this holds only for the paths below it.
+   *
+   * @default {[]}
+   */
+  readonly expect?: readonly string[];
+  /** Origins whose pages may call, such as `https://shop.example`; `*`: all, without cookies. @default {[]} */
+  readonly cors?: readonly string[];
+  /** The flag that sets `cors`, for errors. @default {"--api_cors (or the option cors)"} */
+  readonly corsFlag?: string;
+  /** Whether callers get the whole text of every error. @default {false} */
+  readonly details?: boolean;
+  /** Limits for requests. The mesh needs a `maxMessage` that is as large. @default {LIMITS} */
+  readonly limits?: Partial<Limits> | undefined;
+  /** The `policy.timeout` of the mesh, in ms. It tells browsers when a response is overdue. @default {not known} */
+  readonly defaultTimeout?: number | undefined;
+  /** Whether requests wait in a queue while the thread is busy, and are refused if they would be late. @default {true} */
+  readonly overloadQueue?: boolean | undefined;
+  /** Log. @default {none} */
+  readonly log?: Logger;
+  /** Clock. @default {that of the runtime} */
+  readonly clock?: Clock;
+  /** Serve requests that no route matches, tried in order. @default {[exposedMethods, openApiDocument, typedCalls]} */
+  readonly handlers?: readonly GatewayHandler[];
+  /** Called when the exposed methods have changed, and once at the start. */
+  readonly changed?: ((routes: Routes) => void) | undefined;
+}
+
+/** A running gateway. Disposing it ends its watch of the registry. */
+export interface Gateway extends AsyncDisposable {
+  /** What is exposed now. */
+  readonly routes: Routes;
+  /** The services of the mesh. */
+  readonly catalog: GatewayCatalog;
+  /** Responds to a request, for `Deno.serve`, `Bun.serve` and `service.app`. */
+  fetch(request: Request, env?: { readonly peer?: Peer }): Promise<Response>;
+  /** The same without a web `Request`, which costs less on Node. */
+  answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer;
+  /** The same for an upgrade request, which `proxy` passes on to a service. */
+  upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> | ProxyAnswer;
+  /** Whether a WebSocket can be opened at a path. */
+  takesSocket(path: string): boolean;
+  /** Calls the method at a path over a WebSocket: each message is a value as JSON, in both directions. */
+  socket(socket: MessageSocket, peer: Peer, head: RequestHead): void;
+  /** Ends the endless streams, and waits for the other calls. At the signal, ends the streams that are still open. */
+  drain(signal: AbortSignal): Promise<void>;
+}
+
+/** A gateway that tells what it serves. */
+export interface ListedGateway extends Gateway {
+  /** All that it serves now, as `GET /orders/:id`. */
+  readonly paths: readonly string[];
+}
+
+/**
+ * Creates a gateway. It follows the registry: a service that starts is reachable at once, without a configuration.
+ *
+ * @throws {CommandError} If `expose` or `rate` is wrong.
+ * @throws {TypeError | RangeError} If an origin in `cors`, a name in `expect` or a limit is wrong.
+ *
+ * @example
+ * ```ts
+ * await using mesh = await connect();
+ * await using gateway = await createGateway({ mesh, expose: "shop.*" });
+ * Deno.serve((request) => gateway.fetch(request));
+ * ```
+ */
+export async function createGateway(options: GatewayOptions): Promise<ListedGateway> {
+  warnOfNames(options, {
+    names: [
+      "mesh",
+      "web",
+      "reconnectStreams",
+      "expose",
+      "expect",
+      "cors",
+      "corsFlag",
+      "details",
+      "limits",
+      "defaultTimeout",
+      "overloadQueue",
+      "log",
+      "clock",
+      "handlers",
+      "changed",
+      "authorize",
+      "rate",
+      "trustedProxies",
+    ],
+    of: "createGateway",
+  });
+  return await openGateway(options, {});
+}
+
+/** The rules that a command adds for the port that it opens itself. */
+export interface CommandRules {
+  /** Names of the server. @default {[]} */
+  readonly hosts?: readonly string[];
+  /** Whether foreign pages may not embed a response, unless `web` is set. @default {false} */
+  readonly refusesEmbedding?: boolean;
+  /** Replaces the `timeout` of `web`, in ms. @default {that option applies} */
+  readonly webTimeout?: number | undefined;
+  /** Records the requests, under `muon dev`. @default {nothing is recorded} */
+  readonly requests?: RequestRecorder | undefined;
+  /** The value of `--api_auth`, for the OpenAPI document. @default {none} */
+  readonly auth?: string | undefined;
+}
+
+/** As {@link createGateway}, for a command. */
+export async function openGateway(
+  options: GatewayOptions,
+  { hosts, refusesEmbedding, webTimeout, auth, requests }: CommandRules,
+): Promise<ListedGateway> {
+  const settings = options.web && settingsOf(options.web);
+  const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
+  const {
+    mesh,
+    expose = web?.expose,
+    expect = [],
+    cors: origins = [],
+    log = SILENT,
+    details = false,
+  } = options;
+  const { authorize, rate = web?.rate, trustedProxies = web?.trustedProxies ?? 0, reconnectStreams } =
+    options;
+  const { handlers = web === undefined ? [exposedMethods, openApiDocument, typedCalls] : [] } = options;
+  const clock = options.clock ?? (await systemOfRuntime()).clock;
+  const limits = limitsOf(options.limits);
+  const exposure = typeof expose === "object" ? expose : exposureOf(expose);
+  const changed = (routes: Routes): void => {
+    site?.checkRoutes();
+    options.changed?.(routes);
+  };
+  const queue = options.overloadQueue === false ? undefined : await queueFor(clock);
+  // A request waits only once: before the middleware if there is some, and otherwise before it is passed on.
+  const inTurn = queue && web?.app && queuedRequests(queue, clock);
+  const streams = new RunningStreams({ clock, log });
+  const backend = new MeshBackend({
+    mesh,
+    streams,
+    clock,
+    queue: inTurn === undefined ? queue : undefined,
+    log,
+    limits,
+    details,
+    timeout: web?.timeout,
+    exposure,
+    expect,
+    changed,
+  });
+  const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
+  const shared = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
+  const stopping = new AbortController();
+  const site = web &&
+    new Site(web, {
+      ...shared,
+      handlers,
+      origins,
+      hosts,
+      log,
+      inTurn,
+      trustedProxies,
+      stopping: stopping.signal,
+    });
+  const setting = options.corsFlag ?? "--api_cors (or the option cors)";
+  const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
+  const door = site?.door ?? new ApiDoor({
+    ...shared,
+    cors,
+    refusesEmbedding,
+    readsQueryToken: authorize !== undefined,
+    handlers: [methodTimeouts(options.defaultTimeout), ...handlers],
+  });
+  const front = site ?? {
+    answer: recording(
+      requests,
+      (request: BareRequest, arrival: ApiArrival) => door.front.answer(request, arrival),
+      ({ status }) => status,
+    ),
+  };
+  // With `web`, a WebSocket comes through `upgrade`, which runs the middleware first.
+  const streamAt = (path: string): ReturnType<ApiDoor["streamAt"]> =>
+    site === undefined ? door.streamAt(path.split("?", 1)[0]!) : undefined;
+  await backend.open();
+  return {
+    get routes(): Routes {
+      return backend.routes;
+    },
+    catalog: backend.catalog,
+    get paths(): readonly string[] {
+      return (site ?? door).paths;
+    },
+    fetch: async (request, { peer = { address: "" } } = {}) =>
+      site === undefined
+        ? responseOf(await front.answer(request, { peer }))
+        : (await site.respond(request, { peer })).response,
+    answer: (request, peer) => front.answer(request, { peer }),
+    upgrade: (request, peer) => refuseUpgrade(request) ?? front.answer(request, { peer, isUpgrade: true }),
+    takesSocket: (path) => streamAt(path) !== undefined,
+    socket(socket, peer, head) {
+      const page = cors.pageOf(head.method, { get: (name) => head.header(name) });
+      door.calls.socket(head, streamAt(head.path)!, { arrival: { peer }, page }).serve(socket);
+    },
+    async drain(signal) {
+      stopping.abort();
+      streams.stop(signal);
+      // The door does not know the requests that still wait before the middleware.
+      if (inTurn !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
+      await door.calls.drain(signal);
+    },
+    [Symbol.asyncDispose]() {
+      queue?.close();
+      return backend[Symbol.asyncDispose]();
+    },
+  };
+}

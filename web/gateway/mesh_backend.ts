@@ -1,0 +1,107 @@
+/**
+ * The services of a mesh, as a gateway follows and calls them.
+ *
+ * @module
+ */
+
+import type { Mesh } from "../../mod.ts";
+import type { Clock } from "../../plugin.ts";
+import { reportGateway } from "../../runtime/mesh/gateway_traffic.ts";
+import { checkServiceName } from "../../runtime/model/definition.ts";
+import { Catalog } from "./catalog.ts";
+import type { Exposure } from "../routing/exposure.ts";
+import { Absences } from "../routing/absences.ts";
+import type { Backend } from "../calls/backend.ts";
+import { forwarder, type ForwardOptions, socketForwarder } from "./forward.ts";
+import { queued } from "./queued_calls.ts";
+import type { CallQueue } from "../../runtime/server/overload/call_queue.ts";
+import { type ExposedMethod, Routes } from "../routing/routes.ts";
+import { Schemas } from "./schemas.ts";
+
+/** Options of {@link MeshBackend}. */
+export interface MeshBackendOptions extends ForwardOptions {
+  readonly mesh: Mesh;
+  readonly clock: Clock;
+  /** Holds calls while the thread is busy. @default {calls start when they arrive} */
+  readonly queue?: CallQueue | undefined;
+  /** Which methods may be called. */
+  readonly exposure: Exposure;
+  /** Names of services that will run. */
+  readonly expect: readonly string[];
+  /** Called when the exposed methods have changed, and once at the start. */
+  readonly changed: ((routes: Routes) => void) | undefined;
+}
+
+/** Follows the registry from {@link MeshBackend.open} until it is disposed. */
+export class MeshBackend implements Backend, AsyncDisposable {
+  readonly absences: Absences;
+  readonly accept: Backend["accept"];
+  readonly acceptSocket: Backend["acceptSocket"];
+  readonly #options: MeshBackendOptions;
+  #schemas: Schemas | undefined;
+  #catalog: Catalog | undefined;
+  #routes: Routes | undefined;
+  #reported: Disposable | undefined;
+
+  /** @throws {TypeError} If `expect` is no list of names. */
+  constructor(options: MeshBackendOptions) {
+    const { expect } = this.#options = options;
+    if (!Array.isArray(expect)) {
+      throw new TypeError(`expect must be an array of services' names: current value is ${String(expect)}`);
+    }
+    for (const name of expect) checkServiceName(name);
+    this.absences = new Absences(expect);
+    const forward = forwarder(options);
+    this.accept = options.queue === undefined ? forward : queued(forward, options.queue);
+    this.acceptSocket = socketForwarder(options);
+  }
+
+  /** Resolves when the services are known. */
+  async open(): Promise<void> {
+    const { mesh, clock, log } = this.#options;
+    this.#catalog = await Catalog.open({
+      mesh,
+      clock,
+      changed: (catalog) => this.#follow(catalog),
+      undescribed: (why) => log.warn("a service has no routes", { why }),
+    });
+    this.#reported = reportGateway(mesh);
+  }
+
+  get routes(): Routes {
+    return this.#routes!;
+  }
+
+  get catalog(): Catalog {
+    return this.#catalog!;
+  }
+
+  choose(method: ExposedMethod): ExposedMethod | Promise<ExposedMethod> {
+    return this.#schemas!.choose(method);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#reported?.[Symbol.dispose]();
+    await this.#catalog?.[Symbol.asyncDispose]();
+  }
+
+  /** Computes the routes after a change of the registry. Running calls are not affected. */
+  #follow(catalog: Catalog): void {
+    const before = this.#routes;
+    this.absences.update(catalog.records);
+    const away = this.absences.records;
+    const routes = this.#routes = new Routes(catalog, { exposure: this.#options.exposure, before, away });
+    for (const { http, first, second } of routes.conflicts) {
+      if (before?.conflicts.some((known) => known.http === http && known.second.service === second.service)) {
+        continue;
+      }
+      this.#options.log.warn("two methods have the same route", {
+        http,
+        served: first.service,
+        unreachable: second.service,
+      });
+    }
+    (this.#schemas ??= new Schemas(catalog, this.#options.clock)).load(routes.methods);
+    this.#options.changed?.(routes);
+  }
+}

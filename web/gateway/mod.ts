@@ -1,0 +1,33 @@
+/**
+ * A gateway in a program of your own: calls into the mesh for browsers, phones and partners. `muon api` is made of the same.
+ *
+ * ```ts
+ * import { connect } from "@muon/muon";
+ * import { createGateway } from "@muon/muon/gateway";
+ *
+ * await using mesh = await connect();
+ * await using gateway = await createGateway({ mesh, expose: "shop.*" });
+ * Deno.serve((request) => gateway.fetch(request));
+ * ```
+ *
+ * @module
+ */
+
+export { createGateway, type Gateway, type GatewayOptions, type ListedGateway } from "./gateway.ts";
+export type { Account, Authorize, AuthorizeRequest } from "../access/authorize.ts";
+export type { GatewayHandler, Unrouted } from "../routing/handler.ts";
+export { docsPage } from "../openapi/docs_page.ts";
+export { events, type EventsOptions } from "../handlers/events.ts";
+export { exposedMethods } from "../handlers/exposed_methods.ts";
+export { typedCalls } from "../handlers/typed_calls.ts";
+export { openApiDocument, openApiHandler, type OpenApiOptions } from "../openapi/openapi.ts";
+export type { OpenApiErrors } from "../openapi/openapi_errors.ts";
+export { proxy, type ProxyOptions } from "../handlers/proxy.ts";
+export { rpc } from "../handlers/rpc.ts";
+export { seedApi } from "../handlers/seed_api.ts";
+export { seedPaths } from "../handlers/seed_paths.ts";
+export { staticFiles, type StaticFilesOptions } from "../static/static_files.ts";
+export type { Exposure } from "../routing/exposure.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "../inferred.ts";

@@ -1,0 +1,67 @@
+/**
+ * Go Micro's handler `event`: a request becomes an event. So a webhook is kept and retried, whatever restarts meanwhile.
+ * Source: go-micro 1.18, `api/handler/event/event.go`.
+ *
+ * @module
+ */
+
+import { randomUUID } from "node:crypto";
+import { type Mesh, MuonError } from "../../mod.ts";
+import type { Clock } from "../../plugin.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/event_credentials.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import type { GatewayHandler } from "../routing/handler.ts";
+import { carriedAccount, checkTopic } from "../gateway/publishing.ts";
+import { seedService } from "./seed_paths.ts";
+import { bodyText, headersOf, pairsOf } from "./seed_request.ts";
+
+/** Options of {@link events}. */
+export interface EventsOptions {
+  /** Publishes the events. */
+  readonly mesh: Pick<Mesh, "publish"> & Partial<Pick<Mesh, "use">>;
+  /** Clock for the events' time. */
+  readonly clock: Clock;
+  /** Topics that requests may publish to, such as `user` or `webhooks.*`. */
+  readonly topics: readonly string[];
+  /** Begins the topics' names. @default {""} */
+  readonly namespace?: string | undefined;
+}
+
+/**
+ * Publishes `POST /user/login` to the topic `user`, as the event `login`. Responds with 202 when the broker has accepted it.
+ */
+export function events(options: EventsOptions): GatewayHandler {
+  warnOfNames(options, { names: ["mesh", "clock", "topics", "namespace"], of: "events" });
+  const { mesh, clock, topics, namespace = "" } = options;
+  const mayPublish = (topic: string) =>
+    topics.some((one) => one === topic || one.endsWith("*") && topic.startsWith(one.slice(0, -1)));
+  return async ({ request, path, query, body, admit }) => {
+    const topic = seedService(path, namespace);
+    if (request.method !== "POST" || !mayPublish(topic)) return undefined;
+    const { without, added, account } = await admit(topic);
+    checkTopic(topic, account);
+    const keep = mesh.use?.(eventCredentials).keep === true;
+    const isKept = ([name]: readonly [string, string]) => keep || !isCredential(name);
+    const headers = headersOf(request, [...without, "content-encoding"]).filter(isKept);
+    const own = Object.entries(added).filter(([name]) => name.startsWith("muon-"));
+    const get = query().filter(isKept);
+    const event = {
+      name: path.split("/").slice(/^\/v\d+\//.test(path) ? 3 : 2).join("."),
+      id: randomUUID(),
+      timestamp: Math.floor(clock.wall() / 1_000),
+      header: pairsOf([...headers, ...own]),
+      data: bodyText(await body()),
+      ...(get.length > 0 && { get: pairsOf(get) }),
+    };
+    const options: object = { [VOUCHED]: { account: carriedAccount(account) } };
+    const { id } = await mesh.publish(topic, event, options).catch((cause) => {
+      throw new MuonError("unavailable", "the event could not be published", { id: "muon.api", cause });
+    });
+    return {
+      status: 202,
+      headers: { "content-type": "application/json" },
+      body: utf8(JSON.stringify({ id })),
+    };
+  };
+}

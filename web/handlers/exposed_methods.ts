@@ -1,0 +1,58 @@
+/**
+ * Serves exposed methods by their names: `POST /shop.orders/place`.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Answer } from "../../runtime/rest/front_door.ts";
+import { refuse } from "../../runtime/rest/rest_server.ts";
+import { isTagged } from "../routing/by_name.ts";
+import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
+import { belowPrefix } from "../routing/prefix.ts";
+import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
+
+/** Serves `/<service>/<method>`: with `POST`, and with `GET` if the method changes nothing. */
+export const exposedMethods: GatewayHandler = belowPrefix(withPaths(
+  ({ methods }) => methods.flatMap(pathsOf),
+  (unrouted) => {
+    const [, service, member, rest] = unrouted.path.split("/");
+    if (service === undefined || member === undefined || rest !== undefined) return undefined;
+    const method = unrouted.routes.find(service, member);
+    return method && callByName(method, unrouted);
+  },
+));
+
+/** With `web`, serves the exposed methods that have no route. Each has one path, so that a guard on that path holds. */
+export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
+  ({ methods }) => methods.filter(({ route }) => route === undefined).flatMap(pathsOf),
+  (unrouted) => {
+    const method = unrouted.routes.named(unrouted.path);
+    const isServed = method !== undefined && method.route === undefined && !isTagged(unrouted.request);
+    return isServed ? callByName(method, unrouted) : undefined;
+  },
+));
+
+/**
+ * Serves a typed client that knows no routes, for all exposed methods, at their names. The middleware of `web` gets an
+ * imitation of the route's request, and a proxy does not. Prefer `typedCalls`.
+ */
+export const browserCalls: GatewayHandler = belowPrefix(withPaths(
+  ({ methods }) => methods.map((method) => `POST ${namePathOf(method)}`),
+  ({ request, path, routes, call }) => {
+    const method = isTagged(request) ? routes.named(path) : undefined;
+    return method && call(method);
+  },
+));
+
+function callByName(method: ExposedMethod, { request, call }: Unrouted): Answer {
+  const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
+  if (allowed.includes(request.method)) return call(method);
+  const detail = `${method.service} ${method.member} is called with ${allowed.join(" or ")}`;
+  const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
+  return refuse(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
+}
+
+function pathsOf(method: ExposedMethod): readonly string[] {
+  return (method.readOnly ? ["GET", "POST"] : ["POST"]).map((verb) => `${verb} ${namePathOf(method)}`);
+}

@@ -1,0 +1,91 @@
+/**
+ * Go Micro's `POST /rpc`: the body names the service and the method.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../mod.ts";
+import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
+import { formFields, isJson, type RequestBody } from "../../runtime/rest/body.ts";
+import { textOf } from "../../runtime/rest/field_value.ts";
+import { readFields } from "../../runtime/rest/fields.ts";
+import { JSON_CODEC } from "../../runtime/rest/json.ts";
+import type { BareRequest } from "../../runtime/system/host.ts";
+import { readBody } from "../../runtime/util/body.ts";
+import { looseText } from "../../runtime/util/bytes.ts";
+import { notAvailable } from "../routing/absences.ts";
+import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
+
+/** Serves `/rpc` with `{"service","method","request"}`, or with a form or a query of the same fields. */
+export const rpc: GatewayHandler = withPaths(["POST /rpc"], async (unrouted) => {
+  const { request, path, routes, absences, limits, query, body, call } = unrouted;
+  if (path !== "/rpc" || request.method !== "POST") return undefined;
+  const { service, endpoint, input, address } = rpcOf(await body(), { query: query(), limits });
+  if (address !== undefined) throw wrong("address is not taken here: the gateway picks the node");
+  const found = routes.find(service, endpoint);
+  if (found === undefined) {
+    if (absences?.awaited.has(service)) throw notAvailable(service);
+    throw new MuonError("not_found", `${service} ${endpoint} is not exposed, or is not there`, {
+      id: "muon.api",
+    });
+  }
+  return await call(found, input);
+});
+
+/** A call that a request names. */
+export interface RpcRequest {
+  /** Name of the service. */
+  readonly service: string;
+  /** Name of the method or the endpoint. */
+  readonly endpoint: string;
+  /** The input. */
+  readonly input?: unknown;
+  /** Address of the node to call. */
+  readonly address?: string | undefined;
+}
+
+/**
+ * Reads the body of `POST /rpc`.
+ *
+ * @throws {MuonError} `invalid_argument`, if a field is wrong or missing.
+ */
+export async function readRpc(request: BareRequest): Promise<RpcRequest> {
+  const bytes = await readBody(request, { limit: LIMITS.maxMessage, what: "input", id: "muon.api" });
+  return rpcOf({ bytes, contentType: request.headers.get("content-type") }, { query: [], limits: LIMITS });
+}
+
+function rpcOf(
+  body: RequestBody,
+  { query, limits }: { readonly query: ReturnType<Unrouted["query"]>; readonly limits: Required<Limits> },
+): RpcRequest {
+  const fields = { ...Object.fromEntries(query), ...fieldsOf(body, limits) };
+  const { service, method, endpoint = method, address = "", request: given } = fields;
+  if (typeof service !== "string" || service === "") throw wrong("invalid service: name it as service");
+  if (typeof endpoint !== "string" || endpoint === "") throw wrong("invalid method: name it as method");
+  if (typeof address !== "string") throw wrong("invalid address: write host:port");
+  const input = (typeof given === "string" ? parsed(given) : given) ?? {};
+  return { service, endpoint, input, address: address || undefined };
+}
+
+function fieldsOf(body: RequestBody, limits: Required<Limits>): Readonly<Record<string, unknown>> {
+  const { bytes, contentType } = body;
+  const isText = !isJson(contentType) && !/^\s*\{/.test(looseText(bytes.subarray(0, 64)));
+  const form = formFields(body, limits) ??
+    (isText || bytes.length === 0 ? readFields(bytes, limits) : undefined);
+  if (form !== undefined) return Object.fromEntries(form.map(([name, value]) => [name, textOf(value, name)]));
+  const value = parsed(bytes);
+  if (typeof value !== "object" || value === null) throw wrong("the body must be a JSON object");
+  return value as Readonly<Record<string, unknown>>;
+}
+
+function parsed(text: string | Uint8Array): unknown {
+  try {
+    return JSON_CODEC.decode(typeof text === "string" ? new TextEncoder().encode(text) : text);
+  } catch {
+    throw wrong("the request is not JSON");
+  }
+}
+
+function wrong(detail: string): MuonError {
+  return new MuonError("invalid_argument", detail, { id: "muon.api" });
+}

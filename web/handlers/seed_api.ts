@@ -1,0 +1,64 @@
+/**
+ * Go Micro's handler `api`: a service gets the whole HTTP request as `api.Request`, and returns an `api.Response`.
+ * Source: go-micro 1.18, `api/handler/api/util.go`.
+ *
+ * @module
+ */
+
+import { charsetOf, readFields } from "../../runtime/rest/fields.ts";
+import { textOf } from "../../runtime/rest/field_value.ts";
+import { JSON_CODEC } from "../../runtime/rest/json.ts";
+import type { BareAnswer } from "../../runtime/system/host.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import type { GatewayHandler } from "../routing/handler.ts";
+import { seedTarget } from "./seed_paths.ts";
+import { bodyText, headersOf, type Pairs, pairsOf } from "./seed_request.ts";
+
+/** What the service returns. */
+interface ApiResponse {
+  readonly statusCode?: number;
+  readonly header?: Pairs;
+  readonly body?: string;
+}
+
+/** Passes requests to exposed methods at Go Micro's paths. */
+export function seedApi(namespace: string): GatewayHandler {
+  return async ({ request, path, routes, limits, query, body, call }) => {
+    const { service, endpoint } = seedTarget(path, namespace);
+    const method = routes.find(service, endpoint);
+    if (method === undefined) return undefined;
+    const sent = await body();
+    const isForm = /^application\/x-www-form-urlencoded/i.test(sent.contentType ?? "");
+    const form = isForm ? readFields(sent.bytes, { ...limits, charset: charsetOf(sent.contentType) }) : [];
+    const answer = await call(method, {
+      method: request.method,
+      path,
+      header: pairsOf(headersOf(request, ["authorization", "x-api-key", "content-encoding"])),
+      get: pairsOf(query()),
+      post: pairsOf(form.map(([name, value]) => [name, textOf(value, name)])),
+      body: isForm ? "" : bodyText(sent),
+      url: request.path ?? pathOfUrl(request.url),
+    });
+    const isValue = answer.status === 200 && answer.body !== null && !(answer.body instanceof ReadableStream);
+    return isValue ? responseOf(answer) : answer;
+  };
+}
+
+function responseOf({ body, headers, cookies = [] }: BareAnswer): BareAnswer {
+  const bytes = typeof body === "string" ? utf8(body) : body as Uint8Array;
+  const { statusCode, header = {}, body: text = "" } = JSON_CODEC.decode(bytes) as ApiResponse;
+  const pairs = Object.entries(header).map(([name, { key = name, values = [] }]) =>
+    [key.toLowerCase(), values] as const
+  );
+  const own = pairs.filter(([name]) => name !== "set-cookie").map((
+    [name, values],
+  ) => [name, values.join(", ")]);
+  const status = statusCode === undefined || statusCode === 0 ? 200 : statusCode;
+  return {
+    status,
+    headers: { ...headers, ...Object.fromEntries(own) },
+    cookies: [...cookies, ...pairs.flatMap(([name, values]) => name === "set-cookie" ? values : [])],
+    body: status === 204 || status === 304 ? null : utf8(text),
+  };
+}

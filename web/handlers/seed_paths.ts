@@ -1,0 +1,69 @@
+/**
+ * Go Micro's rule for paths, with `--api_namespace go.micro.api`: `POST /greeter/say/hello` calls `Say.Hello` of
+ * `go.micro.api.greeter`.
+ * Source: go-micro 1.18, `api/resolver/micro/route.go`.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../mod.ts";
+import { refuse } from "../../runtime/rest/rest_server.ts";
+import type { GatewayHandler } from "../routing/handler.ts";
+
+const VERSION = /^v\d+$/;
+
+/**
+ * Returns the service and the endpoint that a path names.
+ *
+ * @param path The path without the query.
+ * @param namespace Begins the service's name. After a name that ends with `-`, dots become dashes, too.
+ *
+ * @example
+ * ```ts
+ * seedTarget("/greeter/say/hello", "go.micro.api"); // { service: "go.micro.api.greeter", endpoint: "Say.Hello" }
+ * ```
+ */
+export function seedTarget(
+  path: string,
+  namespace: string,
+): { readonly service: string; readonly endpoint: string } {
+  const parts = path.split("/").filter((part) => part !== "");
+  const [first = ""] = parts;
+  const [names, method] = parts.length <= 2
+    ? [[first], parts]
+    : parts.length === 3 && VERSION.test(first)
+    ? [parts.slice(0, 2), parts.slice(1)]
+    : [parts.slice(0, -2), parts.slice(-2)];
+  return { service: joined(namespace, names.join(".")), endpoint: method.map(capitalized).join(".") };
+}
+
+/** Returns the service that a path names if the path itself is passed on: by its first part, and a version before it. */
+export function seedService(path: string, namespace: string): string {
+  const [first = "", second] = path.split("/").filter((part) => part !== "");
+  return joined(namespace, VERSION.test(first) && second !== undefined ? `${first}.${second}` : first);
+}
+
+function joined(namespace: string, name: string): string {
+  if (namespace === "") return name;
+  if (namespace.endsWith("-")) return `${namespace}${name}`.replaceAll(".", "-");
+  return namespace.endsWith(".") ? `${namespace}${name}` : `${namespace}.${name}`;
+}
+
+/** `baz-xyz` becomes `BazXyz`. */
+function capitalized(part: string): string {
+  return part.split("-").map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
+}
+
+/** Serves exposed methods at Go Micro's paths. */
+export function seedPaths(namespace: string): GatewayHandler {
+  return ({ request, path, routes, call }) => {
+    const { service, endpoint } = seedTarget(path, namespace);
+    const method = routes.find(service, endpoint);
+    if (method === undefined) return undefined;
+    const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
+    if (allowed.includes(request.method)) return call(method);
+    const detail = `${service} ${endpoint} is called with ${allowed.join(" or ")}`;
+    const error = new MuonError("unimplemented", detail, { id: "muon.api", code: 405 });
+    return refuse(request, error, { status: 405, headers: { allow: allowed.join(", ") } });
+  };
+}

@@ -1,0 +1,51 @@
+/**
+ * The handler for the typed client of `@muon/muon/browser`.
+ *
+ * @module
+ */
+
+import { onlyReads } from "../../runtime/rest/body.ts";
+import { type MethodRoute, ROUTES_PATH } from "../client/route_form.ts";
+import { tag } from "../client/tagged_json.ts";
+import { isTagged } from "../routing/by_name.ts";
+import { type GatewayHandler, withPaths } from "../routing/handler.ts";
+import { belowPrefix } from "../routing/prefix.ts";
+import type { ExposedMethod, Routes } from "../routing/routes.ts";
+import { httpOf } from "../calls/typed_call.ts";
+
+/**
+ * Serves the typed client of `@muon/muon/browser`. A call of a method with a route is that route's own request, so the
+ * method has one path, and proxies, caches and middleware treat the call as any other request. The client needs a contract
+ * or the option `routes` for such a method.
+ */
+export const typedCalls: GatewayHandler = belowPrefix(withPaths(
+  [`GET ${ROUTES_PATH}`],
+  ({ request, path, query, routes, call, prefix }) => {
+    if (onlyReads(request) && path === ROUTES_PATH) {
+      return {
+        status: 200,
+        headers: { "content-type": "application/json", "cache-control": "no-store" },
+        body: JSON.stringify(tag(routesOf(routes, Object.fromEntries(query()).service, prefix))),
+      };
+    }
+    // A client that knows no routes calls by name.
+    const method = isTagged(request) ? routes.named(path) : undefined;
+    return method !== undefined && method.route === undefined ? call(method) : undefined;
+  },
+));
+
+/** The client calls a method that is not listed by its name, so the list does not tell the names of those. */
+function routesOf(
+  { methods }: Routes,
+  name: string | undefined,
+  prefix: string = "",
+): Readonly<Record<string, MethodRoute>> {
+  const listed = (method: ExposedMethod): MethodRoute => ({
+    http: prefix === "" ? httpOf(method) : httpOf(method)?.replace(/ \/$/, " "),
+    body: method.body,
+  });
+  return Object.fromEntries(
+    methods.filter(({ service, route, body }) => service === name && (route ?? body) !== undefined)
+      .map((method) => [method.member, listed(method)]),
+  );
+}

@@ -1,0 +1,158 @@
+/** The page `/docs` of `muon api` in a real browser. */
+// test: once
+// test: programs
+// test: very heavy
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { once } from "node:events";
+import { statSync } from "node:fs";
+import { createServer } from "node:http";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { until } from "../../testing/conformance/real_time.ts";
+import { launchChromium } from "../../tests/support/chromium.ts";
+import { z } from "zod";
+import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
+import { without } from "../../tools/programs.ts";
+import { serveGuarded } from "../../toolkit/serving/guarded_server.ts";
+import { createGateway } from "../gateway/gateway.ts";
+import { docsPage } from "./docs_page.ts";
+import { openApiDocument } from "./openapi.ts";
+
+const skip = without("chromium");
+
+const User = z.object({ id: z.string(), age: z.int().min(0) });
+
+@Service("shop.users")
+class Users {
+  @Method({
+    input: z.object({ id: z.string() }),
+    output: User,
+    http: "GET /users/:id",
+    description: "One user",
+  })
+  get({ id }: { id: string }) {
+    return { id, age: 7 };
+  }
+
+  @Method({ input: User, output: User, http: "PUT /users/:id" })
+  put(user: z.infer<typeof User>) {
+    return user;
+  }
+
+  @Method({ input: z.object({ photo: z.base64() }), output: z.int(), http: "POST /photos" })
+  upload({ photo }: { photo: string }) {
+    return atob(photo).length;
+  }
+
+  @Method({
+    output: z.object({ data: z.string(), type: z.string(), name: z.string() }),
+    http: "GET /logo",
+    download: true,
+  })
+  logo() {
+    return {
+      data: '<svg xmlns="http://www.w3.org/2000/svg" width="7" height="7"/>',
+      type: "image/svg+xml",
+      name: "logo.svg",
+    };
+  }
+}
+
+test("people read the API on its page, and call it by forms", { skip }, async () => {
+  const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
+  await using service = createService(memory).handle(Users);
+  await service.start();
+  await using mesh = await connect(memory);
+  await using gateway = await createGateway({ mesh, handlers: [openApiDocument, docsPage] });
+  await using server = await serveGuarded({ system: await system(), options: {} }, {
+    name: "api",
+    address: "127.0.0.1:0",
+    fetch: (request, peer) => gateway.fetch(request, { peer }),
+    answer: (request, peer) => gateway.answer(request, peer),
+  });
+  const browser = await launchChromium();
+  try {
+    const page = await browser.newPage();
+    page.setDefaultTimeout(20_000);
+    const wrong: string[] = [];
+    page.on("console", (message) => wrong.push(message.text()));
+    page.on("pageerror", (error) => wrong.push(String(error)));
+    await page.goto(server.url);
+    const [get, put] = await Promise.all(
+      ["GET", "PUT"].map((verb) => page.waitForSelector(`xpath///details[.//b[text()="${verb}"]]`)),
+    );
+    const responseOf = async (form: typeof get) => {
+      const pre = await form!.waitForSelector("pre");
+      return JSON.parse(await pre!.evaluate((one) => one.textContent ?? ""));
+    };
+    await (await get!.$("summary"))!.click();
+    await (await get!.$("input"))!.type("u1");
+    await (await get!.$("button"))!.click();
+    assert.deepEqual(await responseOf(get!), { id: "u1", age: 7 });
+    await (await put!.$("summary"))!.click();
+    await (await put!.$('input[type="text"]'))!.type("u2");
+    await (await put!.$("button"))!.click();
+    assert.deepEqual(await responseOf(put!), { id: "u2", age: 1 });
+    assert.deepEqual(wrong, []);
+  } finally {
+    await browser.close();
+  }
+});
+
+test("the page works under a prefix, with files, and an allowed page shows an image", { skip }, async () => {
+  const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
+  await using service = createService(memory).handle(Users);
+  await service.start();
+  await using mesh = await connect(memory);
+  await using gateway = await createGateway({ mesh, handlers: [openApiDocument, docsPage] });
+  const front = createServer(async (request, response) => {
+    const { method, url } = request;
+    if (url === "/shop") {
+      return response.setHeader("content-type", "text/html").end(`<img src="${server.url}/logo">`);
+    }
+    if (!url.startsWith("/api/")) return response.writeHead(404).end();
+    const body = method === "GET" ? null : Buffer.concat(await Array.fromAsync(request));
+    const headers = { accept: request.headers.accept };
+    const answer = await fetch(server.url + url.slice(4), { method, headers, body, redirect: "manual" });
+    answer.headers.forEach((value, name) => name === "transfer-encoding" || response.setHeader(name, value));
+    response.writeHead(answer.status).end(await answer.bytes());
+  }).listen(0, "127.0.0.1");
+  await once(front, "listening");
+  const { port } = front.address();
+  await using server = await serveGuarded({ system: await system(), options: {} }, {
+    name: "api",
+    address: "127.0.0.1:0",
+    types: ["*"],
+    origins: [`http://localhost:${port}`],
+    fetch: (request, peer) => gateway.fetch(request, { peer }),
+  });
+  const browser = await launchChromium();
+  try {
+    const page = await browser.newPage();
+    page.setDefaultTimeout(20_000);
+    for (const [host, width] of [["localhost", 7], ["127.0.0.1", 0]]) {
+      await page.goto(`http://${host}:${port}/shop`);
+      assert.equal(await page.$eval("img", (image) => image.naturalWidth), width, host);
+    }
+    await page.goto(`http://127.0.0.1:${port}/api/`);
+    const opened = async (path: string) => {
+      const form = await page.waitForSelector(`xpath///details[.//code[text()="${path}"]]`);
+      await (await form.$("summary")).click();
+      return form;
+    };
+    const logo = await opened("/logo");
+    await (await logo.$("button")).click();
+    assert.equal(await (await logo.waitForSelector("a")).evaluate((link) => link.download), "logo.svg");
+    const photos = await opened("/photos");
+    await (await photos.$("input[type=file]")).uploadFile(fileURLToPath(import.meta.url));
+    const size = String(statSync(fileURLToPath(import.meta.url)).size);
+    await until(async () => {
+      await (await photos.$("button")).click();
+      return await (await photos.waitForSelector("pre")).evaluate((one) => one.textContent) === size;
+    });
+  } finally {
+    await browser.close();
+    front.close();
+  }
+});

@@ -1,0 +1,261 @@
+/**
+ * Describes what the gateway serves, in {@link https://spec.openapis.org/oas/v3.1.1.html | OpenAPI 3.1}.
+ *
+ * @module
+ */
+
+import type { Description, EndpointDescription, ServiceRecord } from "../../plugin.ts";
+import { applies } from "../../runtime/model/edition.ts";
+import { valueText } from "../../runtime/model/errors.ts";
+import { jsonSchema } from "../../runtime/model/schema/schema.ts";
+import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import type { Catalog } from "../gateway/catalog.ts";
+import { fieldsOf, isVoid, type Schema } from "./json_schema.ts";
+import type { HttpRoute } from "../../runtime/model/http_route.ts";
+import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+import { schemaOf } from "./value_schema.ts";
+import { type GatewayHandler, servingGet } from "../routing/handler.ts";
+import type { ExposedMethod, Routes } from "../routing/routes.ts";
+import { requestOf } from "./openapi_request.ts";
+import { checkErrorStatuses, ERROR_BODY, errorResponses, type OpenApiErrors } from "./openapi_errors.ts";
+import { successResponses } from "./openapi_responses.ts";
+import { Components } from "./openapi_schemas.ts";
+import { knownGuards, Security } from "./openapi_security.ts";
+
+/** Options of {@link openApiHandler}. */
+export interface OpenApiOptions {
+  /** The credentials that callers need, as `--api_auth` names them: `keys:FILE`, an issuer's URL. @default {that flag, else "none"} */
+  readonly auth?: string | undefined;
+  /** The name of the API. @default {"muon"} */
+  readonly title?: string | undefined;
+  /** The version of the API. @default {"1"} */
+  readonly version?: string | undefined;
+  /** An introduction, in Markdown. @default {none} */
+  readonly description?: string | undefined;
+  /** Describes the site's errors. With it, all methods list their statuses. @default {those with the edition do} */
+  readonly errors?: OpenApiErrors | undefined;
+}
+
+const PARAMETER = /:(\w+)/g;
+const JSON_TYPE = "application/json";
+const IDEMPOTENCY_KEY: Schema = {
+  name: "Idempotency-Key",
+  in: "header",
+  description: "Such as a UUID. A repeat with the same key gets the first response, and has no effect",
+  schema: { type: "string", minLength: 1, maxLength: 255 },
+};
+
+/** A method with its schemas. A schema is `undefined` if there is no such value. */
+interface Operation {
+  readonly method: ExposedMethod;
+  readonly described: EndpointDescription | undefined;
+  readonly input: Schema | undefined;
+  readonly output: Schema | undefined;
+}
+
+/** Returns the document for the methods of a gateway. The catalog knows their schemas. */
+export async function openApi(
+  { routes, catalog, hasOwnErrors }: {
+    /** Whether errors have a form that muon does not know. @default {false} */
+    readonly hasOwnErrors?: boolean | undefined;
+    readonly routes: Pick<Routes, "methods" | "conflicts">;
+    readonly catalog: Pick<Catalog, "describe">;
+  },
+  { auth = "none", title = "muon", version = "1", description, errors: ofSite }: OpenApiOptions = {},
+): Promise<Schema> {
+  const methods = routes.methods.filter((method) =>
+    !routes.conflicts.some(({ second }) => second === method)
+  );
+  const records = [...new Set<ServiceRecord>(methods.map(({ record }) => record))];
+  const descriptions = await Promise.all(records.map((record) => catalog.describe(record)));
+  const serviceOf = ({ record }: ExposedMethod): Description | undefined =>
+    descriptions[records.indexOf(record)];
+  const operations = methods.map((method) =>
+    operationOf(method, serviceOf(method)?.endpoints.find(({ name }) => name === method.endpoint))
+  );
+  const components = new Components();
+  const add = (side: "input" | "output") =>
+    operations.map(({ method: { service, member }, [side]: schema }) =>
+      schema && components.add(schema, { service, member, side })
+    );
+  // Outputs first: if a schema differs between the sides, the output gets its plain name.
+  const [outputs, inputs] = [add("output"), add("input")];
+  const security = new Security(auth);
+  const guards = operations.map(({ described }) => knownGuards(described?.guards));
+  const requirements = guards.map((ofMethod) => security.of(ofMethod));
+  const ownBody = ofSite?.schema === undefined
+    ? hasOwnErrors ? {} : undefined
+    : components.add(jsonSchema(ofSite.schema, "output").schema, {
+      service: "site",
+      member: "error",
+      side: "output",
+    });
+  const errors = operations.map(({ method, described, input }, at) => {
+    const { service, member } = method;
+    // A generated client may report an error in another way once its status is listed.
+    const listsAll = ofSite !== undefined || applies("listedErrors", serviceOf(method));
+    const refusals = [
+      ...input === undefined ? [] : ["invalid_argument" as const],
+      ...security.refusalsOf(guards[at]!),
+    ];
+    return errorResponses(hasOwnErrors && !listsAll ? undefined : described?.errors, {
+      refusals: listsAll ? refusals : [],
+      statuses: ofSite?.statuses,
+      ownBody,
+      add: (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),
+    });
+  });
+  const error = { description: "An error", content: { [JSON_TYPE]: { schema: ownBody ?? ERROR_BODY } } };
+  const document = {
+    components: {
+      schemas: components.schemas,
+      responses: { Error: error },
+      ...Object.keys(security.schemes).length > 0 && { securitySchemes: security.schemes },
+    },
+  };
+  const paths = new Paths();
+  for (const [at, operation] of operations.entries()) {
+    const { method: { service, member, body: bodyField }, described, input = {} } = operation;
+    const { method: verb, path } = routeOf(operation);
+    const { operations, inPath } = paths.at(path);
+    const request = requestOf({
+      input: inputs[at],
+      shape: Shape.of(input),
+      document,
+      verb,
+      inPath,
+      bodyField,
+    });
+    operations[verb.toLowerCase()] ??= {
+      operationId: `${service}.${member}`,
+      tags: [service],
+      ...(described?.description === undefined ? {} : { summary: described.description }),
+      ...requirements[at] && { security: requirements[at] },
+      ...request,
+      ...described?.once &&
+        {
+          parameters: [...request.parameters as Schema[] ?? [], {
+            ...IDEMPOTENCY_KEY,
+            ...described.requiresKey && { required: true },
+          }],
+        },
+      responses: {
+        ...successResponses({ ...operation, verb, output: outputs[at] }),
+        ...errors[at],
+        default: ref("responses/Error"),
+      },
+    };
+  }
+  return {
+    openapi: "3.1.1",
+    info: { title, version, ...description !== undefined && { description } },
+    ...security.ofGateway && { security: security.ofGateway },
+    paths: paths.all,
+    ...document,
+  };
+}
+
+function operationOf(method: ExposedMethod, described: EndpointDescription | undefined): Operation {
+  const { request, response } = method.method;
+  if (described === undefined) {
+    return {
+      method,
+      described,
+      input: request === null ? undefined : schemaOf(request),
+      output: schemaOf(response),
+    };
+  }
+  return {
+    method,
+    described,
+    input: isVoid(described, "input") ? undefined : described.input!,
+    // A method without a schema may return anything.
+    output: described.output === null ? {} : isVoid(described, "output") ? undefined : described.output,
+  };
+}
+
+function routeOf(
+  { method: { route, readOnly, service, member }, input }: Operation,
+): Pick<HttpRoute, "method" | "path"> {
+  // A query can only have fields.
+  const isGet = readOnly && (input === undefined || fieldsOf(input, input) !== undefined);
+  return route ?? { method: isGet ? "GET" : "POST", path: `/${service}/${member}` };
+}
+
+/** The paths of a document. It may not have two that differ only in the names of their parameters. */
+class Paths {
+  readonly all: Record<string, Record<string, Schema>> = {};
+  readonly #first = new Map<string, string>();
+
+  /** Returns the operations at a route's path, and what the document calls each field in it. */
+  at(
+    path: string,
+  ): { readonly operations: Record<string, Schema>; readonly inPath: ReadonlyMap<string, string> } {
+    const key = path.replaceAll(PARAMETER, ":");
+    if (!this.#first.has(key)) this.#first.set(key, path);
+    const first = this.#first.get(key)!;
+    const names = [...first.matchAll(PARAMETER)];
+    return {
+      operations: this.all[first.replaceAll(PARAMETER, "{$1}")] ??= {},
+      inPath: new Map(Array.from(path.matchAll(PARAMETER), ([, field], at) => [field!, names[at]![1]!])),
+    };
+  }
+}
+
+function ref(path: string): Schema {
+  return { $ref: `#/components/${path}` };
+}
+
+/**
+ * Creates a handler that serves `/openapi.json`.
+ *
+ * @example
+ * ```ts
+ * await createGateway({ mesh, authorize, handlers: [exposedMethods, openApiHandler({ auth: "https://id.example" })] });
+ * ```
+ */
+export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
+  checkOptions(options);
+  return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
+    // Relative to the document, as a proxy may serve the gateway below a path.
+    const described = await openApi({ routes, catalog, hasOwnErrors }, {
+      ...options,
+      auth: options.auth ?? apiAuth,
+    });
+    const document = {
+      ...described,
+      paths: withRootAt(prefix, described.paths as Paths["all"]),
+      servers: [{ url: `.${prefix}` }],
+    };
+    return { status: 200, headers: { "content-type": JSON_TYPE }, body: utf8(JSON.stringify(document)) };
+  });
+}
+
+/** The route `/` is served at the prefix itself, but a client would append its slash to the document's server. */
+function withRootAt(prefix: string, paths: Paths["all"]): Paths["all"] {
+  const { "/": root, ...others } = paths;
+  if (prefix === "" || root === undefined) return paths;
+  const operations = Object.entries(root).map(([verb, one]) => [verb, { ...one, servers: [{ url: "." }] }]);
+  // A route may be named as the prefix is. Clients resolve a dot, and the document must not have a path twice.
+  return { [prefix in others ? `/.${prefix}` : prefix]: Object.fromEntries(operations), ...others };
+}
+
+function checkOptions(options: OpenApiOptions): void {
+  warnOfNames(options, {
+    names: ["auth", "title", "version", "description", "errors"],
+    of: "openApiHandler",
+  });
+  const { title, version, description, errors = {} } = options;
+  for (const [name, value] of Object.entries({ title, version, description })) {
+    if (value === undefined || typeof value === "string") continue;
+    throw new TypeError(
+      `Option "${name}" of openApiHandler must be a string: current value is ${valueText(value)}`,
+    );
+  }
+  warnOfNames(errors, { names: ["schema", "statuses"], of: "errors of openApiHandler" });
+  checkErrorStatuses(errors);
+}
+
+/** Serves `/openapi.json` with the default options. */
+export const openApiDocument: GatewayHandler = /* @__PURE__ */ openApiHandler();

@@ -1,0 +1,63 @@
+/**
+ * Describes in OpenAPI the responses of a method that succeeds.
+ *
+ * @module
+ */
+
+import type { EndpointDescription } from "../../plugin.ts";
+import { isBodiless } from "../../runtime/model/http_response.ts";
+import type { Schema } from "./json_schema.ts";
+import type { ExposedMethod } from "../routing/routes.ts";
+import { BINARY } from "./openapi_request.ts";
+
+const DONE: Schema = { description: "Done" };
+const REDIRECT: Schema = {
+  description: "A redirect",
+  headers: { Location: { schema: { type: "string", format: "uri-reference" } } },
+};
+
+/** A method, and how it is called. */
+export interface RespondingMethod {
+  /** The method. */
+  readonly method: ExposedMethod;
+  /** What its service says about it. */
+  readonly described: EndpointDescription | undefined;
+  /** Its HTTP method. */
+  readonly verb: string;
+  /** The schema of its output; `undefined` if it has no output. */
+  readonly output: Schema | undefined;
+}
+
+/** Returns the responses by their status. */
+export function successResponses(responding: RespondingMethod): Schema {
+  const { method: { statuses = [], download }, verb } = responding;
+  const all = statuses.length > 0 ? [...statuses] : usualStatuses(responding);
+  if (download !== undefined && verb === "GET" && all.includes(200)) all.push(206);
+  return Object.fromEntries(all.map((status) => [status, responseWith(status, responding)]));
+}
+
+function usualStatuses({ method: { streams, download }, described, output }: RespondingMethod): number[] {
+  if (streams || download !== undefined) return [200];
+  if (output === undefined) return [204];
+  return Object.keys(output).length === 0 || described?.outputOptional === true ? [200, 204] : [200];
+}
+
+function responseWith(status: number, { method: { streams, download }, output }: RespondingMethod): Schema {
+  if (status === 304) return { description: "Not modified" };
+  if (status >= 300) return REDIRECT;
+  if (isBodiless(status)) return DONE;
+  if (download !== undefined) {
+    return {
+      description: status === 206 ? "A range of the file" : "The file",
+      content: { "*/*": { schema: BINARY } },
+    };
+  }
+  if (streams) {
+    const item = { schema: output ?? {} };
+    const content = { "application/x-ndjson": item, "text/event-stream": item };
+    return { description: "A stream, one value a line or event", content };
+  }
+  return output === undefined
+    ? DONE
+    : { description: "The output", content: { "application/json": { schema: output } } };
+}

@@ -1,0 +1,192 @@
+/**
+ * What the gateway serves: the routes that methods declare, and the methods that `--expose` names.
+ *
+ * @module
+ */
+
+import type { EndpointRecord, Node, ServiceRecord, Weight } from "../../plugin.ts";
+import type { Recheck } from "../../runtime/server/rechecks.ts";
+import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
+import type { Schema } from "../../runtime/rest/input.ts";
+import { type RestTarget, routeOptions } from "../../runtime/rest/rest_server.ts";
+import { type RouteMatch, RouteTable, sameRequests } from "../../runtime/rest/route_table.ts";
+import type { Catalog } from "../gateway/catalog.ts";
+import type { Exposure } from "./exposure.ts";
+import { schemaOf } from "../openapi/value_schema.ts";
+
+/** A method that the gateway serves. */
+export interface ExposedMethod extends RestTarget {
+  /** Its name on a typed client: `get`. */
+  readonly member: string;
+  /** The record of the latest version that has it. */
+  readonly record: ServiceRecord;
+  /** Its own record. */
+  readonly method: EndpointRecord;
+  /** Its route; `undefined`: it is called as `POST /shop.orders/get`. */
+  readonly route: HttpRoute | undefined;
+  /** Whether it sends a stream. */
+  readonly streams: boolean;
+  /** Whether it changes nothing, so that it can be called with `GET`. */
+  readonly readOnly: boolean;
+  /** The only node that may get the call. @default {the selector picks one} */
+  readonly node?: Node;
+  /** The same method in each version that has it, the latest last. @default {only this one} */
+  readonly versions?: readonly ExposedMethod[];
+  /** Lead the call to some of these versions. @default {all can take it} */
+  readonly weights?: readonly Weight[];
+  /** Whether its values are tagged JSON, as the browser's client sends it. @default {false} */
+  readonly tagged?: boolean;
+  /** Checks the caller of one call again while its stream is open. @default {everyone may call} */
+  readonly recheck?: Recheck | undefined;
+  /** Whether its service has left the registry. @default {false} */
+  readonly away?: boolean;
+  input: Schema;
+  download?: Schema | undefined;
+}
+
+/** Two methods with the same route. */
+export interface RouteConflict {
+  /** The route: `GET /users/:id`. */
+  readonly http: string;
+  /** The method that serves it. */
+  readonly first: ExposedMethod;
+  /** The method that cannot be reached. */
+  readonly second: ExposedMethod;
+}
+
+/** What is exposed at one time. */
+export class Routes {
+  /** All exposed methods of the services that run. */
+  readonly methods: readonly ExposedMethod[];
+  /** Routes that more than one service declares. */
+  readonly conflicts: readonly RouteConflict[];
+  readonly #table: RouteTable<ExposedMethod>;
+  readonly #byName = new Map<string, ExposedMethod>();
+
+  /**
+   * @param catalog The services.
+   * @param how `before`: what was exposed until now. Of two methods with the same route, the one that had it keeps it.
+   * `away`: the last records of services that have left. Their methods are still found, unless another has the route.
+   */
+  constructor(
+    catalog: Pick<Catalog, "records">,
+    { exposure, before, away = [] }: {
+      readonly exposure: Exposure;
+      readonly before?: Routes | undefined;
+      readonly away?: readonly ServiceRecord[];
+    },
+  ) {
+    const versions = new Map<string, ExposedMethod[]>();
+    for (const record of catalog.records) {
+      for (const method of allowedIn(record, exposure)) {
+        // The records of a service are sorted by version, and the latest one wins.
+        const key = keyOf(record.name, method.name);
+        if (!versions.has(key)) versions.set(key, []);
+        this.#byName.set(key, exposed(record, method, versions.get(key)));
+      }
+    }
+    const methods = this.methods = [...this.#byName.values()];
+    for (const method of methods) this.#byName.set(keyOf(method.service, method.member), method);
+    const had = ({ service, endpoint }: ExposedMethod, { method, path }: HttpRoute) => {
+      const holder = before?.match(method, path)?.target;
+      return holder?.service === service && holder.endpoint === endpoint;
+    };
+    const routed = methods.flatMap((target) =>
+      target.route === undefined ? [] : [{ route: target.route, target }]
+    );
+    routed.sort((a, b) => Number(had(b.target, b.route)) - Number(had(a.target, a.route)));
+    this.conflicts = routed.flatMap(({ route, target: second }, at) => {
+      const first = routed.slice(0, at).find((other) => sameRequests(other.route, route))?.target;
+      return first === undefined ? [] : [{ http: `${route.method} ${route.path}`, first, second }];
+    });
+    // A route that a deployment changes is served as long as a version with it runs.
+    const earlier = methods.flatMap(({ versions = [] }) => versions.toReversed().slice(1));
+    const absent = away.flatMap((record) =>
+      allowedIn(record, exposure).map((method): ExposedMethod => ({ ...exposed(record, method), away: true }))
+    );
+    for (const method of absent) {
+      this.#byName.set(keyOf(method.service, method.endpoint), method);
+      this.#byName.set(keyOf(method.service, method.member), method);
+    }
+    for (const target of [...earlier, ...absent]) {
+      const { route } = target;
+      if (route && !routed.some((other) => sameRequests(other.route, route))) routed.push({ route, target });
+    }
+    this.#table = new RouteTable(routed);
+  }
+
+  /** Finds what serves a declared route. */
+  match(method: string, path: string): RouteMatch<ExposedMethod> | undefined {
+    return this.#table.match(method, path);
+  }
+
+  /** Finds the method whose name is a path: `/shop.orders/get`. */
+  named(path: string): ExposedMethod | undefined {
+    const [, service = "", member = ""] = path.split("/");
+    const method = this.find(service, member);
+    return method !== undefined && namePathOf(method) === path ? method : undefined;
+  }
+
+  /** The HTTP methods of a declared path. */
+  methodsOf(path: string): readonly string[] {
+    return this.#table.methodsOf(path);
+  }
+
+  /** Finds a method by its service, and by its member (`get`) or endpoint (`Orders.Get`). */
+  find(service: string, method: string): ExposedMethod | undefined {
+    return this.#byName.get(keyOf(service, method));
+  }
+}
+
+/** Returns the path at which a method is called by its name. */
+export function namePathOf({ service, member }: ExposedMethod): string {
+  return `/${service}/${member}`;
+}
+
+/** Whether the input of a method is a stream. */
+export function takesStream({ method: { metadata: { kind } } }: ExposedMethod): boolean {
+  return kind === "client" || kind === "bidi";
+}
+
+function allowedIn(record: ServiceRecord, exposure: Exposure): readonly EndpointRecord[] {
+  // Go Micro's package `web` registers its paths as endpoints.
+  return record.endpoints.filter((method) => !method.name.startsWith("/") && exposure.allows(record, method));
+}
+
+function keyOf(service: string, method: string): string {
+  return `${service} ${method}`;
+}
+
+/** Describes a method of a record for {@link RestServer}, and adds it to its `versions`. */
+export function exposed(
+  record: ServiceRecord,
+  method: EndpointRecord,
+  versions: ExposedMethod[] = [],
+): ExposedMethod {
+  const { metadata, name, request, response } = method;
+  versions.push({
+    versions,
+    service: record.name,
+    endpoint: name,
+    member: metadata.member ?? name,
+    record,
+    method,
+    route: routeOf(metadata.http),
+    streams: metadata.stream === "true" && metadata.kind !== "client",
+    readOnly: metadata.readOnly === "true",
+    input: schemaOf(request),
+    ...routeOptions(metadata),
+    download: metadata[HTTP_DOWNLOAD] === "true" ? schemaOf(response) : undefined,
+  });
+  return versions.at(-1)!;
+}
+
+/** A record may come from any program. */
+function routeOf(http: string | undefined): HttpRoute | undefined {
+  if (http === undefined) return undefined;
+  try {
+    return parseHttpRoute(http);
+  } catch {
+    return undefined;
+  }
+}

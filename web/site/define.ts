@@ -1,0 +1,138 @@
+/**
+ * Creates the value `web`, which opens its own door at a public port and on the edge.
+ *
+ * @module
+ */
+
+import type { Context } from "hono";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import { applies, commonEdition, type LeavesRows } from "../../runtime/model/edition.ts";
+import {
+  checkWeb,
+  type LocalDoorOptions,
+  OPEN_DOOR,
+  type SiteDoor,
+  type Web,
+} from "../../runtime/rest/web.ts";
+import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
+import type { BareRequest, Peer } from "../../runtime/system/host.ts";
+import { sentUrlOf } from "../../runtime/system/web_messages.ts";
+import { exposureOf, matchesAny } from "../routing/exposure.ts";
+import { limitsOf } from "../../runtime/model/policy.ts";
+import { Admission, PROXY_HEADERS } from "../access/admission.ts";
+import { refuseUpgrade, wantsSocket } from "../routing/api_door.ts";
+import type { Passed } from "../routing/handler.ts";
+import { addLastRoute } from "./last_route.ts";
+import { localBackend } from "./local_backend.ts";
+import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
+import { Site } from "./site.ts";
+
+const SETTINGS = new WeakMap<Web, WebOptions>();
+
+/** Without proxies and a rate, every request passes in the same way, and `ctx.peer` has the client's address. */
+const DIRECT: Passed = { address: "", without: PROXY_HEADERS, added: {} };
+
+/**
+ * Defines a site: its names, its Hono application, and what it serves beside the routes of methods. `run`, `edge` and
+ * `createGateway` take the result as their option `web`. `muon api` and `muon dev` load it with `--api_web FILE`.
+ *
+ * @throws {TypeError} If an option is unknown or wrong.
+ *
+ * @example
+ * ```ts
+ * const app = new Hono().use("/admin/*", basicAuth({ username: "admin", password }));
+ * export default defineWeb({ hosts: ["shop.example"], app, handlers: [typedCalls, staticFiles("dist")] });
+ * ```
+ */
+export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
+  const settings = { ...options } as WebOptions;
+  checkWebOptions(settings);
+  if (settings.app !== undefined) addLastRoute(settings.app);
+  const web = {} as Web;
+  // Not enumerable: `{ ...web, hosts }` must fail, and not ignore `hosts`.
+  Object.defineProperty(web, OPEN_DOOR, { value: openDoor.bind(undefined, settings) });
+  Object.defineProperty(web, "editionRows", { value: rowsOf(settings) });
+  SETTINGS.set(web, settings);
+  return web;
+}
+
+/**
+ * Returns the options that a site was defined with.
+ *
+ * @throws {TypeError} If the value does not come from {@link defineWeb} of this copy of muon.
+ */
+export function settingsOf(web: Web): WebOptions {
+  checkWeb(web);
+  const settings = SETTINGS.get(web);
+  if (settings !== undefined) return settings;
+  throw new TypeError("web comes from another copy of muon: run the project's own command, as with npx muon");
+}
+
+/** Returns the rows of the edition that the middleware of a site can notice. */
+function rowsOf({ app, trustedProxies, forwardedProto }: WebOptions): LeavesRows["editionRows"] {
+  if (app === undefined) return [];
+  const leavesScheme = trustedProxies && forwardedProto === undefined;
+  return ["sharedResponses", "errorsInContext", ...leavesScheme ? ["forwardedProto" as const] : []];
+}
+
+function openDoor(
+  web: WebOptions,
+  services: readonly ServiceDefinition[],
+  options: LocalDoorOptions,
+): SiteDoor {
+  const { app, expose, rate, trustedProxies = 0, timeout = WEB_TIMEOUT } = web;
+  const { forwardedProto = applies("forwardedProto", commonEdition(services)) } = web;
+  const limits = limitsOf(options.limits);
+  const backend = localBackend(services, { ...options, limits, exposure: exposureOf(expose), timeout });
+  const admission = rate === undefined && trustedProxies === 0
+    ? { admit: () => DIRECT }
+    : new Admission({ rate, trustedProxies }, options.clock);
+  const site = new Site({ ...web, forwardedProto }, {
+    ...options,
+    limits,
+    backend,
+    admission,
+    handlers: [],
+    trustedProxies,
+  });
+  site.checkRoutes();
+  for (const pattern of expose?.match(/[^\s,]+/g) ?? []) {
+    if (matchesAny(pattern, backend.catalog.records)) continue;
+    options.log.warn("a pattern in expose matches no method of this process", { pattern });
+  }
+  return {
+    name: "web",
+    paths: site.paths,
+    matches: () => true,
+    declares: (path) => site.declares(path),
+    hasApp: app !== undefined,
+    answer: (request, peer) =>
+      site.answer(request, {
+        peer: app === undefined ? peer : withDestination(peer, request, sentUrlOf(request)),
+      }),
+    fetch: async (request, peer) =>
+      (await site.respond(request, { peer: withDestination(peer, request, request.url) })).response,
+    upgrade: async (request, peer) =>
+      refuseUpgrade(request) ?? await site.answer(request, { peer, isUpgrade: true }),
+    async respond(request, arrival) {
+      const isUpgrade = arrival.upgrade !== undefined && wantsSocket(request);
+      const { response, upgrade } = await site.respond(request, { ...arrival, isUpgrade });
+      if (upgrade?.opened === undefined) return response;
+      const subprotocol = upgrade.headers["sec-websocket-protocol"] ?? "";
+      return arrival.upgrade!({
+        subprotocol,
+        maxMessage: limits.maxMessage,
+        text: true,
+        open: upgrade.opened,
+      });
+    },
+    drain: (signal) => site.door.calls.drain(signal),
+  };
+}
+
+/** A middleware may tell tenants apart by the host, so a cache must know it. Requests may share a connection's peer. */
+function withDestination({ address, identity }: Peer, { headers }: BareRequest, url: string): Peer {
+  const peer = { address, identity };
+  DESTINATIONS.set(peer, { url, host: headers.get("host") });
+  return peer;
+}

@@ -1,0 +1,175 @@
+/**
+ * The services of this process behind a site. Calls reach the server directly, and fail as they do behind a gateway.
+ *
+ * @module
+ */
+
+import { joinMarshals, type Marshal, typeOf } from "../../runtime/codec/codec.ts";
+import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
+import type { EndpointDefinition, ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { ServiceRecord } from "../../runtime/model/record/record.ts";
+import { type AnySchema, jsonSchema } from "../../runtime/model/schema/schema.ts";
+import { errorForOutside } from "../../runtime/rest/outside_error.ts";
+import type { LocalDoorOptions } from "../../runtime/rest/web.ts";
+import { describeService } from "../../runtime/server/debug.ts";
+import { endpointMetadata } from "../../runtime/server/records.ts";
+import type { Exposure } from "../routing/exposure.ts";
+import type { MuonError } from "../../runtime/model/errors.ts";
+import { withoutInternal } from "../../runtime/rest/rest_server.ts";
+import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
+import type { IncomingCall } from "../../runtime/transport/transport.ts";
+import type { Backend } from "../calls/backend.ts";
+import { taggedJson, withProgress } from "../calls/browser_calls.ts";
+import { type ExposedMethod, Routes } from "../routing/routes.ts";
+import type { SocketCall } from "../calls/sockets.ts";
+
+/** Options of {@link localBackend}. */
+export interface LocalBackendOptions extends Pick<LocalDoorOptions, "accept" | "log" | "interceptors"> {
+  readonly limits: Required<LocalDoorOptions["limits"]>;
+  /** Which methods may be called. */
+  readonly exposure: Exposure;
+  /** Timeout in ms for a method that has none, and sends no stream. */
+  readonly timeout: number;
+}
+
+const JSON_TYPE = "application/json";
+/** The longest delay of a timer, in ms. */
+const LONGEST = 2 ** 31;
+
+/** Creates the backend for the services of this process. */
+export function localBackend(services: readonly ServiceDefinition[], options: LocalBackendOptions): Backend {
+  const { accept, log, limits, exposure, interceptors } = options;
+  const definitions = new Map(services.map((service) => [recordOf(service), service]));
+  const records = [...definitions.keys()];
+  const routes = new Routes({ records }, { exposure });
+  for (const { http, first, second } of routes.conflicts) {
+    log.warn("two methods have the same route", {
+      http,
+      served: first.endpoint,
+      unreachable: second.endpoint,
+    });
+  }
+  const endpointOf = ({ record, endpoint }: ExposedMethod): EndpointDefinition =>
+    definitions.get(record)!.endpoints.find(({ name }) => name === endpoint)!;
+  const tagged = taggedJson(limits);
+  const taggedFor = (schema: AnySchema | undefined, { record }: ExposedMethod): Marshal =>
+    typeOf(schema)?.marshal(JSON_TYPE, tagged, onDroppedKey(definitions.get(record), log)) ?? tagged;
+  // Only for methods that are used: an isolate would otherwise convert every schema for its first request.
+  const prepared = new Map<ExposedMethod["method"], ExposedMethod>();
+  return {
+    routes,
+    catalog: {
+      records,
+      recordsOf: (service) => records.filter(({ name }) => name === service),
+      describe: (record) =>
+        Promise.resolve({ ...describeService(definitions.get(record)!, { interceptors }), node: "" }),
+    },
+    choose(target) {
+      let found = prepared.get(target.method);
+      if (found === undefined) {
+        prepared.set(target.method, found = prepare(target, endpointOf(target), options));
+      }
+      return found;
+    },
+    accept(call, target) {
+      call.shown = shownFor(call, target);
+      if (target.tagged) {
+        const { input, output } = endpointOf(target);
+        call.marshal = joinMarshals(taggedFor(input, target), taggedFor(output, target));
+      }
+      accept(call);
+    },
+    acceptSocket: (call) =>
+      new Promise((resolve, reject) => {
+        const fail = (error: MuonError): void =>
+          reject(errorForOutside(error, call.target.service, { isReply: true }));
+        accept(incomingOf(call, (error) => error === undefined ? resolve() : fail(error)));
+      }),
+  };
+}
+
+function recordOf(service: ServiceDefinition): ServiceRecord {
+  const { name, version, metadata } = service;
+  const endpoints = service.endpoints.map((endpoint) => ({
+    name: endpoint.name,
+    request: null,
+    response: null,
+    metadata: endpointMetadata(endpoint, service),
+  }));
+  return { name, version, metadata, endpoints, nodes: [] };
+}
+
+function prepare(
+  target: ExposedMethod,
+  endpoint: EndpointDefinition,
+  options: LocalBackendOptions,
+): ExposedMethod {
+  const { input, output, timeout = target.streams ? Infinity : options.timeout } = endpoint;
+  return {
+    ...target,
+    input: jsonSchema(input, "input").schema,
+    download: target.download && jsonSchema(output, "output").schema,
+    timeout: timeout < LONGEST ? Math.ceil(timeout) : undefined,
+  };
+}
+
+function shownFor({ head: { metadata } }: HttpCall, target: ExposedMethod): HttpCall["shown"] {
+  return ({ error, trailer }) => {
+    const outside = errorForOutside(error, target.service, { isReply: true });
+    const progress = { trailer, id: error.id, answered: true, notProcessed: error.notProcessed };
+    return {
+      error: target.tagged ? withProgress(outside, { target, metadata }, progress) : outside,
+      trailer: withoutInternal(trailer),
+    };
+  };
+}
+
+/** Returns a call over a WebSocket as the server takes it. The server calls `stop` when the caller's permission ends. */
+function incomingOf(
+  { target: { service, endpoint }, metadata, peer, input, signal, send }: SocketCall,
+  ended: (error?: MuonError) => void,
+): IncomingCall & { stop(error: MuonError): void } {
+  const handler = new AbortController();
+  let isOver = false;
+  const end = (error?: MuonError): void => {
+    isOver = true;
+    ended(error);
+  };
+  async function* messages(): AsyncGenerator<Uint8Array, void> {
+    for await (const message of input instanceof Uint8Array ? [input] : input) {
+      if (isOver) break;
+      yield message;
+    }
+    // The handler must not take an input that was cut off for a complete one.
+    handler.signal.throwIfAborted();
+  }
+  const call: ReturnType<typeof incomingOf> = {
+    head: { service, endpoint, metadata, contentType: JSON_TYPE, timeout: 0, idempotent: false },
+    peer,
+    body: input instanceof Uint8Array ? input : undefined,
+    messages: messages(),
+    hidesUnknownErrors: true,
+    ownContext: true,
+    deadline: undefined,
+    signal: handler.signal,
+    get over(): boolean {
+      return isOver;
+    },
+    // The server reuses the bytes, and a socket may keep them.
+    send: (output) => output.length === 0 || isOver ? undefined : send(new Uint8Array(output)),
+    reply(output) {
+      void call.send(output);
+      end();
+    },
+    end: () => end(),
+    fail: end,
+    stop(error) {
+      if (isOver) return;
+      call.watcher?.ended(error.status, error.detail);
+      end(error);
+      handler.abort(error);
+    },
+  };
+  signal.addEventListener("abort", () => call.stop(signal.reason), { once: true });
+  return call;
+}

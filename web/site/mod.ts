@@ -1,0 +1,27 @@
+/**
+ * The settings of a site, for one process, a gateway and the edge alike.
+ *
+ * ```ts
+ * import { defineWeb, openApiDocument, staticFiles, typedCalls } from "@muon/muon/web";
+ *
+ * const web = defineWeb({ hosts: ["shop.example"], handlers: [typedCalls, openApiDocument, staticFiles("dist")] });
+ * await run(Shop, { web, publicAddress: "127.0.0.1:8080" });
+ * ```
+ *
+ * @module
+ */
+
+export type { Web } from "../../runtime/rest/web.ts";
+export { clientAddressOf } from "../../runtime/system/peer_address.ts";
+export type { GatewayHandler, Unrouted } from "../routing/handler.ts";
+export { browserCalls } from "../handlers/exposed_methods.ts";
+export { openApiDocument, openApiHandler, type OpenApiOptions } from "../openapi/openapi.ts";
+export type { OpenApiErrors } from "../openapi/openapi_errors.ts";
+export { staticFiles, type StaticFilesOptions } from "../static/static_files.ts";
+export { typedCalls } from "../handlers/typed_calls.ts";
+export { type ConnInfo, getConnInfo } from "./conn_info.ts";
+export { defineWeb } from "./define.ts";
+export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";
+
+// Loads the names that declaration files need for inferred types.
+export type {} from "../inferred.ts";

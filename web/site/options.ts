@@ -1,0 +1,172 @@
+/**
+ * The settings of a site, and their checks.
+ *
+ * @module
+ */
+
+import type { Context } from "hono";
+import { valueText } from "../../runtime/model/errors.ts";
+import { Metadata } from "../../runtime/model/metadata.ts";
+import type { Status } from "../../runtime/model/status.ts";
+import type { AppRoute } from "../../runtime/rest/hono_app.ts";
+import { parseOrigin } from "../../runtime/system/cors.ts";
+import { didYouMean } from "../../runtime/util/suggest.ts";
+import { methodPatterns } from "../routing/exposure.ts";
+import type { GatewayHandler } from "../routing/handler.ts";
+import { parseRate } from "../access/rate_limit.ts";
+
+/** Options of `defineWeb`. `C` is the context of its application. */
+export interface WebOptions<C = Context> {
+  /**
+   * The site's names, without scheme and port: `shop.example`, or `*.shop.example` for its subdomains. A request for
+   * another name gets 403. `localhost` and IP addresses need no entry.
+   *
+   * @default {[]}
+   */
+  readonly hosts?: readonly string[] | undefined;
+  /** Other origins whose pages may call, such as `https://app.example`; `*`: all, without cookies. @default {[]} */
+  readonly cors?: readonly string[] | undefined;
+  /** Methods to serve by name besides those with `http`, such as `shop.*,!shop.payments`. @default {none} */
+  readonly expose?: string | undefined;
+  /** Puts the methods and the typed client's calls below a path, such as `/api`. Files stay where they are. @default {none} */
+  readonly prefix?: string | undefined;
+  /** How long a call may take, in ms, unless its method has a `timeout` or sends a stream. @default {30_000} */
+  readonly timeout?: number | undefined;
+  /**
+   * A Hono application. The methods and `handlers` become its last route, behind its middleware. Hono's options `strict` and
+   * `getPath` do not apply to the routes of methods.
+   *
+   * @default {none}
+   */
+  readonly app?: HonoApp<C> | undefined;
+  /**
+   * Passes what a middleware has found out to the methods, as `{ user: (c) => c.get("user")?.id }`. A client's header of
+   * such a name is always dropped.
+   *
+   * @default {{}}
+   */
+  readonly metadata?:
+    | Readonly<Record<string, (context: NoInfer<C>) => string | null | undefined>>
+    | undefined;
+  /** Serve what no route matches, in order: `[typedCalls, openApiDocument, staticFiles("dist")]`. @default {[]} */
+  readonly handlers?: readonly GatewayHandler[] | undefined;
+  /** Chooses the response for an error; `undefined` keeps muon's. The typed client always gets muon's. @default {none} */
+  readonly errors?: ((error: RouteError) => ErrorResponse | undefined) | undefined;
+  /** Requests to methods that each client may send, such as `50/s`. @default {no limit} */
+  readonly rate?: string | undefined;
+  /** Number of proxies in front, whose `X-Forwarded-For` is trusted. @default {0} */
+  readonly trustedProxies?: number | undefined;
+  /**
+   * Whether `c.req.url` has `https:` if the trusted proxies say so in `X-Forwarded-Proto`.
+   *
+   * @default {true if all classes of the process have the edition; false at a gateway}
+   */
+  readonly forwardedProto?: boolean | undefined;
+}
+
+/** A Hono application with any bindings, variables and routes. */
+export interface HonoApp<C = Context> {
+  /** Its routes and its middleware. */
+  readonly routes: readonly AppRoute[];
+  /** Its router. */
+  readonly router: object;
+  /** Sets the response for other paths. */
+  notFound?(handler: (context: C) => never): unknown;
+  /** Responds to a request. */
+  fetch(request: Request, ...rest: never[]): Response | Promise<Response>;
+}
+
+/** An error that a request is about to get. Internal texts are replaced already. */
+export interface RouteError {
+  /** Its status, such as `not_found`. */
+  readonly status: Status;
+  /** The HTTP status that muon would send. */
+  readonly httpStatus: number;
+  /** Its text for people. */
+  readonly detail: string;
+  /** The name of a declared error. */
+  readonly type: string | undefined;
+  /** The data of a declared error. */
+  readonly data: unknown;
+  /** What is wrong with the input, with paths such as `user.email`. The list is empty for other errors. */
+  readonly issues: readonly { readonly path: string; readonly message: string }[];
+  /** HTTP method of the request. */
+  readonly method: string;
+  /** Path of the request, without its query. */
+  readonly path: string;
+  /** Returns a header of the request, such as `accept-language`. */
+  readonly header: (name: string) => string | undefined;
+}
+
+/** The response for an error. */
+export interface ErrorResponse {
+  /** HTTP status. @default {that of the error} */
+  readonly status?: number | undefined;
+  /** It is sent as JSON. A string is sent unchanged if `headers` has a `content-type`. @default {muon's body} */
+  readonly body?: unknown;
+  /** Further headers. @default {none} */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+}
+
+/** The default of {@link WebOptions.timeout}, in ms. */
+export const WEB_TIMEOUT = 30_000;
+
+const PREFIX = /^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/;
+const HOST_NAME = /^(?:\*\.)?[\w-]+(?:\.[\w-]+)*$/;
+
+/** For each option: what it must be, and the test for that. */
+const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown) => boolean]>> = {
+  hosts: [
+    'a list of names without scheme and port, as ["shop.example"]',
+    (value) => isListOf("string", value) && (value as string[]).every((name) => HOST_NAME.test(name)),
+  ],
+  cors: ["a list of origins", (value) => isListOf("string", value)],
+  expose: ['a string, as "shop.*"', (value) => typeof value === "string"],
+  prefix: [
+    'a path without parameters and a final slash, as "/api"',
+    (value) => typeof value === "string" && PREFIX.test(value),
+  ],
+  timeout: ["a number of ms above 0", (value) => typeof value === "number" && value > 0],
+  app: ["a Hono application", (value) => Array.isArray((value as HonoApp | null)?.routes)],
+  metadata: [
+    "an object with a function for each key",
+    (value) => typeof value === "object" && value !== null && isListOf("function", Object.values(value)),
+  ],
+  handlers: ["a list of functions", (value) => isListOf("function", value)],
+  errors: ["a function", (value) => typeof value === "function"],
+  rate: ['a string, as "50/s"', (value) => typeof value === "string"],
+  trustedProxies: ["a whole number", (value) => Number.isInteger(value) && value as number >= 0],
+  forwardedProto: ["true or false", (value) => typeof value === "boolean"],
+};
+
+/** @throws {TypeError | OptionError} If an option is unknown or wrong. */
+export function checkWebOptions(options: WebOptions): void {
+  for (const [name, value] of Object.entries(options)) {
+    if (!Object.hasOwn(RULES, name)) {
+      throw new TypeError(`defineWeb has no option "${name}"${didYouMean(name, Object.keys(RULES))}`);
+    }
+    const [rule, holds] = RULES[name as keyof WebOptions];
+    if (value !== undefined && !holds(value)) {
+      throw new TypeError(
+        `Option "${name}" of defineWeb must be ${rule}: current value is ${valueText(value)}`,
+      );
+    }
+  }
+  const { cors = [], expose = "", rate, app, metadata } = options;
+  if (options.handlers?.some(({ length }) => length > 1)) {
+    throw new TypeError(
+      'Option "handlers" of defineWeb has a function that takes next: middleware belongs in "app"',
+    );
+  }
+  for (const origin of cors) parseOrigin(origin);
+  methodPatterns(expose, "expose");
+  if (rate !== undefined) parseRate(rate, "rate");
+  if (metadata !== undefined && app === undefined) {
+    throw new TypeError('Option "metadata" of defineWeb needs "app"');
+  }
+  for (const key of Object.keys(metadata ?? {})) Metadata.from({ [key]: "" });
+}
+
+function isListOf(type: "string" | "function", value: unknown): boolean {
+  return Array.isArray(value) && value.map((item) => typeof item).every((found) => found === type);
+}

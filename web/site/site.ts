@@ -1,0 +1,201 @@
+/**
+ * The preset that `web` selects. It is the same at a public port, at a gateway and on the edge.
+ *
+ * @module
+ */
+
+import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
+import { headAnswer } from "../../runtime/rest/empty_answer.ts";
+import { type AppRoute, pathsOf } from "../../runtime/rest/hono_app.ts";
+import { Cors, type CorsOptions, pageHeaders } from "../../runtime/system/cors.ts";
+import { answerOf } from "../../runtime/system/web_messages.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import { type Answer, pathOf, routeMethod } from "../../runtime/rest/front_door.ts";
+import { refuse } from "../../runtime/rest/rest_server.ts";
+import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
+import { responseOf } from "../../runtime/system/response.ts";
+import { joinVary } from "../../runtime/transport/http/vary.ts";
+import { ApiDoor, type ApiDoorOptions } from "../routing/api_door.ts";
+import { methodTimeouts } from "../calls/browser_calls.ts";
+import { browserCalls, methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
+import { typedCalls } from "../handlers/typed_calls.ts";
+import { belowPrefix, withPrefix } from "../routing/prefix.ts";
+import { recording } from "../routing/recorded_requests.ts";
+import type { ExposedMethod } from "../routing/routes.ts";
+import { errorAnswerBy } from "./error_answer.ts";
+import { checkLastRoute } from "./last_route.ts";
+import { Middleware, type MiddlewareOptions, type SiteArrival, type SiteResponse } from "./middleware.ts";
+import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
+import { basePathOf, surprises } from "./surprises.ts";
+
+/** What a process adds to the settings of a site. */
+export interface SiteOptions
+  extends
+    Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
+    Pick<ApiDoorOptions, "apiAuth" | "requests">,
+    Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies">,
+    CorsOptions {
+  /** Lets a request wait before the application runs. @default {it runs at once} */
+  readonly inTurn?: InTurn | undefined;
+}
+
+/** Calls `respond` when the thread has time for a request, or resolves to the reason why the request is refused. */
+export type InTurn = (
+  request: BareRequest,
+  target: ExposedMethod | undefined,
+  respond: () => Promise<SiteResponse>,
+) => Promise<SiteResponse | MuonError>;
+
+const HEALTH = "/healthz";
+const HEALTHY: BareAnswer = {
+  status: 200,
+  headers: { "content-type": "application/json", "cache-control": "no-store" },
+  body: '{"status":"ok"}',
+};
+
+/** Serves a site: its application, the methods of a backend, and its handlers. */
+export class Site {
+  readonly door: ApiDoor;
+  /** Responds with a web `Response`. */
+  readonly respond: (request: BareRequest, arrival: SiteArrival) => Promise<SiteResponse>;
+  readonly #answerWithoutApp: (request: BareRequest, arrival: SiteArrival) => Answer;
+  readonly #options: SiteOptions;
+  readonly #cors: Cors;
+  readonly #middleware: Middleware | undefined;
+  readonly #errorAnswer: ApiDoorOptions["errorAnswer"];
+  readonly #ownRoutes: readonly AppRoute[];
+  readonly #ownPaths: readonly string[];
+  readonly #basePath: string;
+  readonly #warned = new Set<string>();
+
+  /** @throws {TypeError} If the application has got a route after `defineWeb`. */
+  constructor(web: WebOptions, options: SiteOptions) {
+    const { app, metadata, errors, prefix, forwardedProto, timeout = WEB_TIMEOUT } = web;
+    this.#options = options;
+    if (app !== undefined) checkLastRoute(app);
+    const cors = this.#cors = new Cors({
+      ...options,
+      origins: [...options.origins, ...web.cors ?? []],
+      hosts: [...options.hosts ?? [], ...web.hosts ?? []],
+      setting: "the option cors of defineWeb",
+      methods: HTTP_METHODS.join(", "),
+    });
+    const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
+    if (handlers.includes(browserCalls) || handlers.includes(typedCalls)) {
+      handlers.unshift(belowPrefix(methodTimeouts(timeout)));
+    }
+    this.#errorAnswer = errors && errorAnswerBy(errors, options.log);
+    this.door = new ApiDoor({
+      ...options,
+      cors,
+      hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.isOwnHost(host) },
+      handlers,
+      isWeb: true,
+      prefix,
+      refusesConflicts: app !== undefined,
+      readsQueryToken: true,
+      reconnectStreams: options.reconnectStreams ?? true,
+      errorAnswer: this.#errorAnswer,
+    });
+    this.#middleware = app &&
+      new Middleware(this.door, { ...options, app, metadata, handlers, forwardedProto });
+    this.#ownRoutes = app?.routes ?? [];
+    this.#basePath = app === undefined ? "/" : basePathOf(app);
+    this.#ownPaths = pathsOf(this.#ownRoutes);
+    this.respond = recording(
+      options.requests,
+      (request: BareRequest, arrival: SiteArrival) => this.#respond(request, arrival),
+      ({ response, upgrade }) => (upgrade ?? response).status,
+    );
+    this.#answerWithoutApp = recording(
+      options.requests,
+      (request: BareRequest, arrival: SiteArrival): Answer =>
+        this.#health(request) ?? this.door.front.answer(request, arrival),
+      ({ status }) => status,
+    );
+  }
+
+  /** Warns once about each pattern of the application that does not do to the current methods what it seems to do. */
+  checkRoutes(): void {
+    const { backend, log } = this.#options;
+    const app = { routes: this.#ownRoutes, basePath: this.#basePath };
+    for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, this.door)) {
+      if (!this.#warned.has(key)) log.warn(message, { route, pattern });
+      this.#warned.add(key);
+    }
+  }
+
+  /** All that the site serves now, as `GET /orders/:id`. */
+  get paths(): readonly string[] {
+    return [...new Set([...this.#ownPaths, ...this.door.paths, `GET ${HEALTH}`])];
+  }
+
+  /** Whether a route of a method or of the application has exactly this path. */
+  declares(path: string): boolean {
+    const route = this.door.routeAt("GET", path)?.target.route;
+    return route !== undefined && withPrefix(this.door.prefix, route.path) === path ||
+      this.#ownPaths.some((own) => own.endsWith(` ${path}`));
+  }
+
+  /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
+  answer(request: BareRequest, arrival: SiteArrival): Answer {
+    if (this.#middleware === undefined) return this.#answerWithoutApp(request, arrival);
+    return this.respond(request, arrival).then(({ response, upgrade, whole }) => {
+      const answer = answerOf(response, whole);
+      return upgrade === undefined
+        ? answer
+        : { ...upgrade, headers: answer.headers, cookies: answer.cookies! };
+    });
+  }
+
+  async #respond(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
+    const { front } = this.door;
+    const answer = this.#health(request) ??
+      (this.#middleware === undefined ? await front.answer(request, arrival) : front.refuseHost(request));
+    if (answer?.status === 101) return { response: responseOf({ ...answer, status: 204 }), upgrade: answer };
+    if (answer !== undefined) return { response: responseOf(answer) };
+    // Read now: Deno forgets the headers of a request that a route has upgraded.
+    const [origin, sent] = [request.headers.get("origin"), pageHeaders(request)];
+    const cors = origin !== null && this.#cors.pageOf(request.method, sent) === "allowed"
+      ? this.#cors.headers(origin, sent)
+      : undefined;
+    if (
+      cors !== undefined && request.method === "OPTIONS" && sent.get("access-control-request-method") !== null
+    ) {
+      // A preflight has no credentials, so it would not pass a guard.
+      return { response: responseOf(await front.answer(request, arrival)) };
+    }
+    const result = await this.#throughMiddleware(request, arrival);
+    return cors === undefined ? result : { ...result, response: withCors(result.response, cors) };
+  }
+
+  #throughMiddleware(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
+    const { inTurn } = this.#options;
+    const routeAt = this.door.routeFinder();
+    const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, arrival, routeAt);
+    if (inTurn === undefined) return respond();
+    const path = pathOf(request);
+    const method = routeMethod(request.method, (name) => request.headers.get(name));
+    const target = this.door.match(method, path, request, routeAt)?.target ?? this.door.namedAt(path);
+    return inTurn(request, target, respond).then((result) => {
+      if (!(result instanceof MuonError)) return result;
+      const answer = refuse(request, result);
+      return { response: responseOf(this.#errorAnswer?.(answer, request) ?? answer) };
+    });
+  }
+
+  /** A load balancer has no password, and may ask by any name. */
+  #health(request: BareRequest): BareAnswer | undefined {
+    if (pathOf(request) !== HEALTH || this.declares(HEALTH)) return undefined;
+    return request.method === "GET" ? HEALTHY : request.method === "HEAD" ? headAnswer(HEALTHY) : undefined;
+  }
+}
+
+/** Lets an allowed page read what the application itself has responded, unless that has a policy of its own. */
+function withCors(response: Response, cors: BareAnswer["headers"]): Response {
+  if (response.status === 101 || response.headers.has("access-control-allow-origin")) return response;
+  const copy = new Response(response.body, response);
+  const vary = joinVary(response.headers.get("vary") ?? undefined, "origin");
+  for (const [name, value] of Object.entries({ ...cors, vary })) copy.headers.set(name, value);
+  return copy;
+}
