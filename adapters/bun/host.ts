@@ -28,7 +28,7 @@ import {
 } from "../../runtime/system/protocol_router.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import { isBunBefore } from "../node/old_bun.ts";
+import { isBunBefore } from "../machine/old_bun.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { EventSocket } from "../web/event_socket.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";

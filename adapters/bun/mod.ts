@@ -8,8 +8,8 @@ import process from "node:process";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import type { DialTlsOptions, System } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
-import { machineClock } from "../node/clock.ts";
-import { machineFiles } from "../node/files.ts";
+import { machineClock } from "../machine/clock.ts";
+import { machineFiles } from "../machine/files.ts";
 import {
   hasParentTerminal,
   ignoresHangup,
@@ -17,16 +17,16 @@ import {
   machineSystem,
   OWN_STATUS,
   type SystemOptions,
-} from "../node/machine.ts";
-import { endOfTurn } from "../node/event_loop.ts";
-import { isBunBefore } from "../node/old_bun.ts";
+} from "../machine/machine.ts";
+import { endOfTurn } from "../machine/event_loop.ts";
+import { isBunBefore } from "../machine/old_bun.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
 import { bun } from "./api.ts";
 import { dialBun } from "./dial.ts";
 import { AvoidedOrigins } from "./avoided_origins.ts";
 import { serveBun } from "./host.ts";
 
-export type { SystemOptions } from "../node/machine.ts";
+export type { SystemOptions } from "../machine/machine.ts";
 
 /** Options of Bun's `fetch` in addition to the web's. */
 interface BunRequestInit extends RequestInit {
@@ -63,7 +63,7 @@ export function createSystem(options: SystemOptions = {}): System {
     serve: async (host) =>
       fitsOwnServer({ ...host, exposed: host.exposed === true && hasLimits(host) })
         ? serveBun(host, { clock })
-        : (await import("../node/net_host.ts")).serveNet(host, { clock, captureContext }),
+        : (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext }),
     dialWebSocket: (url, dial) => dialBun(url, { ...dial, clock }),
     fetchWith: (tls) => {
       // Nodes are called directly. Bun's `fetch` would use the proxy of HTTP_PROXY, even for loopback.

@@ -5,7 +5,7 @@
  */
 
 import type { FileInfo, Files } from "../../runtime/system/platform.ts";
-import { absolute, unlessExists, unlessMissing, watchPath } from "../node/paths.ts";
+import { absolute, unlessExists, unlessMissing, watchPath } from "../machine/paths.ts";
 
 /** The machine's file system on Deno. */
 export const denoFiles: Files = {

@@ -24,7 +24,7 @@ import {
 } from "../../runtime/system/protocol_router.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import { endOfTurn } from "../node/event_loop.ts";
+import { endOfTurn } from "../machine/event_loop.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG } from "../web/bounds.ts";
 import { lateRequests } from "../web/late_requests.ts";

@@ -5,7 +5,7 @@
  */
 
 import type { DenoKvStore } from "../../runtime/system/kv_store.ts";
-import { openNpmKv } from "../node/kv.ts";
+import { openNpmKv } from "../machine/kv.ts";
 
 /**
  * Opens a KV file or a remote KV.

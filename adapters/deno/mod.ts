@@ -7,17 +7,17 @@
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
-import { machineClock } from "../node/clock.ts";
-import { ignoresHangup, machineSystem, OWN_STATUS, type SystemOptions } from "../node/machine.ts";
-import { outputWriter } from "../node/output_writer.ts";
-import { endOfTurn } from "../node/event_loop.ts";
+import { machineClock } from "../machine/clock.ts";
+import { ignoresHangup, machineSystem, OWN_STATUS, type SystemOptions } from "../machine/machine.ts";
+import { outputWriter } from "../machine/output_writer.ts";
+import { endOfTurn } from "../machine/event_loop.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
 import { dropIdleConnections, fetchWithDeno } from "./fetch.ts";
 import { denoFiles } from "./files.ts";
 import { serveDeno } from "./host.ts";
 import { prepareWs } from "./ws_package.ts";
 
-export type { SystemOptions } from "../node/machine.ts";
+export type { SystemOptions } from "../machine/machine.ts";
 
 /**
  * Creates the system of this process on Deno: clock, random numbers and platform.
@@ -60,12 +60,12 @@ export function createSystem(options: SystemOptions = {}): System {
       prepareSignals();
       if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
       await prepareWs();
-      return (await import("../node/net_host.ts")).serveNet(host, { clock, captureContext });
+      return (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext });
     },
     // The package `ws` is loaded with the first WebSocket, to keep startup fast.
     dialWebSocket: async (url, dial) => {
       await prepareWs();
-      return (await import("../node/dial.ts")).dialWs(url, dial);
+      return (await import("../net/dial.ts")).dialWs(url, dial);
     },
     fetchWith: fetchWithDeno,
     dropIdleConnections,

@@ -6,16 +6,16 @@
 
 import process from "node:process";
 import type { System } from "../../runtime/system/platform.ts";
-import { captureContext } from "./async_context.ts";
-import { machineClock } from "./clock.ts";
-import { fetchWithNode } from "./fetch.ts";
-import { machineFiles } from "./files.ts";
-import { machineSystem, type SystemOptions } from "./machine.ts";
-import { serveNet } from "./net_host.ts";
-import { endOfTurn } from "./event_loop.ts";
+import { captureContext } from "../machine/async_context.ts";
+import { machineClock } from "../machine/clock.ts";
+import { fetchWithNode } from "../net/fetch.ts";
+import { machineFiles } from "../machine/files.ts";
+import { machineSystem, type SystemOptions } from "../machine/machine.ts";
+import { serveNet } from "../net/net_host.ts";
+import { endOfTurn } from "../machine/event_loop.ts";
 
-export { serveNet } from "./net_host.ts";
-export type { SystemOptions } from "./machine.ts";
+export { serveNet } from "../net/net_host.ts";
+export type { SystemOptions } from "../machine/machine.ts";
 
 /**
  * Creates the system of this process on Node: clock, random numbers and platform.
@@ -38,7 +38,7 @@ export function createSystem(options: SystemOptions = {}): System {
     captureContext,
     serve: (host) => serveNet(host, { clock }),
     // The package `ws` is loaded with the first WebSocket, to keep startup fast.
-    dialWebSocket: async (url, dial) => (await import("./dial.ts")).dialWs(url, dial),
+    dialWebSocket: async (url, dial) => (await import("../net/dial.ts")).dialWs(url, dial),
     fetchWith: fetchWithNode,
     separateFetchWith: (tls, sockets) => fetchWithNode(tls, { sockets }),
   }, options);

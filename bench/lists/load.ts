@@ -6,7 +6,7 @@
 import { join } from "node:path";
 import process from "node:process";
 import * as z from "zod";
-import { openSqlite } from "../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../adapters/machine/sqlite.ts";
 import { connect, SILENT } from "../../mod.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { type Db, table } from "../../os/mod.ts";

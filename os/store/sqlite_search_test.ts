@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { openSqlite } from "../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../adapters/machine/sqlite.ts";
 import { seeded } from "../../runtime/system/random.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { until } from "../../testing/conformance/real_time.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { endOfTurn } from "../../adapters/node/event_loop.ts";
+import { endOfTurn } from "../../adapters/machine/event_loop.ts";
 import { messageOf } from "../../testing/conformance/broker.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { MuonError } from "../model/errors.ts";

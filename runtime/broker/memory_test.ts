@@ -3,7 +3,7 @@ import { describe, test } from "node:test";
 import { type BrokerHarness, messageOf } from "../../testing/conformance/broker.ts";
 import { testBuiltInBroker } from "../../tests/support/broker_pins.ts";
 import { lineLogger, SILENT } from "../system/log.ts";
-import { endOfTurn } from "../../adapters/node/event_loop.ts";
+import { endOfTurn } from "../../adapters/machine/event_loop.ts";
 import { seeded } from "../system/random.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { MemoryDeadLetters } from "./dead_letters.ts";

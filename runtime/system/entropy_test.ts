@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { machineEntropy } from "../../adapters/node/random.ts";
+import { machineEntropy } from "../../adapters/machine/random.ts";
 import { uuid } from "./entropy.ts";
 
 test("a UUID has version 4 and its variant, and all the rest from the entropy", () => {

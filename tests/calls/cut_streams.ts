@@ -22,7 +22,7 @@ if (process.argv.includes("survives")) {
   process.on("uncaughtException", ({ message }) => console.log(`uncaught: ${message}`));
 }
 if (process.argv.includes("copy")) {
-  const copy = "../../adapters/node/unhandled_rejections.ts?copy";
+  const copy = "../../adapters/machine/unhandled_rejections.ts?copy";
   (await import(copy)).ignoreCutStreams();
 }
 const options = inMemory();

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { deserialize, serialize } from "node:v8";
 import { createSystem } from "../../adapters/node/mod.ts";
-import { type KvPackage, openNpmKv } from "../../adapters/node/kv.ts";
+import { type KvPackage, openNpmKv } from "../../adapters/machine/kv.ts";
 import { createDenoKvRegistry } from "../../runtime/registry/denokv/denokv.ts";
 import { currentRuntime } from "../../tools/runtimes.ts";
 import { greeter } from "../../testing/conformance/registry.ts";

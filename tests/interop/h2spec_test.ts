@@ -3,7 +3,7 @@
 // test: very heavy
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { serveNet } from "../../adapters/node/net_host.ts";
+import { serveNet } from "../../adapters/net/net_host.ts";
 import { limitsOf } from "../../runtime/model/policy.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import { without } from "../../tools/programs.ts";

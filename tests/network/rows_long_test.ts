@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { SWEEP } from "../../adapters/node/net_host.ts";
+import { SWEEP } from "../../adapters/net/net_host.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import type { Variant } from "./deployment.ts";

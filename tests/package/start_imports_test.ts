@@ -74,7 +74,7 @@ test("importing the OS loads only the decorator and the client of workflows, and
 test("a bundle imports only those of Node's modules that load quickly on Bun", async () => {
   // A bundler moves each declaration to the top, also from a module that is never loaded.
   const bundled = await loadedWith(["mod.ts"], undefined, ALL_IMPORTS);
-  assert.ok(bundled.has("adapters/node/peers.ts"));
+  assert.ok(bundled.has("adapters/net/peers.ts"));
   const slow: string[] = [];
   for (const file of bundled) {
     for (const [, name] of (await readFile(join(ROOT, file), "utf8")).matchAll(NODE_IMPORTS)) {

@@ -21,10 +21,10 @@ const BUILDS = {
 
 /** These test what differs most between versions: `node:sqlite`, async contexts, `node:http` and `node:tls`. */
 const SUITES = [
-  { file: "adapters/node/http_fast_path/fast_path_test.ts" },
-  { file: "adapters/node/lingering_test.ts" },
-  { file: "adapters/node/net_host_test.ts" },
-  { file: "adapters/node/sqlite_test.ts" },
+  { file: "adapters/net/http_fast_path/fast_path_test.ts" },
+  { file: "adapters/net/lingering_test.ts" },
+  { file: "adapters/net/net_host_test.ts" },
+  { file: "adapters/machine/sqlite_test.ts" },
   { file: "os/store/kv_test.ts" },
   { file: "runtime/service/tls_renewal_test.ts" },
   { file: "tests/calls/async_context_test.ts" },

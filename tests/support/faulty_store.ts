@@ -10,7 +10,7 @@ import { mkdtempSync, renameSync, rmSync } from "node:fs";
 import { type AddressInfo, createConnection, createServer, type Socket } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { openSqlite } from "../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../adapters/machine/sqlite.ts";
 import { type Server, startServer } from "../../tools/servers/server.ts";
 
 /** The stores whose faults are tested. */

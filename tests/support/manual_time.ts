@@ -5,7 +5,7 @@
  */
 
 import { setTimeout as sleep } from "node:timers/promises";
-import { machineClock } from "../../adapters/node/clock.ts";
+import { machineClock } from "../../adapters/machine/clock.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 
 /** How often to poll with {@link manualTime}, in real ms. Each `advance` takes that long. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { machineClock } from "../../adapters/node/clock.ts";
+import { machineClock } from "../../adapters/machine/clock.ts";
 import { system } from "../../preset.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { System } from "../../runtime/system/platform.ts";

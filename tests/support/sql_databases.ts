@@ -6,7 +6,7 @@
 
 import { join } from "node:path";
 import { createConnection } from "mysql2/promise";
-import { openSqlite } from "../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../adapters/machine/sqlite.ts";
 import { psqlScript } from "../../tools/servers/postgres.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { directory } from "./sqlite_brokers.ts";

@@ -7,7 +7,7 @@ import { connect as connectTcp } from "node:net";
 import { test } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { Hono } from "hono";
-import { serveNet } from "../../adapters/node/net_host.ts";
+import { serveNet } from "../../adapters/net/net_host.ts";
 import { createService, SILENT } from "../../mod.ts";
 import { Frame, PREFACE } from "../../runtime/http2/frames.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";

@@ -1,9 +1,9 @@
 // Every pair of host and dialler that this runtime has: its own by its own, its own by ws, the net host by its own.
-// The net host dialled with ws, on every runtime, is in adapters/node/net_host_test.ts.
+// The net host dialled with ws, on every runtime, is in adapters/net/net_host_test.ts.
 // test: heavy
 // test: every runtime
-import { dialWs } from "../../adapters/node/dial.ts";
-import { serveNet } from "../../adapters/node/net_host.ts";
+import { dialWs } from "../../adapters/net/dial.ts";
+import { serveNet } from "../../adapters/net/net_host.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import { testClientCertificates, testMachineHost } from "../support/suites/machine_host.ts";
 import { ownSystem, runtime } from "../support/own_adapter.ts";

@@ -240,7 +240,7 @@ console.log(codec, run);
 `,
   "examples/greeter/main.ts": `
 import { run } from "../../mod.ts";
-import { files } from "../../adapters/node/files.ts"; //! floors
+import { files } from "../../adapters/machine/files.ts"; //! floors
 console.log(run, files, process);
 `,
   "runtime/codec/cbor.ts": `

@@ -37,7 +37,7 @@ const NEIGHBOUR = `import assert from "node:assert/strict";
 import { appendFileSync, existsSync, mkdirSync } from "node:fs";
 import process from "node:process";
 import { test } from "node:test";
-import { machineClock } from "${new URL("../../adapters/node/clock.ts", import.meta.url)}";
+import { machineClock } from "${new URL("../../adapters/machine/clock.ts", import.meta.url)}";
 import { sharedBy } from "${new URL("../../runtime/util/shared.ts", import.meta.url)}";
 test("finds nothing of other files", () => {
   appendFileSync(new URL("pids", import.meta.url), process.pid + "\\n");

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as realSleep } from "node:timers/promises";
-import { endOfTurn } from "../../../adapters/node/event_loop.ts";
+import { endOfTurn } from "../../../adapters/machine/event_loop.ts";
 import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
 import { seeded, VirtualClock } from "../../../testing.ts";
 import type { Broker, Delivery, ReadFrom } from "../broker.ts";

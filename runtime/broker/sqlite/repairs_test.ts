@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { openSqlite } from "../../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../../adapters/machine/sqlite.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { directory, fileClock, open } from "../../../tests/support/sqlite_brokers.ts";
 import { lineLogger, SILENT } from "../../system/log.ts";

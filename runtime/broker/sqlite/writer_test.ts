@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { openSqlite } from "../../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../../adapters/machine/sqlite.ts";
 import { system } from "../../../mod.ts";
 import { directory } from "../../../tests/support/sqlite_brokers.ts";
 import type { Clock } from "../../system/clock.ts";

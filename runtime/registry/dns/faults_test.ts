@@ -148,7 +148,7 @@ if (system.platform.runtime === "deno") {
       "-",
     ]);
     running.child.stdin.end(
-      `import { createDns } from "${new URL("../../../adapters/node/dns.ts", import.meta.url)}";
+      `import { createDns } from "${new URL("../../../adapters/net/dns.ts", import.meta.url)}";
       console.log(...await createDns(["${server.address}"]).addresses("greeter", 4));`,
     );
     assert.equal((await running).stdout, "127.0.0.1\n");

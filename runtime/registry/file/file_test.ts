@@ -3,7 +3,7 @@ import { mkdtemp, rename, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { machineClock } from "../../../adapters/node/clock.ts";
+import { machineClock } from "../../../adapters/machine/clock.ts";
 import { ownSystem } from "../../../tests/support/own_adapter.ts";
 import { greeter, testRegistry, testStoredRegistry } from "../../../testing/conformance/registry.ts";
 import { manualTime, POLL } from "../../../tests/support/manual_time.ts";

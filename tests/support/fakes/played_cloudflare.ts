@@ -1,5 +1,5 @@
 /** Cloudflare's queues and Durable Objects on a virtual clock, for what miniflare cannot show: hours, and failures. */
-import { openSqlite } from "../../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../../adapters/machine/sqlite.ts";
 import { system } from "../../../edge.ts";
 import { cloudflare, type CloudflareWorker } from "../../../os/cloudflare/mod.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";

@@ -9,7 +9,7 @@ import {
   type HttpBroker,
   type HttpBrokerOptions,
 } from "../../../runtime/broker/http/http.ts";
-import { endOfTurn } from "../../../adapters/node/event_loop.ts";
+import { endOfTurn } from "../../../adapters/machine/event_loop.ts";
 import { seeded } from "../../../runtime/system/random.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
 import { createMemoryRegistry, MemoryRegistryStore } from "../../../runtime/registry/memory.ts";

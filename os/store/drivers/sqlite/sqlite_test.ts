@@ -4,7 +4,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from "node
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, test } from "node:test";
-import { openSqlite } from "../../../../adapters/node/sqlite.ts";
+import { openSqlite } from "../../../../adapters/machine/sqlite.ts";
 import { VirtualClock } from "../../../../testing.ts";
 import { manualWall } from "../../../../tests/support/stores.ts";
 import { compile } from "../../query.ts";

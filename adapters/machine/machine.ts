@@ -19,12 +19,12 @@ import { machineEntropy, machineRandom } from "./random.ts";
 import { machineClock } from "./clock.ts";
 import { logFileWriter, standardOutputAt } from "./log_file.ts";
 import { outputWriter, surviveLostOutput } from "./output_writer.ts";
-import { ownAddress } from "./own_address.ts";
+import { ownAddress } from "../net/own_address.ts";
 import { machineProcesses, type ProcFiles } from "./processes.ts";
 import { stateDirectory } from "./state_directory.ts";
 import { PARENT_TERMINAL } from "../../runtime/system/log.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
-import { tlsFaults } from "./tls_check.ts";
+import { tlsFaults } from "../net/tls_check.ts";
 import { containRejections, ignoreCutStreams } from "./unhandled_rejections.ts";
 import { windowsFiles } from "./windows_files.ts";
 
@@ -94,7 +94,7 @@ const SLOW_START = 100;
 
 /** Loaded when first needed: few processes send datagrams. */
 const datagrams: Datagrams = {
-  bind: async (options) => (await import("./datagrams.ts")).bindDatagrams(options),
+  bind: async (options) => (await import("../net/datagrams.ts")).bindDatagrams(options),
 };
 
 /** Whether the parent copies the stderr of this process to a terminal. */
@@ -162,9 +162,9 @@ function machinePlatform(
     openDatabase: async (path) => (await import("./sqlite.ts")).openSqlite(path),
     processes: machineProcesses(procFiles),
     datagrams,
-    peers: async () => (await import("./peers.ts")).machinePeers,
-    dns: async (servers, options) => (await import("./dns.ts")).createDns(servers, options),
-    lookUpHost: async (name) => await (await import("./host_lookup.ts")).lookUpHost(name),
+    peers: async () => (await import("../net/peers.ts")).machinePeers,
+    dns: async (servers, options) => (await import("../net/dns.ts")).createDns(servers, options),
+    lookUpHost: async (name) => await (await import("../net/host_lookup.ts")).lookUpHost(name),
     env,
     envNames: own.envNames ?? (() => Object.keys(process.env)),
     parseArgs,
@@ -175,7 +175,7 @@ function machinePlatform(
       const { importModule } = await import("./import_module.ts");
       return await importModule(specifier, { conditions: [own.runtime, "node"], importMapped });
     },
-    dialSocket: async (address, dial) => (await import("./byte_socket.ts")).dialSocket(address, dial),
+    dialSocket: async (address, dial) => (await import("../net/byte_socket.ts")).dialSocket(address, dial),
     serve(host) {
       // Only a server continues when nobody reads its output. A client ends, as in `client | head`.
       if (host.started === undefined) surviveLostOutput();
@@ -219,7 +219,7 @@ export function lazyFetch(
 ): typeof globalThis.fetch {
   let fetch: typeof globalThis.fetch | undefined;
   return async (input, init) => {
-    fetch ??= (await import("./fetch.ts")).fetchWithNode(tls, how);
+    fetch ??= (await import("../net/fetch.ts")).fetchWithNode(tls, how);
     return await fetch(input, init);
   };
 }

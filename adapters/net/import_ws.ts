@@ -8,7 +8,7 @@ import process from "node:process";
 
 // @ts-types="@types/ws"
 import type * as Ws from "ws";
-import { isBunBefore } from "./old_bun.ts";
+import { isBunBefore } from "../machine/old_bun.ts";
 
 /** Exists only in a bundle of webpack. */
 declare const __webpack_require__: unknown;

@@ -8,7 +8,7 @@ import type { Socket } from "node:net";
 import type { Http2Server, Http2ServerOptions } from "../../runtime/http2/server.ts";
 import type { Peer } from "../../runtime/system/host.ts";
 import { plainBytes } from "../../runtime/util/bytes.ts";
-import { endOfTurn } from "./event_loop.ts";
+import { endOfTurn } from "../machine/event_loop.ts";
 import type { RunInContext } from "../../runtime/system/platform.ts";
 
 /** Passes sockets to an {@link Http2Server}. */

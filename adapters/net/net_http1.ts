@@ -21,7 +21,7 @@ import { settle, type SettledAnswer } from "../../runtime/system/settled_answer.
 import { answerBy } from "../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { broken } from "../web/report.ts";
-import { separatingRequests } from "./async_context.ts";
+import { separatingRequests } from "../machine/async_context.ts";
 import { NodeRequest } from "./bare_request.ts";
 import { continueUnlessRefused, dropEqualRepeats, headOf, sendAnswer } from "./http_bridge.ts";
 import {
@@ -31,7 +31,7 @@ import {
   serveShortRequests,
 } from "./http_fast_path/fast_path.ts";
 import { lingerAfter } from "./lingering.ts";
-import { isBunBefore } from "./old_bun.ts";
+import { isBunBefore } from "../machine/old_bun.ts";
 import { createOldBunServer } from "./old_bun_http.ts";
 import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
 import { ignoringH2c, Upgrades, type UpgradesOptions } from "./upgrade.ts";

@@ -8,7 +8,7 @@ import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../tests/fixtures/tls.ts";
 import { responseOn } from "../../tests/support/raw_http.ts";
 import { testClientCertificates, testMachineHost } from "../../tests/support/suites/machine_host.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
-import { machineClock } from "./clock.ts";
+import { machineClock } from "../machine/clock.ts";
 import { dialWs } from "./dial.ts";
 import { serveNet } from "./net_host.ts";
 

@@ -5,8 +5,8 @@
  */
 
 import type { Socket } from "node:net";
-import type { ByteStream, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
-import { LONGEST_HEAD } from "../web/bounds.ts";
+import type { ByteStream, Peer, Protocol, RequestHead } from "../../../runtime/system/host.ts";
+import { LONGEST_HEAD } from "../../web/bounds.ts";
 
 const END = "\r\n\r\n";
 /** Bytes that are held for a slow reader. */

@@ -10,7 +10,7 @@ import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
-import { captureContext as captureOnNode } from "./async_context.ts";
+import { captureContext as captureOnNode } from "../machine/async_context.ts";
 import { type Clock, sleep, type Timer } from "../../runtime/system/clock.ts";
 import { renewalAge } from "../../runtime/system/connection_times.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
@@ -24,11 +24,11 @@ import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
 import { peekVersion } from "./peek.ts";
 import { type Connection, NetHttp1 } from "./net_http1.ts";
 import { NetHttp2 } from "./net_http2.ts";
-import { machineClock } from "./clock.ts";
-import { machineRandom } from "./random.ts";
+import { machineClock } from "../machine/clock.ts";
+import { machineRandom } from "../machine/random.ts";
 import { probeWithTcp } from "./tcp_keepalive.ts";
 import { watchSlowClients } from "./slow_clients.ts";
-import { isBunBefore } from "./old_bun.ts";
+import { isBunBefore } from "../machine/old_bun.ts";
 import { importWs } from "./import_ws.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup on every runtime. `node:http` and
@@ -232,7 +232,7 @@ class NetHost implements Host {
     if (this.#options.tls !== undefined && process.versions.deno !== undefined) addBackpressure(socket);
     const { raw } = this.#mounts;
     if (raw.length === 0) return this.#serveHttp(connection);
-    import("./raw_connection.ts").then(async ({ offerConnection }) => {
+    import("./deprecated/raw_connection.ts").then(async ({ offerConnection }) => {
       connection.detached = await offerConnection(connection, raw);
       if (connection.detached) return;
       socket.resume();
