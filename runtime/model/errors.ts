@@ -7,7 +7,7 @@
 import { declaredOf } from "./declared_detail.ts";
 import type { ErrorReason } from "./error_reason.ts";
 import { Metadata } from "./metadata.ts";
-import { reasonInOldText } from "./old_error_texts.ts";
+import { reasonInOldText } from "./deprecated/old_error_texts.ts";
 import { codeOf, type Status, STATUSES } from "./status.ts";
 
 export { codeOf, type Status, STATUSES, statusOf } from "./status.ts";

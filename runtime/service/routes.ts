@@ -9,7 +9,7 @@ import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
 import { notFoundLogger } from "../server/not_found.ts";
-import { keepHono4Members } from "./hono_4.ts";
+import { keepHono4Members } from "./deprecated/hono_4.ts";
 import type { RunInContext } from "../system/platform.ts";
 import { scoped } from "../system/scopes.ts";
 

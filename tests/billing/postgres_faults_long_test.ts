@@ -9,7 +9,7 @@ import { test } from "node:test";
 import { until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { psql } from "../../tools/servers/postgres.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "../releases/stored/fixture.ts";
 import type { Spawned } from "../support/processes.ts";
 import { release } from "../support/releases.ts";
 import { behindPgBouncer, withStandby } from "./databases.ts";

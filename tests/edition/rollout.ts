@@ -18,7 +18,7 @@ import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import type { Shop } from "../fixtures/edition/shop.ts";
 import { type Spawned, spawnOn } from "../support/processes.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "../releases/stored/fixture.ts";
 import { release } from "../support/releases.ts";
 import { directory } from "../support/sqlite_brokers.ts";
 

@@ -6,8 +6,8 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { releasesSince } from "../stored/fixture.ts";
-import { optionsOf, releaseIn } from "../stored/release.ts";
+import { releasesSince } from "./stored/fixture.ts";
+import { optionsOf, releaseIn } from "./stored/release.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 import { release } from "../support/releases.ts";
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { TIMEOUT_PATH, timeoutIn } from "../../web/client/silence.ts";
-import { entriesOf } from "../../tools/api/types/emit.ts";
+import { entriesOf } from "./api/types/emit.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";

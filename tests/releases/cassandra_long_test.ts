@@ -1,10 +1,10 @@
 /** What a release keeps in Cassandra. */
 // test: once
 import driver from "cassandra-driver";
-import { testLive } from "../stored/live.ts";
-import { DAY } from "../stored/release.ts";
-import { database } from "../stored/samples.ts";
-import { indexedRows } from "../stored/table_parts.ts";
+import { testLive } from "./stored/live.ts";
+import { DAY } from "./stored/release.ts";
+import { database } from "./stored/samples.ts";
+import { indexedRows } from "./stored/table_parts.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "./stored/fixture.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
 import { recentReleases } from "../support/releases.ts";
 

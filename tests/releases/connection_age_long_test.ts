@@ -1,7 +1,7 @@
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "./stored/fixture.ts";
 import { release } from "../support/releases.ts";
 import { callThroughRenewal } from "../support/suites/connection_age.ts";
 

@@ -1,7 +1,7 @@
 /** A release and the current code on Consul. */
 // test: once
-import { testLive } from "../stored/live.ts";
-import { STORE } from "../stored/samples.ts";
+import { testLive } from "./stored/live.ts";
+import { STORE } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";

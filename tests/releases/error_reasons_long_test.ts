@@ -7,7 +7,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as current from "../../mod.ts";
 import { errorReason, givenReason } from "../../runtime/model/errors.ts";
-import { RELEASES } from "../stored/release.ts";
+import { RELEASES } from "./stored/release.ts";
 import { release } from "../support/releases.ts";
 
 /** Returns the errors that a client of one release gets from a service of another. */

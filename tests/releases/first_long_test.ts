@@ -9,7 +9,7 @@ import { createPool } from "mysql2/promise";
 import postgres from "postgres";
 import { ROOT } from "../../tools/runtimes.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "./stored/fixture.ts";
 import { startAsker } from "../support/outbox/asker.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
 import { recentReleases } from "../support/releases.ts";

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "./stored/fixture.ts";
 import { openStreams, startFeed } from "../support/feed.ts";
 import { release } from "../support/releases.ts";
 

@@ -10,7 +10,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 import { spawnOn } from "../support/processes.ts";
-import { RELEASES } from "../stored/release.ts";
+import { RELEASES } from "./stored/release.ts";
 import { release } from "../support/releases.ts";
 
 const MUON = "toolkit/cli/muon.ts";

@@ -1,8 +1,8 @@
 /** A release and the current code on Kafka. */
 // test: once
-import { BLOCKED_KEY, DEAD_LETTER, HISTORY, QUEUE, RETRY } from "../stored/broker_parts.ts";
-import { testLive } from "../stored/live.ts";
-import { broker } from "../stored/samples.ts";
+import { BLOCKED_KEY, DEAD_LETTER, HISTORY, QUEUE, RETRY } from "./stored/broker_parts.ts";
+import { testLive } from "./stored/live.ts";
+import { broker } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";

@@ -1,7 +1,7 @@
 /** A release and the current code on MariaDB. */
 // test: once
-import { testLive } from "../stored/live.ts";
-import { OUTBOX, STORE_WITH_TABLES } from "../stored/samples.ts";
+import { testLive } from "./stored/live.ts";
+import { OUTBOX, STORE_WITH_TABLES } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";

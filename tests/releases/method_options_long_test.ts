@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as current from "../../mod.ts";
-import { RELEASES } from "../stored/release.ts";
+import { RELEASES } from "./stored/release.ts";
 import { release } from "../support/releases.ts";
 
 const OPTIONS = { registry: "memory", broker: "memory" };

@@ -1,8 +1,8 @@
 /** A release and the current code on NATS. */
 // test: once
-import { DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "../stored/broker_parts.ts";
-import { testLive } from "../stored/live.ts";
-import { broker, STORE } from "../stored/samples.ts";
+import { DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./stored/broker_parts.ts";
+import { testLive } from "./stored/live.ts";
+import { broker, STORE } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";

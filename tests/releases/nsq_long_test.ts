@@ -1,8 +1,8 @@
 /** A release and the current code on NSQ. */
 // test: once
-import { NSQ_LETTERS, QUEUE } from "../stored/broker_parts.ts";
-import { testLive } from "../stored/live.ts";
-import { broker } from "../stored/samples.ts";
+import { NSQ_LETTERS, QUEUE } from "./stored/broker_parts.ts";
+import { testLive } from "./stored/live.ts";
+import { broker } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testPartners } from "./partners.ts";

@@ -8,7 +8,7 @@ import { pathToFileURL } from "node:url";
 import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
-import { releaseIn } from "../stored/release.ts";
+import { releaseIn } from "./stored/release.ts";
 import { startOrders } from "../support/failing_orders.ts";
 import { release } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";

@@ -10,7 +10,7 @@ import postgres from "postgres";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { transaction } from "../fixtures/mysql_orders.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "./stored/fixture.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
 import { numbers } from "../support/outbox/world.ts";
 import { release } from "../support/releases.ts";

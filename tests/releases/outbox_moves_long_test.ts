@@ -16,7 +16,7 @@ import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { startServer } from "../../tools/servers/server.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "./stored/fixture.ts";
 import { inSqlite } from "../support/outbox/storages.ts";
 import { release } from "../support/releases.ts";
 

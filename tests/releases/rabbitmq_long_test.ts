@@ -1,8 +1,8 @@
 /** A release and the current code on RabbitMQ. */
 // test: once
-import { DEAD_LETTER, QUEUE, RETRY } from "../stored/broker_parts.ts";
-import { testLive } from "../stored/live.ts";
-import { broker } from "../stored/samples.ts";
+import { DEAD_LETTER, QUEUE, RETRY } from "./stored/broker_parts.ts";
+import { testLive } from "./stored/live.ts";
+import { broker } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
 import { serverOrSkip } from "../support/server.ts";
 import { testChaos } from "../support/suites/event_chaos.ts";

@@ -9,11 +9,11 @@ import { test } from "node:test";
 import type { Mesh, MeshOptions } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { releasesSince } from "../stored/fixture.ts";
-import type { LiveOptions } from "../stored/live.ts";
-import { order } from "../stored/part.ts";
-import { optionsOf, type Release, releaseIn } from "../stored/release.ts";
-import { type Shipping, startShipping } from "../stored/workflow_parts.ts";
+import { releasesSince } from "./stored/fixture.ts";
+import type { LiveOptions } from "./stored/live.ts";
+import { order } from "./stored/part.ts";
+import { optionsOf, type Release, releaseIn } from "./stored/release.ts";
+import { type Shipping, startShipping } from "./stored/workflow_parts.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 
 /** Tests both directions on the store at `url`, if the release has workflows and shared limits. */

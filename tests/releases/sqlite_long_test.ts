@@ -1,9 +1,9 @@
 /** What a release keeps in files of SQLite. tests/releases/releases_long_test.ts runs its processes on them. */
 // test: once
 import { join } from "node:path";
-import { testLive } from "../stored/live.ts";
-import { BROKER, OUTBOX, store, STORE_WITH_TABLES } from "../stored/samples.ts";
-import { LARGE_INDEX } from "../stored/table_parts.ts";
+import { testLive } from "./stored/live.ts";
+import { BROKER, OUTBOX, store, STORE_WITH_TABLES } from "./stored/samples.ts";
+import { LARGE_INDEX } from "./stored/table_parts.ts";
 import { recentReleases } from "../support/releases.ts";
 import { testSharedWork } from "./shared_work.ts";
 

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { optionsOf, releaseIn } from "../stored/release.ts";
+import { optionsOf, releaseIn } from "./stored/release.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 import { release } from "../support/releases.ts";
 

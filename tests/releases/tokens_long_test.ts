@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import * as z from "zod";
 import * as current from "../../mod.ts";
-import { releasesSince } from "../stored/fixture.ts";
+import { releasesSince } from "./stored/fixture.ts";
 import { release } from "../support/releases.ts";
 
 /** Enough users and calls to fill a table, and to restart it. */

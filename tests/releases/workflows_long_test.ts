@@ -9,7 +9,7 @@ import { changeAsOperator } from "../../os/workflow/inspect/operator_call.ts";
 import { storedId } from "../../os/workflow/store/run_id.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { optionsOf, releaseIn } from "../stored/release.ts";
+import { optionsOf, releaseIn } from "./stored/release.ts";
 import { keepAlive } from "../support/keep_alive.ts";
 import { release } from "../support/releases.ts";
 import { statusOf } from "../support/worlds/auth_world.ts";

@@ -13,8 +13,8 @@ import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
 import { hasCommit, unpack } from "../../tools/releases.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { releasesSince } from "../stored/fixture.ts";
-import type { ReleaseName } from "../stored/release.ts";
+import { releasesSince } from "../releases/stored/fixture.ts";
+import type { ReleaseName } from "../releases/stored/release.ts";
 
 /** A commit in a folder. */
 export interface Unpacked<Commit extends string = string> {

@@ -28,7 +28,7 @@ good = await step("inferred types", [
   binaryOf("node"),
   "--import",
   "tsx",
-  join(ROOT, "tools", "api", "inferred", "main.ts"),
+  join(ROOT, "tests", "releases", "api", "inferred", "main.ts"),
 ]) && good;
 process.exit(good ? 0 : 1);
 

@@ -16,10 +16,10 @@ import { looseText } from "../../runtime/util/bytes.ts";
 import type { ApiDoor, ApiDoorOptions } from "../routing/api_door.ts";
 import { taggedJson, withRoomForBase64 } from "../calls/browser_calls.ts";
 import { isTagged } from "../routing/by_name.ts";
-import { browserCalls } from "../handlers/exposed_methods.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 import { asRoute, TYPED_CALL } from "./as_route.ts";
+import { browserCalls } from "./browser_calls.ts";
 import { type Passage, rebuilt, withoutBodyHeaders } from "../site/passage.ts";
 
 /** Options of {@link imitation}. */

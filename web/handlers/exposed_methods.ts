@@ -33,18 +33,6 @@ export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
   },
 ));
 
-/**
- * Serves a typed client that knows no routes, for all exposed methods, at their names. The middleware of `web` gets an
- * imitation of the route's request, and a proxy does not. Prefer `typedCalls`.
- */
-export const browserCalls: GatewayHandler = belowPrefix(withPaths(
-  ({ methods }) => methods.map((method) => `POST ${namePathOf(method)}`),
-  ({ request, path, routes, call }) => {
-    const method = isTagged(request) ? routes.named(path) : undefined;
-    return method && call(method);
-  },
-));
-
 function callByName(method: ExposedMethod, { request, call }: Unrouted): Answer {
   const allowed = method.readOnly ? ["GET", "HEAD", "POST"] : ["POST"];
   if (allowed.includes(request.method)) return call(method);

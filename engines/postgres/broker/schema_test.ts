@@ -6,7 +6,7 @@ import type { Broker } from "../../../runtime/broker/broker.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
-import { readFixture } from "../../../tests/stored/fixture.ts";
+import { readFixture } from "../../../tests/releases/stored/fixture.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { pgDump, psqlScript } from "../../../tools/servers/postgres.ts";
 import { empty, open, session, sql } from "../test_support/brokers.ts";

@@ -122,7 +122,7 @@ describe("the store postgres", { skip }, () => {
 
   test("a store of format 1 keeps it until it is migrated, and running processes follow", async () => {
     const database = await newDatabase();
-    const fixture = readFileSync(join(ROOT, "tests/stored/d510b07/store_postgres.jsonl"), "utf8");
+    const fixture = readFileSync(join(ROOT, "tests/releases/stored/d510b07/store_postgres.jsonl"), "utf8");
     await psql(database, fixture.trimEnd().split("\n").slice(1).map((line) => JSON.parse(line)).join("\n"));
     // Even if the row with the format is lost.
     await psql(database, "TRUNCATE muon_kv_head");

@@ -5,7 +5,7 @@
  */
 
 import type { Status } from "../../../runtime/model/errors.ts";
-import { statusInOldText } from "../../../runtime/model/old_error_texts.ts";
+import { statusInOldText } from "../../../runtime/model/deprecated/old_error_texts.ts";
 import { digest } from "../../responses/digest.ts";
 import { fieldsOf } from "../replay/explanation.ts";
 import type { StoredHead } from "../store/head.ts";

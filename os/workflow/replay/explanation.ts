@@ -6,7 +6,7 @@
  */
 
 import type { Status } from "../../../runtime/model/errors.ts";
-import { leadOfOldRun } from "../../../runtime/model/old_error_texts.ts";
+import { leadOfOldRun } from "../../../runtime/model/deprecated/old_error_texts.ts";
 import { digest } from "../../responses/digest.ts";
 
 /** What the reason of a run says, whatever its wording. */

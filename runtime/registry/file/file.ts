@@ -14,7 +14,7 @@ import { StoredRecords } from "../stored/stored.ts";
 import { definePlugin } from "../../plugin/plugin.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
 import { RecordDirectory } from "./directory.ts";
-import { withFormerDirectory } from "./former_directory.ts";
+import { withFormerDirectory } from "./deprecated/former_directory.ts";
 
 /** Options of {@link createFileRegistry}. */
 export interface FileRegistryOptions {

@@ -1,0 +1,37 @@
+// test: once
+// test: heavy
+import { test } from "node:test";
+import { ROOT } from "../../../tools/runtimes.ts";
+import { keepAlive } from "../../support/keep_alive.ts";
+import { restore } from "./backup.ts";
+import { ENGINES } from "./engines.ts";
+import { readFixture, releasesSince } from "./fixture.ts";
+import { SHARED_RATES } from "./limit_parts.ts";
+import { joined } from "./part.ts";
+import { optionsOf, releaseIn } from "./release.ts";
+import { ALL_RUNS, BACKUP } from "./samples.ts";
+
+for (const release of releasesSince("7c65f33")) {
+  test(`a backup of ${release} is restored whole`, async () => {
+    using _ = keepAlive();
+    const { written, kept, records } = await readFixture(release, "backup");
+    await using file = await ENGINES.sqlite();
+    await restore(ROOT, file.url, { records });
+    const muon = await releaseIn(ROOT);
+    const options = await optionsOf(muon, BACKUP.options(file.url), written);
+    await joined(BACKUP.parts, release).check(muon, options, kept);
+  });
+}
+
+for (const release of releasesSince("eefecb9")) {
+  test(`a backup of ${release} with a chosen bucket replaces only that bucket`, async () => {
+    using _ = keepAlive();
+    const { written, kept, records } = await readFixture(release, "backup_of_runs");
+    await using file = await ENGINES.sqlite();
+    const muon = await releaseIn(ROOT);
+    const options = await optionsOf(muon, BACKUP.options(file.url), written);
+    await SHARED_RATES.write(muon, options);
+    await restore(ROOT, file.url, { records, flags: ["--replace"] });
+    await joined([...ALL_RUNS, SHARED_RATES], release).check(muon, options, kept);
+  });
+}
