@@ -19,8 +19,23 @@ import { routerDefinition, routerService } from "./router/service.ts";
 import { syncDefinition, syncService } from "./sync/service.ts";
 import { traceDefinition, traceService } from "./trace/service.ts";
 
+/** A part of the OS. */
+export type OsPart =
+  | "auth"
+  | "config"
+  | "db"
+  | "discovery"
+  | "event"
+  | "kv"
+  | "log"
+  | "monitor"
+  | "ring"
+  | "router"
+  | "sync"
+  | "trace";
+
 /** For each part, what adds its service `muon.<part>` to a process. */
-const SERVICES = {
+const SERVICES: Record<OsPart, (service: Service) => unknown> = {
   auth: (service) => service.handle(authDefinition, authService).app(oauthRoutes(service)),
   config: (service) => service.handle(configDefinition, configService),
   db: (service) => service.handle(dbDefinition, dbService),
@@ -33,10 +48,7 @@ const SERVICES = {
   router: (service) => service.handle(routerDefinition, routerService),
   sync: (service) => service.handle(syncDefinition, syncService),
   trace: (service) => service.handle(traceDefinition, traceService),
-} satisfies Record<string, (service: Service) => unknown>;
-
-/** A part of the OS. */
-export type OsPart = keyof typeof SERVICES;
+};
 
 /** Names of all parts. */
 export const OS_PARTS: readonly OsPart[] = Object.keys(SERVICES) as OsPart[];

@@ -109,6 +109,8 @@ export function testCommand(
           "test",
           "-A",
           "--no-check",
+          // deno.json leaves the long tests out, even if the command line names them.
+          `--ignore=!${path}`,
           // Deno's own KV passes the tests of the denokv registry, too.
           "--unstable-kv",
           `--preload=${join(ROOT, "tools", "test", "uncaught.ts")}`,

@@ -33,7 +33,7 @@ import type { EventKeeping } from "./kept/driver.ts";
 import type { KeptEvents } from "./kept/events.ts";
 import { MemorySchedule } from "./memory_schedule.ts";
 import type { ScheduledMessage, ScheduledQuery } from "./scheduled.ts";
-import { definePlugin } from "../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
 import { nameIn } from "../system/namespace.ts";
 
@@ -401,4 +401,4 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       bus: sharedBy(system.clock, nameIn(namespace, "bus"), () => new MemoryBus()),
     }),
-});
+}) as Plugin<"broker", Record<never, never>>;

@@ -14,7 +14,7 @@ import { warnOfNames } from "../util/unknown_options.ts";
 import { RecordHub } from "./hub.ts";
 import { checkDeregistration, checkRegistration, SHARED_ID } from "./registration.ts";
 import type { Registry, RegistryEvent, WatchOptions } from "./registry.ts";
-import { definePlugin } from "../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
 import { nameIn } from "../system/namespace.ts";
 
@@ -319,4 +319,4 @@ export default /* @__PURE__ */ definePlugin({
     );
     return createMemoryRegistry({ system, log, store });
   },
-});
+}) as Plugin<"registry", Record<never, never>>;

@@ -1,5 +1,5 @@
 /**
- * The checks that a change must pass: format, lint, types and exports, then `test:all`. Arguments go to the tests.
+ * The checks that a change must pass: format, lint, types, exports and JSR's rules, then `test:all`. Arguments go to the tests.
  *
  * ```
  * deno task ok [--ci] [--no-tests]
@@ -22,6 +22,8 @@ const tool = (name: string, ...rest: string[]) =>
 const checks = await Promise.all([
   step("fmt", deno("fmt", "--check")),
   step("lint", deno("lint")),
+  // Without the flag, Deno refuses a checkout that has uncommitted changes.
+  step("publish", deno("publish", "--dry-run", "--allow-dirty")),
   step("check", tool("check/main.ts"), { shown: true }),
 ]);
 let good = !checks.includes(false);

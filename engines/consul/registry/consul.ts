@@ -5,7 +5,7 @@
  */
 
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import {
   createFollowedRegistry,
   type FollowedBackend,
@@ -189,4 +189,4 @@ export default definePlugin({
       tls,
       stays: () => advertised.address() !== undefined,
     }),
-});
+}) as Plugin<"registry", Record<never, never>>;

@@ -12,7 +12,7 @@ import {
   sameRecord,
   type ServiceRecord,
 } from "../../../runtime/model/record/record.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
@@ -277,7 +277,7 @@ export default definePlugin({
       log,
       stays: () => advertised.address() !== undefined,
     }),
-});
+}) as Plugin<"registry", typeof ETCD_FLAGS>;
 
 // Declaration files need these names for inferred types.
 export type { EtcdOptions } from "../client/etcd.ts";

@@ -12,7 +12,7 @@ import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { pipeline } from "../../../runtime/broker/pipeline.ts";
 import { EngineError } from "../../../runtime/engine_support/errors.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
@@ -211,4 +211,4 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       lease: options.broker_lease,
     }),
-});
+}) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;

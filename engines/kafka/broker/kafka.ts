@@ -18,7 +18,7 @@ import { writeNative } from "../../../runtime/broker/native.ts";
 import { pipeline } from "../../../runtime/broker/pipeline.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
@@ -284,4 +284,10 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
     }),
-});
+}) as Plugin<
+  "broker",
+  {
+    readonly broker_retention: typeof RETENTION_FLAG;
+    readonly broker_lease: { readonly type: "period"; readonly help: string };
+  }
+>;

@@ -9,7 +9,7 @@ import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { SharedWatch } from "../../../runtime/engine_support/shared_watch.ts";
 import { hasProtocol } from "../../../runtime/model/record/foreign_nodes.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import {
   createFollowedRegistry,
   type FollowedBackend,
@@ -263,4 +263,4 @@ export default definePlugin({
       log,
       stays: () => advertised.address() !== undefined,
     }),
-});
+}) as Plugin<"registry", Record<never, never>>;

@@ -13,7 +13,7 @@ import type { DeliveryPolicy } from "../../../runtime/broker/delivery_policy.ts"
 import type { ListenDriver } from "../../../runtime/broker/driver.ts";
 import { encodeMessage } from "../../../runtime/broker/envelope.ts";
 import { occurrenceOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
@@ -167,7 +167,7 @@ export default definePlugin({
       system,
       log,
     }),
-});
+}) as Plugin<"broker", Record<never, never>>;
 
 // Declaration files need these names for inferred types.
 export type { Nats } from "../client/nats.ts";

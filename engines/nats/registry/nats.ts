@@ -7,7 +7,7 @@
 
 import type { Subscription } from "@nats-io/transport-node";
 import { parseRecord, sameRecord, type ServiceRecord } from "../../../runtime/model/record/record.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { text } from "../../../runtime/util/bytes.ts";
@@ -298,7 +298,7 @@ export default definePlugin({
       clock,
       log,
     }),
-});
+}) as Plugin<"registry", Record<never, never>>;
 
 // Declaration files need these names for inferred types.
 export type { Nats } from "../client/nats.ts";

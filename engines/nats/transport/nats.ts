@@ -5,7 +5,7 @@
  */
 
 import type { Msg, Subscription } from "@nats-io/transport-node";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { text, utf8 } from "../../../runtime/util/bytes.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
@@ -136,4 +136,4 @@ export default definePlugin({
     const { address, system: { clock, platform }, log, tls } = context;
     return createNatsTransport(await connectNats({ address, clock, log, tls, platform }), context);
   },
-});
+}) as Plugin<"transport", Record<never, never>>;

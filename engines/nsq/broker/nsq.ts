@@ -26,7 +26,7 @@ import {
 } from "../../../runtime/engine_support/address.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
@@ -222,4 +222,4 @@ export default definePlugin({
   flags: { broker_lease: LEASE_FLAG },
   create: ({ address, namespace, options, system, log, tls }) =>
     createNsqBroker({ address, namespace, tls, system, log, lease: options.broker_lease }),
-});
+}) as Plugin<"broker", { readonly broker_lease: typeof LEASE_FLAG }>;

@@ -8,7 +8,7 @@ import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/place.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
@@ -196,4 +196,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
     }),
-});
+}) as Plugin<
+  "broker",
+  { readonly broker_retention: typeof RETENTION_FLAG; readonly broker_lease: typeof LEASE_FLAG }
+>;

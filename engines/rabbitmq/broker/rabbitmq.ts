@@ -19,7 +19,7 @@ import { pipeline } from "../../../runtime/broker/pipeline.ts";
 import { TEXT } from "../../../runtime/engine_support/address.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { fetchOf } from "../../../runtime/system/fetch.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
@@ -239,4 +239,4 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       lease: options.broker_lease,
     }),
-});
+}) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;

@@ -5,7 +5,7 @@
  * @module
  */
 
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import type {
@@ -106,4 +106,4 @@ export default definePlugin({
     const newQueue = (kind: string): string => `${prefix}.${kind}.${uuid(entropy)}`;
     return transportOverSockets(rabbitSockets({ rabbit, clock, newQueue }), context);
   },
-});
+}) as Plugin<"transport", Record<never, never>>;

@@ -13,7 +13,7 @@ import type { QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { checkRetention, deletedError, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform, System } from "../../../runtime/system/platform.ts";
@@ -292,4 +292,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
     }),
-});
+}) as Plugin<
+  "broker",
+  { readonly broker_retention: typeof RETENTION_FLAG; readonly broker_lease: typeof LEASE_FLAG }
+>;

@@ -14,7 +14,7 @@ import {
 } from "../client/zookeeper.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import type { ServiceRecord } from "../../../runtime/model/record/record.ts";
-import { definePlugin } from "../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
@@ -230,4 +230,4 @@ export default definePlugin({
   namespaces: true,
   create: ({ address, namespace, system: { clock }, log }) =>
     createZooKeeperRegistry({ address, namespace, clock, log }),
-});
+}) as Plugin<"registry", Record<never, never>>;

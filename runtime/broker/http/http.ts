@@ -32,7 +32,7 @@ import { Lease } from "./lease.ts";
 import { HttpPublisher, type HttpPublisherOptions } from "./publisher.ts";
 import { receiver } from "./receiver.ts";
 import { BROADCAST, recordOf, type Subscriber, subscriberAt } from "./wire.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { fetchOf } from "../../system/fetch.ts";
 
 /** Options of {@link createHttpBroker}. */
@@ -263,4 +263,4 @@ export default /* @__PURE__ */ definePlugin({
       cors: advertised.cors,
       maxMessage: limits.maxMessage,
     }),
-});
+}) as Plugin<"broker", Record<never, never>>;

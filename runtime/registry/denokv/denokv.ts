@@ -15,7 +15,7 @@ import type { RecordStore, StoredValue } from "../stored/record_store.ts";
 import { StoredRecords } from "../stored/stored.ts";
 import type { KvAccess } from "./access.ts";
 import { accessOf, type DenoKvRegistryOptions, storedValue } from "./store.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { nameIn } from "../../system/namespace.ts";
 
 /** What the registry's keys begin with. */
@@ -195,4 +195,4 @@ export default definePlugin({
       ...(address === undefined ? {} : { address }),
     });
   },
-});
+}) as Plugin<"registry", Record<never, never>>;

@@ -7,7 +7,7 @@
 import { hostAndPort } from "../../engine_support/address.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { ServiceRecord } from "../../model/record/record.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import type { Dns } from "../../system/dns.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import type { Platform, System } from "../../system/platform.ts";
@@ -175,4 +175,4 @@ export default definePlugin({
   namespaces: true,
   create: ({ address = "", namespace, system, log }) =>
     createDnsRegistry({ address, namespace, system, log }),
-});
+}) as Plugin<"registry", Record<never, never>>;

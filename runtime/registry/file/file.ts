@@ -11,7 +11,7 @@ import { warnOfNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry } from "../polled.ts";
 import type { Registry } from "../registry.ts";
 import { StoredRecords } from "../stored/stored.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
 import { RecordDirectory } from "./directory.ts";
 import { withFormerDirectory } from "./deprecated/former_directory.ts";
@@ -95,4 +95,4 @@ export default definePlugin({
   namespaces: true,
   create: ({ address: directory, namespace, system, log }) =>
     createFileRegistry({ system, log, namespace, ...(directory === undefined ? {} : { directory }) }),
-});
+}) as Plugin<"registry", Record<never, never>>;

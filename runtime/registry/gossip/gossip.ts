@@ -11,7 +11,7 @@
  */
 
 import { messageOf, MuonError } from "../../model/errors.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { currentAddress, type HostPort, isLoopback, LOOPBACK, parseAddress } from "../../system/host_port.ts";
 import { type Logger, SILENT } from "../../system/log.ts";
 import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
@@ -201,21 +201,23 @@ function list(text: string | undefined): string[] | undefined {
   return text?.split(",").map((item) => item.trim()).filter((item) => item !== "");
 }
 
+const FLAGS = {
+  gossip_key: {
+    type: "string",
+    help: "Key of the ring, in base64; several with commas, the first one encrypts",
+  },
+  gossip_address: { type: "string", help: "host:port to listen on for gossip, UDP and TCP" },
+  gossip_advertise: { type: "string", help: "host:port at which other members reach this one" },
+  gossip_label: { type: "string", help: "Name of the ring; messages with another label are rejected" },
+  gossip_insecure: { type: "boolean", help: "Allow gossip beyond loopback without a key" },
+} as const;
+
 /** The plugin for `--registry gossip`. The address lists the seeds, with commas between them. */
 export default definePlugin({
   kind: "registry",
   name: "gossip",
   namespaces: true,
-  flags: {
-    gossip_key: {
-      type: "string",
-      help: "Key of the ring, in base64; several with commas, the first one encrypts",
-    },
-    gossip_address: { type: "string", help: "host:port to listen on for gossip, UDP and TCP" },
-    gossip_advertise: { type: "string", help: "host:port at which other members reach this one" },
-    gossip_label: { type: "string", help: "Name of the ring; messages with another label are rejected" },
-    gossip_insecure: { type: "boolean", help: "Allow gossip beyond loopback without a key" },
-  },
+  flags: FLAGS,
   create: ({ address, namespace, options, system, log }) =>
     createGossipRegistry({
       system,
@@ -228,4 +230,4 @@ export default definePlugin({
       label: options.gossip_label,
       insecure: options.gossip_insecure,
     }),
-});
+}) as Plugin<"registry", typeof FLAGS>;

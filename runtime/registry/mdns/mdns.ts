@@ -34,7 +34,7 @@ import { Neighbours } from "./neighbours.ts";
 import { encodePayload, LARGE, webZlib, type Zlib } from "./payload.ts";
 import { type Outgoing, Responder } from "./responder.ts";
 import { openSockets, type Sockets } from "./sockets.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 
 /** Time before the first poll of a watch, in ms. It doubles with each poll, up to the watch's interval. */
 const FIRST_POLL = 1_000;
@@ -442,4 +442,4 @@ export default definePlugin({
   namespaces: true,
   takesAddress: false,
   create: ({ system, log, namespace }) => createMdnsRegistry({ system, log, namespace }),
-});
+}) as Plugin<"registry", Record<never, never>>;

@@ -9,7 +9,7 @@
 
 import { MuonError } from "../../model/errors.ts";
 import type { ServiceRecord } from "../../model/record/record.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { warnOfNames } from "../../util/unknown_options.ts";
 import { createPolledRegistry, type PolledBackend } from "../polled.ts";
 import type { Registry } from "../registry.ts";
@@ -102,22 +102,24 @@ class Backend implements PolledBackend {
   }
 }
 
+const FLAGS = {
+  discovery_token: { type: "string", help: "Token for muon.discovery", env: "MUON_AUTH_TOKEN" },
+  discovery_id: { type: "string", help: "Account that gets tokens for muon.discovery" },
+  discovery_secret: { type: "string", help: "Secret of that account" },
+  discovery_token_url: {
+    type: "string",
+    help: "Token endpoint of an OpenID provider, instead of muon.auth",
+  },
+  discovery_readers: { type: "string", help: "Addresses of read-only muon.discovery servers, for lookups" },
+  discovery_poll: { type: "duration", help: "Time between two reads", default: 1_000 },
+} as const;
+
 /** The plugin for `--registry muon://host:port`. */
 export default definePlugin({
   kind: "registry",
   name: "muon",
   namespaces: true,
-  flags: {
-    discovery_token: { type: "string", help: "Token for muon.discovery", env: "MUON_AUTH_TOKEN" },
-    discovery_id: { type: "string", help: "Account that gets tokens for muon.discovery" },
-    discovery_secret: { type: "string", help: "Secret of that account" },
-    discovery_token_url: {
-      type: "string",
-      help: "Token endpoint of an OpenID provider, instead of muon.auth",
-    },
-    discovery_readers: { type: "string", help: "Addresses of read-only muon.discovery servers, for lookups" },
-    discovery_poll: { type: "duration", help: "Time between two reads", default: 1_000 },
-  },
+  flags: FLAGS,
   create({ address = "", namespace, options, system, tls, log }) {
     const { discovery_id: id, discovery_secret: secret, discovery_token_url: url } = options;
     const login = id === undefined || secret === undefined ? undefined : { id, secret, url };
@@ -136,7 +138,7 @@ export default definePlugin({
       poll: options.discovery_poll,
     });
   },
-});
+}) as Plugin<"registry", typeof FLAGS>;
 
 // Declaration files need these names for inferred types.
 export type { ServerOptions } from "./servers.ts";

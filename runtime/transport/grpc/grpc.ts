@@ -8,7 +8,7 @@
 
 import { type Limits, limitsOf } from "../../model/policy.ts";
 import type { Node } from "../../model/record/record.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { clockInContext } from "../../system/async_context.ts";
 import type { ConnectionTimes } from "../../system/connection_times.ts";
 import type { HttpStream, Peer, RequestHead } from "../../system/host.ts";
@@ -143,4 +143,4 @@ export default definePlugin({
     if (chosen) await Promise.all([loadClient(), loadServer()]);
     return createGrpcTransport({ system, limits, connectionTimes, tls });
   },
-});
+}) as Plugin<"transport", Record<never, never>>;

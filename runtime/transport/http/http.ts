@@ -19,7 +19,7 @@ import type { DialOptions, Transport } from "../transport.ts";
 import { HttpConnection } from "./connection.ts";
 import { HttpServer } from "./server.ts";
 import { GRPC_WEB } from "./stream_protocol.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 
 /** Name of the protocol in a node's record. */
 const NAME = "connect";
@@ -158,4 +158,4 @@ export default /* @__PURE__ */ definePlugin({
       advertised: () => advertised.address(),
       contentTypes: [...CONTENT_TYPES, ...codecs.map(({ contentType }) => contentType)],
     }),
-});
+}) as Plugin<"transport", Record<never, never>>;

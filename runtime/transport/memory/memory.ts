@@ -11,7 +11,7 @@ import { warnOfNames } from "../../util/unknown_options.ts";
 import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_v1/connections.ts";
 import type { Listener, Transport } from "../transport.ts";
 import { socketPair } from "./socket_pair.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { sharedBy } from "../../util/shared.ts";
 
 const SCHEME = "memory://";
@@ -175,4 +175,4 @@ export default definePlugin({
       limits,
       network: sharedBy(system.clock, "network", () => new MemoryNetwork()),
     }),
-});
+}) as Plugin<"transport", Record<never, never>>;

@@ -18,7 +18,7 @@ import type { Transport } from "../transport.ts";
 import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
 import { LazyProtocol } from "../lazy_protocol.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { isPlainJsonPost, isServedByMucp } from "./request_match.ts";
 
 /** Name of the protocol in a node's record. */
@@ -137,4 +137,4 @@ export default definePlugin({
       separateFetchFor: system.platform.separateFetchWith &&
         ((node, sockets) => separateFetchOf(system.platform, tlsFor(node, tls), sockets)),
     }),
-});
+}) as Plugin<"transport", Record<never, never>>;

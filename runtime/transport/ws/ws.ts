@@ -15,7 +15,7 @@ import { ConnectionFactory, type MuonOptions, ServerConnections } from "../muon_
 import { authorityUrlOf } from "../node_authority.ts";
 import { tlsFor } from "../node_tls.ts";
 import type { ServedProtocol, Transport } from "../transport.ts";
-import { definePlugin } from "../../plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 
 /** Name of the protocol in a node's record, and subprotocol of the WebSocket. */
 const NAME = "muon.v1";
@@ -150,4 +150,4 @@ export default definePlugin({
       cors: advertised.cors,
       advertised: () => advertised.address(),
     }),
-});
+}) as Plugin<"transport", Record<never, never>>;

@@ -20,7 +20,7 @@ import { checkSequence } from "../../../../runtime/broker/position.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../../runtime/broker/retention.ts";
 import { timeToSend } from "../../../../runtime/engine_support/silence.ts";
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
-import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
+import { definePlugin, type Plugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../../runtime/system/log.ts";
 import { warnOfNames } from "../../../../runtime/util/unknown_options.ts";
@@ -284,20 +284,22 @@ function checkLength(topic: string, queue?: string): void {
   );
 }
 
+const FLAGS = {
+  broker_retention: RETENTION_FLAG,
+  broker_lease: LEASE_FLAG,
+  jetstream_replicas: {
+    type: "number",
+    default: 0,
+    help: "How many servers of a cluster store the events of a new topic; 0: three, if it has as many",
+  },
+} as const;
+
 /** The plugin for `--broker jetstream`. The address is that of the NATS server. */
 export default definePlugin({
   kind: "broker",
   name: "jetstream",
   namespaces: true,
-  flags: {
-    broker_retention: RETENTION_FLAG,
-    broker_lease: LEASE_FLAG,
-    jetstream_replicas: {
-      type: "number",
-      default: 0,
-      help: "How many servers of a cluster store the events of a new topic; 0: three, if it has as many",
-    },
-  },
+  flags: FLAGS,
   create: async ({ address, namespace, system, log, tls, options }) =>
     await createJetStreamBroker({
       nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
@@ -308,7 +310,7 @@ export default definePlugin({
       lease: options.broker_lease,
       replicas: options.jetstream_replicas || undefined,
     }),
-});
+}) as Plugin<"broker", typeof FLAGS>;
 
 // Declaration files need these names for inferred types.
 export type { Nats } from "../../client/nats.ts";
