@@ -13,6 +13,7 @@ import { appendFileSync, existsSync } from "node:fs";
 import { delimiter, join } from "node:path";
 import process from "node:process";
 import { type Program, SERVERS } from "./servers/servers.ts";
+import "./test/without_runner.ts";
 
 /** All programs, by the name that tests use. */
 export const PROGRAMS = {

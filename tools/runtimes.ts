@@ -11,6 +11,7 @@ import { existsSync, readdirSync } from "node:fs";
 import { dirname, join, resolve, sep } from "node:path";
 import process from "node:process";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import "./test/without_runner.ts";
 
 /** A runtime that muon runs on. */
 export type Runtime = "deno" | "bun" | "node";

@@ -12,6 +12,7 @@ import process from "node:process";
 import { type Command, ROOT } from "../runtimes.ts";
 import { hasCode } from "../../runtime/system/system_error.ts";
 import { killProcess } from "../../toolkit/process/child_process.ts";
+import { configuresServices } from "./state.ts";
 
 /** What a process has done. */
 export interface Ended {
@@ -28,13 +29,6 @@ export interface Ended {
   /** CPU time of the process and of the programs that it has waited for, in seconds. It is 0 on Windows. */
   readonly cpu: number;
 }
-
-/** The variables of muon that tests see. */
-const FOR_TESTS: ReadonlySet<string> = new Set([
-  "MUON_REQUIRE_BACKENDS",
-  "MUON_KV_URL",
-  "MUON_TEST_SLOWNESS",
-]);
 
 const children = new Set<ChildProcess>();
 
@@ -85,9 +79,7 @@ export async function runProcess(
 }
 
 function startGroup(command: Command): ChildProcess {
-  const inherited = Object.entries(process.env).filter(([name]) =>
-    FOR_TESTS.has(name) || !/^(MICRO|MUON)_/.test(name)
-  );
+  const inherited = Object.entries(process.env).filter(([name]) => !configuresServices(name));
   const child = spawn(command.file, command.args, {
     cwd: ROOT,
     env: { ...Object.fromEntries(inherited), NO_COLOR: "1", DENO_NO_UPDATE_CHECK: "1", ...command.env },

@@ -1,5 +1,5 @@
 /**
- * Keeps tests away from the store, the events and the key of the user who runs them.
+ * Keeps tests away from the settings, the store, the events and the key of the user who runs them.
  *
  * @module
  */
@@ -7,6 +7,18 @@
 import { homedir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
+
+/** The variables of muon that tests see. */
+const FOR_TESTS: ReadonlySet<string> = new Set([
+  "MUON_REQUIRE_BACKENDS",
+  "MUON_KV_URL",
+  "MUON_TEST_SLOWNESS",
+]);
+
+/** Whether a variable would configure the services that a test starts. */
+export function configuresServices(name: string): boolean {
+  return /^(MICRO|MUON)_/.test(name) && !FOR_TESTS.has(name);
+}
 
 /**
  * Returns the variables that move muon's state into a folder. On macOS and Windows they also move the system's own
