@@ -5,8 +5,8 @@
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
-import { rmSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { dirname, join, posix } from "node:path";
 import process from "node:process";
 import { ROOT } from "./runtimes.ts";
 
@@ -26,4 +26,35 @@ export function unpack(commit: string, folder: string): void {
     env: { ...process.env, GIT_INDEX_FILE: index },
   });
   rmSync(index);
+}
+
+/** The file of each export path, such as `muon/os`. */
+export type Entries = ReadonlyMap<string, string>;
+
+/** Returns the source file of each export path of a checkout, relative to it. */
+export function entriesOf(checkout: string): Entries {
+  const { exports }: { exports: Record<string, string | { default: string }> } = JSON.parse(
+    readFileSync(join(checkout, "package.json"), "utf8"),
+  );
+  return new Map(
+    Object.entries(exports).flatMap(([path, target]): [string, string][] =>
+      typeof target === "string"
+        ? []
+        : [[path.replace(".", "muon"), target.default.replace(/^\.\/dist\/(.*)\.js$/, "$1.ts")]]
+    ),
+  );
+}
+
+/**
+ * Gives an unpacked commit a module at today's path of each entry that has moved since, so that a program of the checkout
+ * also runs there. Such a module has the named exports of the entry.
+ */
+export function addMovedEntries(folder: string): void {
+  const today = entriesOf(ROOT);
+  for (const [name, source] of entriesOf(folder)) {
+    const path = today.get(name);
+    if (path === undefined || existsSync(join(folder, path))) continue;
+    mkdirSync(dirname(join(folder, path)), { recursive: true });
+    writeFileSync(join(folder, path), `export * from "./${posix.relative(posix.dirname(path), source)}";\n`);
+  }
 }

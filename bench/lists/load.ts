@@ -6,8 +6,7 @@
 import { join } from "node:path";
 import process from "node:process";
 import * as z from "zod";
-import { openSqlite } from "../../adapters/machine/sqlite.ts";
-import { connect, SILENT } from "../../mod.ts";
+import { connect, SILENT, system } from "../../mod.ts";
 import { stores } from "../../os/kv/stores.ts";
 import { type Db, table } from "../../os/mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
@@ -87,7 +86,7 @@ async function analyze(): Promise<void> {
     const connection = await (await import("mysql2/promise")).createConnection(`mysql://${address}`);
     await connection.query("ANALYZE TABLE muon_kv").finally(() => connection.end());
   } else {
-    const database = openSqlite(join(directory, "kv.db"));
+    const database = await (await system()).platform.openDatabase!(join(directory, "kv.db"));
     // The store may hold the lock of the file for its upkeep.
     await until(() => (database.exec("ANALYZE"), true), { despiteErrors: true });
     database.close();

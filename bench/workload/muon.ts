@@ -44,7 +44,7 @@ await runEnd({
   },
 
   async gateway() {
-    const { createGateway } = await import("../../web/gateway/gateway.ts");
+    const { createGateway } = await import("../../web/gateway/mod.ts");
     const { serveGuarded } = await import("../../toolkit/serving/guarded_server.ts");
     const gateway = await createGateway({ mesh: await connect(options) });
     const { url } = await serveGuarded({ system: await system(), options: {} }, {

@@ -5,7 +5,6 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { TIMEOUT_PATH, timeoutIn } from "../../web/client/silence.ts";
-import { entriesOf } from "./api/types/emit.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
@@ -33,8 +32,9 @@ for (const old of recentReleases()) {
         ]);
         await gateway.ready(/http:\S+\n/);
         const [url] = /http:\S+/.exec(gateway.stdout)!;
-        const client = entriesOf(folderOf("client")).get("muon/browser");
-        const { createClient } = await import(pathToFileURL(join(folderOf("client"), client)).href);
+        const { createClient } = await import(
+          pathToFileURL(join(folderOf("client"), "web/client/mod.ts")).href
+        );
         const token = await createClient("shop", { url }).login();
         const shop = createClient("shop", { url, token: ({ renew }) => renew ? token : "old" });
 

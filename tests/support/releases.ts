@@ -11,7 +11,7 @@ import { after } from "node:test";
 import { pathToFileURL } from "node:url";
 import type { Kv } from "../../os/store/kv.ts";
 import { without } from "../../tools/programs.ts";
-import { hasCommit, unpack } from "../../tools/releases.ts";
+import { addMovedEntries, hasCommit, unpack } from "../../tools/releases.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { releasesSince } from "../releases/stored/fixture.ts";
 import type { ReleaseName } from "../releases/stored/release.ts";
@@ -45,6 +45,7 @@ export function release<Commit extends string>(commit: Commit): Unpacked<Commit>
   after(() => rmSync(folder, { recursive: true }));
   if (!skip) {
     unpack(commit, folder);
+    addMovedEntries(folder);
     linkPackages(folder);
   }
   const load = (path: string) => import(pathToFileURL(join(folder, path)).href);

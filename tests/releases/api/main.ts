@@ -14,11 +14,11 @@ import { join } from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
 import { parseArgs } from "node:util";
+import { entriesOf } from "../../../tools/releases.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { Declarations, type Names } from "./declarations.ts";
 import { add, declaredNames, difference, type List, parseList } from "./list.ts";
 import { runningNames } from "./running.ts";
-import { entriesOf } from "./types/emit.ts";
 
 const { values: flags, positionals: [file = join(ROOT, "tests/releases/api/names.txt")] } = parseArgs({
   options: { add: { type: "boolean" } },

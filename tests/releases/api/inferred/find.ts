@@ -9,7 +9,7 @@
 
 import { resolve } from "node:path";
 import { SymbolFlags } from "typescript/unstable/sync";
-import type { Entries } from "../types/emit.ts";
+import type { Entries } from "../../../../tools/releases.ts";
 import type { Declaration, Graph } from "../types/graph.ts";
 
 /** The companion of the entries that start services. */

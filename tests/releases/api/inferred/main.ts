@@ -13,8 +13,9 @@ import { tmpdir } from "node:os";
 import { join, posix, relative } from "node:path";
 import process from "node:process";
 import { API } from "typescript/unstable/sync";
+import { entriesOf } from "../../../../tools/releases.ts";
 import { ROOT } from "../../../../tools/runtimes.ts";
-import { emitDeclarations, entriesOf } from "../types/emit.ts";
+import { emitDeclarations } from "../types/emit.ts";
 import { type Declaration, readGraph } from "../types/graph.ts";
 import { COMPANIONS, findUnnamed } from "./find.ts";
 

@@ -5,27 +5,11 @@
  */
 
 import { execFileSync } from "node:child_process";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import process from "node:process";
+import { type Entries, entriesOf } from "../../../../tools/releases.ts";
 import { ROOT } from "../../../../tools/runtimes.ts";
-
-/** The file of each export path, such as `muon/os`. */
-export type Entries = ReadonlyMap<string, string>;
-
-/** Returns the source file of each export path of a checkout, relative to it. */
-export function entriesOf(checkout: string): Entries {
-  const { exports }: { exports: Record<string, string | { default: string }> } = JSON.parse(
-    readFileSync(join(checkout, "package.json"), "utf8"),
-  );
-  return new Map(
-    Object.entries(exports).flatMap(([path, target]): [string, string][] =>
-      typeof target === "string"
-        ? []
-        : [[path.replace(".", "muon"), target.default.replace(/^\.\/dist\/(.*)\.js$/, "$1.ts")]]
-    ),
-  );
-}
 
 /** Writes the declarations of a checkout into a new folder, without comments. Returns the file of each export path. */
 export function emitDeclarations(checkout: string, folder: string): Entries {

@@ -13,7 +13,7 @@ import {
   SyntaxKind,
 } from "typescript/unstable/ast";
 import { type Project, type Symbol as Declared, SymbolFlags } from "typescript/unstable/sync";
-import type { Entries } from "./emit.ts";
+import type { Entries } from "../../../../tools/releases.ts";
 
 /** All that a file declares under one name. */
 export interface Declaration {
