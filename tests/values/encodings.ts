@@ -18,7 +18,7 @@ import { Value } from "../../runtime/protobuf/well_known.ts";
 import * as responses from "../../os/responses/response.ts";
 import * as facts from "../../os/workflow/replay/facts.ts";
 import { tag, untag } from "../../web/client/tagged_json.ts";
-import { taggedJson } from "../../web/calls/browser_calls.ts";
+import { taggedJson } from "../../web/calls/typed_client.ts";
 import { jsonOfOutput } from "../../web/gateway/json_outputs.ts";
 import { packed } from "../support/suites/packed_properties.ts";
 import { CBOR, type Column, fits, JSON_TEXT, REFUSED, UNSPECIFIED } from "./expected.ts";

@@ -92,7 +92,7 @@ other();
 import { readFile } from "node:fs/promises";
 setTimeout(() => readFile, 1);
 `,
-  "adapters/node/files.ts": `
+  "adapters/machine/files.ts": `
 import { readFile } from "node:fs/promises";
 import { WebSocket } from "ws";
 import type { Foo } from "../../runtime/util/other.ts";
@@ -101,7 +101,7 @@ import { registry } from "../../runtime/registry/registry.ts"; //! floors
 setTimeout(() => console.log(readFile, WebSocket, bun, registry, process, null as unknown as Foo), 1);
 `,
   "preset.ts": `
-import { files } from "./adapters/node/files.ts";
+import { files } from "./adapters/machine/files.ts";
 const host = globalThis as { Deno?: unknown; Bun?: unknown };
 const deno = "Deno" in globalThis || globalThis.Bun !== undefined || typeof Deno === "object";
 globalThis.setTimeout(() => {}, 1); //! globals
@@ -111,7 +111,7 @@ console.log(files, host, deno);
 `,
   "mod.ts": `
 export * from "./preset.ts";
-export { files } from "./adapters/node/files.ts"; //! floors
+export { files } from "./adapters/machine/files.ts"; //! floors
 export { x } from "./os/auth/auth.ts"; //! floors
 Date.now(); //! globals
 `,
@@ -119,7 +119,7 @@ Date.now(); //! globals
 export * from "./decorators/service.ts";
 export * from "./mod.ts"; //! floors
 export { createSystem } from "./adapters/workers/mod.ts";
-export { files } from "./adapters/node/files.ts"; //! floors
+export { files } from "./adapters/machine/files.ts"; //! floors
 Date.now(); //! globals
 crypto.randomUUID(); //! globals
 `,
@@ -130,7 +130,7 @@ setTimeout(run, 1); //! globals
   "toolkit/cli.ts": `
 import { run } from "../mod.ts";
 import { auth } from "../os/auth/auth.ts";
-import { files } from "../adapters/node/files.ts"; //! floors
+import { files } from "../adapters/machine/files.ts"; //! floors
 setTimeout(run, 1, auth, files);
 `,
   "toolkit/serving/server.ts": `

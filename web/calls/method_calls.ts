@@ -19,7 +19,7 @@ import { isPromise } from "../../runtime/util/async.ts";
 import type { Admission } from "../access/admission.ts";
 import type { Called } from "../access/authorize.ts";
 import type { Backend } from "./backend.ts";
-import { withRoomForBase64 } from "./browser_calls.ts";
+import { withRoomForBase64 } from "./typed_client.ts";
 import { calledByName, type NameCaller } from "../routing/by_name.ts";
 import { checkedSocket } from "../access/checked_socket.ts";
 import type { Passed } from "../routing/handler.ts";

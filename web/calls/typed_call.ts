@@ -18,7 +18,7 @@ import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { notAvailable } from "../routing/absences.ts";
 import type { Backend } from "./backend.ts";
-import { ErrorWithFacts } from "./browser_calls.ts";
+import { ErrorWithFacts } from "./typed_client.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { type ReadNote, typedInput } from "./typed_input.ts";
 

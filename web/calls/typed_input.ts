@@ -18,7 +18,7 @@ import { textOf } from "../../runtime/rest/field_value.ts";
 import { readFields } from "../../runtime/rest/fields.ts";
 import { jsonWithin } from "../../runtime/rest/json.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { untagged } from "./browser_calls.ts";
+import { untagged } from "./typed_client.ts";
 
 /** A note whose `http` is only the route. */
 export interface ReadNote extends CallNote {

@@ -14,7 +14,7 @@ import { readRequestBody } from "../../runtime/rest/body.ts";
 import { refusal } from "../../runtime/rest/errors.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
 import type { ApiDoor, ApiDoorOptions } from "../routing/api_door.ts";
-import { taggedJson, withRoomForBase64 } from "../calls/browser_calls.ts";
+import { taggedJson, withRoomForBase64 } from "../calls/typed_client.ts";
 import { isTagged } from "../routing/by_name.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";

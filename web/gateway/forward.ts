@@ -20,7 +20,7 @@ import { isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { errorForOutside, LOGGED } from "./outside_error.ts";
 import { RETRY_AFTER } from "../routing/absences.ts";
-import { taggedJson, withProgress } from "../calls/browser_calls.ts";
+import { taggedJson, withProgress } from "../calls/typed_client.ts";
 import { askingForJson, jsonOfOutput } from "./json_outputs.ts";
 import type { Forward } from "./queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";

@@ -19,7 +19,7 @@ import type {
 import { responseOf } from "../../runtime/system/response.ts";
 import { type Exposure, exposureOf } from "../routing/exposure.ts";
 import { Admission, type AdmissionOptions } from "../access/admission.ts";
-import { methodTimeouts } from "../calls/browser_calls.ts";
+import { methodTimeouts } from "../calls/typed_client.ts";
 import type { GatewayCatalog, GatewayHandler } from "../routing/handler.ts";
 import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { openApiDocument } from "../openapi/openapi.ts";

@@ -19,7 +19,7 @@ import { withoutInternal } from "../../runtime/rest/rest_server.ts";
 import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import type { Backend } from "../calls/backend.ts";
-import { taggedJson, withProgress } from "../calls/browser_calls.ts";
+import { taggedJson, withProgress } from "../calls/typed_client.ts";
 import { type ExposedMethod, Routes } from "../routing/routes.ts";
 import type { SocketCall } from "../calls/sockets.ts";
 

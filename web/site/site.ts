@@ -16,7 +16,7 @@ import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { ApiDoor, type ApiDoorOptions } from "../routing/api_door.ts";
-import { methodTimeouts } from "../calls/browser_calls.ts";
+import { methodTimeouts } from "../calls/typed_client.ts";
 import { browserCalls } from "../deprecated/browser_calls.ts";
 import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";

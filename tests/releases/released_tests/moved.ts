@@ -79,7 +79,7 @@ export const MOVED: Moves = {
   "toolkit/gateway/api_keys.ts": "web/access/api_keys.ts",
   "toolkit/gateway/authorize.ts": "web/access/authorize.ts",
   "toolkit/gateway/backend.ts": "web/calls/backend.ts",
-  "toolkit/gateway/browser_calls.ts": "web/calls/browser_calls.ts",
+  "toolkit/gateway/browser_calls.ts": "web/calls/typed_client.ts",
   "toolkit/gateway/by_name.ts": "web/routing/by_name.ts",
   "toolkit/gateway/checked_socket.ts": "web/access/checked_socket.ts",
   "toolkit/gateway/client_address.ts": "web/access/client_address.ts",
