@@ -27,6 +27,7 @@ import {
 } from "../tests/fixtures/proto/shop_pb.ts";
 import { ProtoShop, ShopService } from "../tests/fixtures/proto_shop.ts";
 import { findMethod } from "../toolkit/cli/services.ts";
+import "../tools/test/without_runner.ts";
 import { message, proto } from "./mod.ts";
 
 const Cart = proto(CartService);

@@ -8,6 +8,7 @@ import { VirtualClock } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { inKv } from "../../tests/support/outbox/storages.ts";
 import { edgeSystem } from "../../tests/support/worlds/edge_system.ts";
+import "../../tools/test/without_runner.ts";
 import { event, kv } from "../mod.ts";
 
 const notes = kv("notes", z.string());

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import { test } from "node:test";
 import { SILENT, system } from "../../../mod.ts";
+import "../../../tools/test/without_runner.ts";
 import { createMuonRegistry } from "./muon.ts";
 
 async function serving(handle) {
