@@ -1,6 +1,6 @@
 /** A service that follows "Share a SQLite file" of docs/guides/databases.md, in two processes with one file, as during a deployment. */
 // test: heavy
-// test: slow, on bun
+// test: slow, on deno
 import assert from "node:assert/strict";
 import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";

@@ -21,6 +21,8 @@ const RACY = 2_000;
 const WIDTH = 16;
 const RECORD = /^[a-z0-9_][a-z0-9._-]{0,63}@[a-z0-9._-]{0,32}~[0-9a-f]{16}\.json$/;
 const END = ".json";
+/** What muon itself puts into the directory: records, their drafts, and the folders, also those of namespaces. */
+const OWN = /~[0-9a-f]{16}\.json(\..*\.tmp)?$|^(renewals|endpoints|events|@.*)$/;
 
 /** Options of {@link RecordDirectory}. */
 export interface RecordDirectoryOptions {
@@ -38,6 +40,11 @@ export interface RecordDirectoryOptions {
   readonly clock: Clock;
   /** Logs what is removed, and a directory that cannot be watched. */
   readonly log: Logger;
+  /**
+   * Whether the runtime's watcher opens and closes each file that changes, as Deno's does. That releases the locks which
+   * this process has on the file, and so corrupts a SQLite database. A directory with other files is then only polled.
+   */
+  readonly watchOpensFiles: boolean;
 }
 
 /** Keeps records in a directory that must be the user's own. */
@@ -66,7 +73,8 @@ export class RecordDirectory implements RecordStore {
   async revision(): Promise<string | undefined> {
     const { modified, identity } = await this.#prepare();
     if (this.#changed !== undefined && (this.#replaced || this.#watch === undefined)) {
-      this.#listen(this.#changed);
+      if (this.#options.watchOpensFiles && !await this.#hasOnlyOwnFiles()) this.#stopListening();
+      else if (this.#changed !== undefined) this.#listen(this.#changed);
     }
     return this.#isRacy(modified) ? undefined : `${identity} ${modified}`;
   }
@@ -158,8 +166,7 @@ export class RecordDirectory implements RecordStore {
 
   unwatched(): void {
     this.#changed = undefined;
-    this.#watch?.[Symbol.dispose]();
-    this.#watch = undefined;
+    this.#stopListening();
   }
 
   sweep(): Promise<void> {
@@ -220,17 +227,35 @@ export class RecordDirectory implements RecordStore {
   }
 
   #listen(changed: (group?: string) => void): void {
-    const { files, path, log } = this.#options;
-    this.#watch?.[Symbol.dispose]();
-    this.#watch = undefined;
+    const { files, path, log, watchOpensFiles } = this.#options;
+    this.#stopListening();
     try {
       this.#watch = files.watch(path, (name) => {
         if (name === undefined) changed();
         else if (RECORD.test(name)) changed(groupOfName(name));
+        else if (watchOpensFiles && !OWN.test(name)) this.#stopListening();
       });
     } catch (error) {
       this.#watch = { [Symbol.dispose]() {} };
       log.debug("registry directory cannot be watched; it is polled", { directory: path, error });
+    }
+  }
+
+  #stopListening(): void {
+    this.#watch?.[Symbol.dispose]();
+    this.#watch = undefined;
+  }
+
+  /** Folders do not count, because the watcher does not look into them. */
+  async #hasOnlyOwnFiles(): Promise<boolean> {
+    const { files, path } = this.#options;
+    try {
+      for (const name of await files.list(path)) {
+        if (!OWN.test(name) && (await files.stat(`${path}/${name}`))?.kind === "file") return false;
+      }
+      return true;
+    } catch (error) {
+      throw this.#away("read", error);
     }
   }
 

@@ -73,7 +73,8 @@ export function createFileRegistry(options: FileRegistryOptions): Registry {
     const place = namespace === undefined
       ? { path, above }
       : { path: `${path}/@${namespace}`, above: [...above, path], address: path };
-    const store = new RecordDirectory({ ...place, files, uid, clock, log });
+    const watchOpensFiles = platform.runtime === "deno";
+    const store = new RecordDirectory({ ...place, files, uid, clock, log, watchOpensFiles });
     return new StoredRecords({ store, clock, platform, processes, log });
   };
   const recordsBelow = (runtimeDirectory: string): StoredRecords =>

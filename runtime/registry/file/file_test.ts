@@ -383,6 +383,47 @@ test("a change that the file system reports is seen before the next poll", async
   await following;
 });
 
+for (const runtime of ["deno", "bun"]) {
+  test(`on ${runtime}, a directory is ${runtime === "deno" ? "only polled" : "still watched"} while it has another program's file`, async () => {
+    const { files, open, clock, system } = machine();
+    system.platform = { ...system.platform, runtime };
+    await using here = open();
+    await using there = open();
+    await here.register(greeter("1", "a"), { ttl: 600_000 });
+    await files.makeDirectory(`${DIRECTORY}/uploads`);
+    files.put(`${DIRECTORY}/shop.db`, utf8("rows"));
+    const seen: string[] = [];
+    const following = (async () => {
+      for await (const event of there.watch()) seen.push(event.type);
+    })();
+    const besideFile = runtime === "deno" ? 0 : 1;
+    await clock.advance(0);
+    assert.equal(files.watches, besideFile);
+
+    for (const node of ["b", "c"]) {
+      await files.remove(`${DIRECTORY}/shop.db`);
+      await clock.advance(1_000);
+      for (const own of ["events", "@shop", `${fileNameOf("greeter", "1", node)}.1.tmp`]) {
+        files.put(`${DIRECTORY}/${own}`, utf8(""));
+      }
+      await clock.advance(0);
+      assert.equal(files.watches, 1);
+
+      files.put(`${DIRECTORY}/shop.db`, utf8("rows"));
+      await clock.advance(0);
+      assert.equal(files.watches, besideFile);
+      seen.length = 0;
+      await here.register(greeter("1", node), { ttl: 600_000 });
+      await clock.advance(1_000);
+      assert.equal(seen.length, 1);
+      assert.equal(files.watches, besideFile);
+    }
+    await there[Symbol.asyncDispose]();
+    await following;
+    assert.equal(files.watches, 0);
+  });
+}
+
 test("a registration just before the wall clock jumps forward counts", async () => {
   const { files, open, clock } = machine();
   files.silent = true;
