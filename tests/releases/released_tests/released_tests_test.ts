@@ -214,8 +214,7 @@ test("--quick runs the golden test, and the light files that need no program and
     "os/slow_test.ts": `// slow, on node\n${usesEntry}`,
     "os/server_test.ts": `${usesEntry}\nimport { serverOrSkip } from "../tests/server.ts";`,
     "tests/server.ts": 'import { without } from "../tools/programs.ts";',
-    "toolkit/cli/golden_test.ts":
-      '// heavy\nimport { run } from "../../../mod.ts";\nassertGolden("a", run());',
+    "toolkit/cli/golden_test.ts": '// heavy\nimport { run } from "../../mod.ts";\nassertGolden("a", run());',
   });
   const tests = await testsIn(root);
   assert.equal(tests.length, 7);
