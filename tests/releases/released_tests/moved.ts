@@ -32,6 +32,7 @@ export const MOVED: Moves = {
   "adapters/node/host_lookup.ts": "adapters/net/host_lookup.ts",
   "adapters/node/http_bridge.ts": "adapters/net/http_bridge.ts",
   "adapters/node/http_fast_path/": "adapters/net/http_fast_path/",
+  "adapters/node/http_fast_path/response_head.ts": null,
   "adapters/node/import_module.ts": "adapters/machine/import_module.ts",
   "adapters/node/import_ws.ts": "adapters/net/import_ws.ts",
   "adapters/node/kv.ts": "adapters/machine/kv.ts",
