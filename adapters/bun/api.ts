@@ -40,7 +40,7 @@ export interface BunServer<Data> {
   /** Upgrades a request to a WebSocket. */
   upgrade(
     request: Request,
-    options: { readonly data: Data; readonly headers: Record<string, string> },
+    options: { readonly data: Data; readonly headers: HeadersInit },
   ): boolean;
   /** Sets the idle timeout of a request's connection, in seconds. 0: none. */
   timeout(request: Request, seconds: number): void;
@@ -58,6 +58,8 @@ export interface BunServeOptions<Data> {
   readonly idleTimeout: number;
   /** Maximum size of a request's body, in bytes. */
   readonly maxRequestBodySize: number;
+  /** Whether clients see the details of errors. */
+  readonly development?: boolean;
   /** Key and certificate chain in PEM. */
   readonly tls?: { readonly cert: string; readonly key: string };
   /** Answers a request; `undefined` after an upgrade. */
@@ -66,18 +68,23 @@ export interface BunServeOptions<Data> {
     server: BunServer<Data>,
   ): Promise<Response | undefined> | Response | undefined;
   /** Options and handlers of WebSockets. */
-  readonly websocket: {
-    readonly maxPayloadLength: number;
-    readonly idleTimeout: number;
-    readonly sendPings: boolean;
-    readonly backpressureLimit: number;
-    readonly closeOnBackpressureLimit: boolean;
-    readonly perMessageDeflate: boolean;
-    open(socket: BunServerSocket<Data>): void;
-    message(socket: BunServerSocket<Data>, message: string | Uint8Array): void;
-    drain(socket: BunServerSocket<Data>): void;
-    close(socket: BunServerSocket<Data>, code: number, reason: string): void;
-  };
+  readonly websocket: BunSocketHandler<Data>;
+}
+
+/** Options and handlers of a server's WebSockets. */
+export interface BunSocketHandler<Data> {
+  readonly maxPayloadLength: number;
+  readonly idleTimeout?: number;
+  readonly sendPings?: boolean;
+  readonly backpressureLimit?: number;
+  readonly closeOnBackpressureLimit?: boolean;
+  readonly perMessageDeflate?: boolean;
+  open(socket: BunServerSocket<Data>): void;
+  message(socket: BunServerSocket<Data>, message: string | Uint8Array): void;
+  drain(socket: BunServerSocket<Data>): void;
+  close(socket: BunServerSocket<Data>, code: number, reason: string): void;
+  ping?(socket: BunServerSocket<Data>, data: Uint8Array): void;
+  pong?(socket: BunServerSocket<Data>, data: Uint8Array): void;
 }
 
 /** Options that Bun's `WebSocket` has in addition to the web's. */

@@ -34,7 +34,7 @@ import { EventSocket } from "../web/event_socket.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { lateRequests } from "../web/late_requests.ts";
 import { broken, type Report, reporter } from "../web/report.ts";
-import { bun, type BunServer, type BunServerSocket } from "./api.ts";
+import { bun, type BunServeOptions, type BunServer, type BunServerSocket } from "./api.ts";
 import { isLastUpload, serveLastUpload } from "./last_upload.ts";
 import { WebRequest } from "../web/web_request.ts";
 
@@ -47,7 +47,7 @@ const DEFERS_DRAIN = isBunBefore("1.4.1");
 
 /** Data of a WebSocket: first its protocol and peer, then the open socket. */
 type Data = { readonly protocol: SocketProtocol; readonly peer: Peer } | BunSocket;
-type NativeSocket = BunServerSocket<Data>;
+type NativeSocket = BunServerSocket<unknown>;
 
 /**
  * Listens with `Bun.serve`.
@@ -56,15 +56,49 @@ type NativeSocket = BunServerSocket<Data>;
  * @throws {Error} If it cannot listen on the address. The message names the address and says what to do.
  */
 export function serveBun(options: HostOptions, { clock }: { readonly clock: Clock }): Host {
-  const { hostname = "127.0.0.1", port = 0, tls, maxMessage = LIMITS.maxMessage } = options;
+  const { tls, maxMessage = LIMITS.maxMessage } = options;
   if (tls?.clientCa !== undefined) {
     throw new TypeError(
       "Bun.serve does not say whose a client certificate is: serve with the net host (serveNet)",
     );
   }
   const host = new BunHost(clock, options);
+  host.listensOn(listenWithBun<Data>(options, {
+    fetch: (request, server) => host.answer(request, server),
+    websocket: {
+      maxPayloadLength: maxMessage,
+      // No idle timeout and no pings: muon sends its own pings.
+      idleTimeout: 0,
+      sendPings: false,
+      // 0: no limit. Bun drops messages beyond a limit. muon's credits keep the buffer small.
+      backpressureLimit: 0,
+      closeOnBackpressureLimit: false,
+      perMessageDeflate: false,
+      open: (socket) => {
+        const { data } = socket;
+        if (data instanceof BunSocket) return;
+        const opened = socket.data = new BunSocket(socket, data.protocol);
+        data.protocol.socket(opened, data.peer);
+      },
+      message: ({ data }, message) => data instanceof BunSocket && data.receive(message),
+      drain: ({ data }) => data instanceof BunSocket && data.drained(),
+      close: ({ data }, code, reason) => data instanceof BunSocket && data.end(code, reason),
+    },
+  }));
+  return host;
+}
+
+/**
+ * Starts a server with handlers.
+ *
+ * @throws {Error} If it cannot listen on the address. The message names the address and says what to do.
+ */
+export function listenWithBun<T>(
+  { hostname = "127.0.0.1", port = 0, tls }: HostOptions,
+  handlers: Pick<BunServeOptions<T>, "fetch" | "websocket" | "development">,
+): BunServer<T> {
   try {
-    host.listensOn(bun.serve<Data>({
+    return bun.serve<T>({
       hostname,
       port,
       // By default, Bun shares the port between the workers of node:cluster.
@@ -73,35 +107,24 @@ export function serveBun(options: HostOptions, { clock }: { readonly clock: Cloc
       // The protocol limits the size of bodies.
       maxRequestBodySize: Number.MAX_SAFE_INTEGER,
       ...(tls === undefined ? {} : { tls: { cert: tls.cert, key: tls.key } }),
-      fetch: (request, server) => host.answer(request, server),
-      websocket: {
-        maxPayloadLength: maxMessage,
-        // No idle timeout and no pings: muon sends its own pings.
-        idleTimeout: 0,
-        sendPings: false,
-        // 0: no limit. Bun drops messages beyond a limit. muon's credits keep the buffer small.
-        backpressureLimit: 0,
-        closeOnBackpressureLimit: false,
-        perMessageDeflate: false,
-        open: (socket) => {
-          const { data } = socket;
-          if (data instanceof BunSocket) return;
-          const opened = socket.data = new BunSocket(socket, data.protocol);
-          data.protocol.socket(opened, data.peer);
-        },
-        message: ({ data }, message) => data instanceof BunSocket && data.receive(message),
-        drain: ({ data }) => data instanceof BunSocket && data.drained(),
-        close: ({ data }, code, reason) => data instanceof BunSocket && data.end(code, reason),
-      },
-    }));
+      ...handlers,
+    });
   } catch (error) {
     throw listenError(hostPort(hostname, port), error);
   }
-  return host;
+}
+
+/**
+ * Makes Bun accept request headers as long as muon's other hosts do, instead of 16 KiB. The limit applies to the
+ * whole process, and only `node:http` can set it.
+ */
+export function allowLongHeads(): void {
+  const http = process.getBuiltinModule("node:http") as { maxHeaderSize: number };
+  http.maxHeaderSize = Math.max(http.maxHeaderSize, LONGEST_HEAD);
 }
 
 /** A WebSocket that `Bun.serve` accepted. */
-class BunSocket extends EventSocket implements MessageSocket {
+export class BunSocket extends EventSocket implements MessageSocket {
   readonly protocol: string;
   readonly copies = true;
   readonly closesEarly = true;
@@ -114,7 +137,10 @@ class BunSocket extends EventSocket implements MessageSocket {
 
   readonly #text: boolean;
 
-  constructor(socket: NativeSocket, { subprotocol, text = false }: SocketProtocol) {
+  constructor(
+    socket: NativeSocket,
+    { subprotocol, text = false }: Pick<SocketProtocol, "subprotocol" | "text">,
+  ) {
     super();
     this.#socket = socket;
     this.protocol = subprotocol;
@@ -324,13 +350,9 @@ class BunHost implements Host {
     return upgraded ? undefined : new Response("Cannot upgrade to a WebSocket", { status: 400 });
   }
 
-  /**
-   * Makes Bun accept request headers as long as muon's other hosts do, instead of 16 KiB. The limit applies to the
-   * whole process, and only `node:http` can set it. Loading that is slow, so it waits until the service is registered.
-   */
+  /** Loading `node:http` is slow, so it waits until the service is registered. */
   started(): void {
-    const http = process.getBuiltinModule("node:http") as { maxHeaderSize: number };
-    http.maxHeaderSize = Math.max(http.maxHeaderSize, LONGEST_HEAD);
+    allowLongHeads();
   }
 
   async drain(signal: AbortSignal): Promise<void> {

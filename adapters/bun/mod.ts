@@ -6,6 +6,7 @@
 
 import process from "node:process";
 import type { HostOptions } from "../../runtime/system/host.ts";
+import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { DialTlsOptions, System } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 import { machineClock } from "../machine/clock.ts";
@@ -60,10 +61,12 @@ export function createSystem(options: SystemOptions = {}): System {
       ignoresHangup(() => process.getBuiltinModule("node:fs").readFileSync(OWN_STATUS, "utf8")),
     endOfTurn,
     captureContext,
-    serve: async (host) =>
-      fitsOwnServer({ ...host, exposed: host.exposed === true && hasLimits(host) })
+    serve: async (host: SiteHostOptions) => {
+      if (host.native) return new (await import("./native_host.ts")).BunNativeHost(host, clock);
+      return fitsOwnServer({ ...host, exposed: host.exposed === true && hasLimits(host) })
         ? serveBun(host, { clock })
-        : (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext }),
+        : (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext });
+    },
     dialWebSocket: (url, dial) => dialBun(url, { ...dial, clock }),
     fetchWith: (tls) => {
       // Nodes are called directly. Bun's `fetch` would use the proxy of HTTP_PROXY, even for loopback.

@@ -19,19 +19,14 @@ import {
   draining,
   type FetchProtocol,
   ProtocolRouter,
-  type SocketProtocol,
   toResponse,
 } from "../../runtime/system/protocol_router.ts";
 import { responseOf } from "../../runtime/system/response.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { endOfTurn } from "../machine/event_loop.ts";
-import { hostPort, listenError } from "../web/address.ts";
-import { BACKLOG } from "../web/bounds.ts";
+import { hostPort } from "../web/address.ts";
 import { lateRequests } from "../web/late_requests.ts";
 import { broken, type Report, reporter } from "../web/report.ts";
+import { DenoListener, type Info } from "./listener.ts";
 import { DenoRequest } from "./request.ts";
-import { WebMessageSocket } from "../web/web_socket.ts";
-import { captureContext } from "./async_context.ts";
 
 /**
  * Listens with `Deno.serve`.
@@ -40,41 +35,11 @@ import { captureContext } from "./async_context.ts";
  * @throws {Error} If it cannot listen on the address. The message names the address and says what to do.
  */
 export function serveDeno(options: HostOptions, { clock }: { readonly clock: Clock }): Host {
-  const { hostname = "127.0.0.1", port = 0, tls } = options;
-  if (tls?.clientCa !== undefined) {
+  if (options.tls?.clientCa !== undefined) {
     throw new TypeError("Deno.serve cannot check client certificates: serve with the net host (serveNet)");
   }
-  const host = new DenoHost({
-    clock,
-    maxMessage: options.maxMessage ?? LIMITS.maxMessage,
-    report: reporter(options),
-    onUnserved: options.onUnserved,
-  });
-  // `Deno.serve` may run a request in the async context of the one before it.
-  const run = captureContext();
-  const answer = (request: Request, info: Info) => host.answer(request, info);
-  const listen = (port: number) =>
-    Deno.serve({
-      hostname,
-      port,
-      tcpBacklog: BACKLOG,
-      signal: host.ended,
-      onListen: () => {},
-      ...(tls === undefined ? {} : { cert: tls.cert, key: tls.key }),
-    }, (request, info) => run(answer, request, info));
-  try {
-    host.listensOn(listen(port), listen);
-  } catch (error) {
-    throw listenError(hostPort(hostname, port), error);
-  }
-  return host;
+  return new DenoHost(options, clock);
 }
-
-/** Delay before a failed server is replaced, in ms. */
-const LISTEN_AGAIN = 50;
-
-type Server = Deno.HttpServer<Deno.NetAddr>;
-type Info = Deno.ServeHandlerInfo<Deno.NetAddr>;
 
 /**
  * The client of a request. Its address is read only when needed, as that is slow. Deno knows it until the request is
@@ -104,71 +69,32 @@ class DenoPeer implements Peer {
 }
 
 class DenoHost implements Host {
-  addresses: readonly string[] = [];
+  readonly addresses: readonly string[];
   readonly #clock: Clock;
-  readonly #maxMessage: number;
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
-  readonly #end = new AbortController();
-  readonly #sockets = new Set<WebMessageSocket>();
-  #server: Server | undefined;
+  readonly #listener: DenoListener;
   #requests = 0;
   #draining = false;
   /** Requests that arrived while draining. */
   #late = 0;
   #idle: (() => void) | undefined;
 
-  #shut = false;
   readonly #over = () => {
     this.#requests--;
     this.#checkIdle();
   };
 
-  constructor(options: {
-    readonly clock: Clock;
-    readonly maxMessage: number;
-    readonly report: Report;
-    readonly onUnserved: HostOptions["onUnserved"];
-  }) {
+  constructor(options: HostOptions, clock: Clock) {
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
-    this.#report = options.report;
-    this.#clock = options.clock;
-    this.#maxMessage = options.maxMessage;
-  }
-
-  /** Aborted when the host is disposed. */
-  get ended(): AbortSignal {
-    return this.#end.signal;
-  }
-
-  /**
-   * Uses a server, and starts another one on the same port if it fails. `Deno.serve` ends when it cannot accept a
-   * connection, for example with too many open files.
-   */
-  listensOn(server: Server, listen: (port: number) => Server): void {
-    this.#server = server;
-    const { hostname, port } = server.addr;
-    this.addresses = [hostPort(hostname, port)];
-    server.finished.catch((error) => {
-      if (this.#ended) return;
-      this.#report(`cannot accept connections on ${this.addresses[0]}; trying again`, error);
-      // While the port is closed, only this timer keeps the process alive.
-      const later = (): void => void this.#clock.after(LISTEN_AGAIN, again, { background: false });
-      const again = () => {
-        if (this.#ended) return;
-        try {
-          this.listensOn(listen(port), listen);
-        } catch {
-          later();
-        }
-      };
-      later();
+    this.#report = reporter(options);
+    this.#clock = clock;
+    this.#listener = new DenoListener(options, {
+      clock,
+      answer: (request, info) => this.answer(request, info),
+      socketClosed: () => this.#checkIdle(),
     });
-  }
-
-  /** Whether the port is closed or closing. */
-  get #ended(): boolean {
-    return this.#shut || this.#end.signal.aborted;
+    this.addresses = [this.#listener.address];
   }
 
   mount(protocol: Protocol): Disposable {
@@ -187,7 +113,7 @@ class DenoHost implements Host {
       if ("refusal" in found) return toResponse(found.refusal);
       // Read the address now: after the upgrade, Deno no longer knows it.
       void peer.address;
-      return this.#upgrade(web, found.protocol, peer);
+      return this.#listener.upgrade(web, found.protocol, (socket) => found.protocol.socket(socket, peer));
     }
     const protocol = this.#mounts.http(request);
     if (protocol === undefined) return toResponse(this.#mounts.notFound(request));
@@ -239,42 +165,8 @@ class DenoHost implements Host {
     return response;
   }
 
-  #upgrade(request: Request, protocol: SocketProtocol, peer: Peer): Response {
-    let upgraded: Deno.WebSocketUpgrade;
-    try {
-      // `protocol` is not passed: Deno refuses offers that are joined without a space, as npm `ws` sends them. 0: no
-      // pings, muon sends its own.
-      upgraded = Deno.upgradeWebSocket(request, { idleTimeout: 0 });
-    } catch (error) {
-      return new Response(`Cannot upgrade to a WebSocket: ${(error as Error).message}`, { status: 400 });
-    }
-    const { socket, response } = upgraded;
-    if (protocol.subprotocol !== "") response.headers.set("sec-websocket-protocol", protocol.subprotocol);
-    const accepted = new WebMessageSocket(socket, {
-      protocol: protocol.subprotocol,
-      text: protocol.text,
-      maxMessage: this.#maxMessage,
-      clock: this.#clock,
-      endOfTurn,
-      // Deno cannot close a socket at once: a peer that does not read gets the close frame after what is buffered.
-      terminate: () => {
-        if (socket.readyState <= WebSocket.OPEN) socket.close(1011, "terminated");
-        this.#forget(accepted);
-      },
-    });
-    this.#sockets.add(accepted);
-    socket.addEventListener("open", () => protocol.socket(accepted, peer));
-    socket.addEventListener("close", () => this.#forget(accepted));
-    return response;
-  }
-
-  #forget(socket: WebMessageSocket): void {
-    this.#sockets.delete(socket);
-    this.#checkIdle();
-  }
-
   #checkIdle(): void {
-    if (this.#requests === 0 && this.#sockets.size === 0) this.#idle?.();
+    if (this.#requests === 0 && this.#listener.sockets.size === 0) this.#idle?.();
   }
 
   /**
@@ -290,17 +182,11 @@ class DenoHost implements Host {
       if (signal.aborted) resolve();
       this.#checkIdle();
     });
-    if (this.#requests === 0 && this.#sockets.size === 0) {
-      this.#shut = true;
-      await this.#server!.shutdown();
-    }
+    if (this.#requests === 0 && this.#listener.sockets.size === 0) await this.#listener.shutdown();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#draining = true;
-    for (const socket of this.#sockets) socket.terminate();
-    // Aborting a server that was shut down throws from an event listener, where nobody can catch it.
-    if (!this.#shut) this.#end.abort();
-    await this.#server!.finished.catch(() => {}); // It may have failed before.
+    await this.#listener[Symbol.asyncDispose]();
   }
 }

@@ -5,6 +5,7 @@
  */
 
 import { messageOf } from "../../runtime/model/errors.ts";
+import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 import { machineClock } from "../machine/clock.ts";
@@ -56,8 +57,9 @@ export function createSystem(options: SystemOptions = {}): System {
     captureContext,
     // Makes single calls faster on Deno, but not on Bun and Node.
     prompt: true,
-    serve: async (host) => {
+    serve: async (host: SiteHostOptions) => {
       prepareSignals();
+      if (host.native) return new (await import("./native_host.ts")).DenoNativeHost(host, clock);
       if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
       await prepareWs();
       return (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext });

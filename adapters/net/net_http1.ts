@@ -34,7 +34,7 @@ import { lingerAfter } from "./lingering.ts";
 import { isBunBefore } from "../machine/old_bun.ts";
 import { createOldBunServer } from "./old_bun_http.ts";
 import { writeBytes, writeHeadsAsBytes } from "./socket_encoding.ts";
-import { ignoringH2c, Upgrades, type UpgradesOptions } from "./upgrade.ts";
+import { ignoringOffers, Upgrades, type UpgradesOptions } from "./upgrade.ts";
 
 /** A connection of the net host. */
 export interface Connection extends FastPathConnection {
@@ -118,7 +118,7 @@ export class NetHttp1 {
       maxHeaderSize: LONGEST_HEAD,
       // By default, only the first of two `authorization` headers is kept. All other hosts join them.
       joinDuplicateHeaders: true,
-      ...ignoringH2c(),
+      ...ignoringOffers(this.#options.mounts),
     };
     const request = (message: IncomingMessage, response: ServerResponse): void =>
       void this.#fastPath.asOwnRequest(() => this.#answer(message, response));

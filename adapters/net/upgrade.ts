@@ -11,7 +11,12 @@ import type { Duplex } from "node:stream";
 // @ts-types="@types/ws"
 import type { WebSocketServer } from "ws";
 import type { MessageSocket, Peer, Protocol } from "../../runtime/system/host.ts";
-import { draining, type ProtocolRouter, type Refusal } from "../../runtime/system/protocol_router.ts";
+import {
+  draining,
+  type ProtocolRouter,
+  type Refusal,
+  type SiteProtocol,
+} from "../../runtime/system/protocol_router.ts";
 import { loadOnce } from "../../runtime/util/async.ts";
 import { broken, type Report } from "../web/report.ts";
 import { NodeRequest } from "./bare_request.ts";
@@ -131,10 +136,20 @@ async function webSocketServer(maxMessage: number): Promise<WebSocketServer> {
   });
 }
 
-/** Returns the options with which a server ignores an offer of h2c. Java's client and `curl --http2` add that to any request. */
-export function ignoringH2c(): ServerOptions {
+/**
+ * Returns the options with which a server ignores an offer to upgrade that no protocol can take. Java's clients and
+ * `curl --http2` add such offers to ordinary requests.
+ * Source: {@link https://www.rfc-editor.org/rfc/rfc9110#section-7.8 | RFC 9110 §7.8}.
+ */
+export function ignoringOffers(mounts: ProtocolRouter): ServerOptions {
   const http = process.getBuiltinModule("node:http");
-  const shouldUpgradeCallback = ({ headers }: IncomingMessage): boolean => headers.upgrade !== "h2c";
+  const shouldUpgradeCallback = (message: IncomingMessage): boolean => {
+    const offer = message.headers.upgrade?.toLowerCase();
+    // `CONNECT` has no offer.
+    if (offer === undefined || offer === "websocket") return true;
+    const protocol: SiteProtocol | undefined = mounts.http(headOf(message));
+    return offer !== "h2c" && protocol?.upgrade !== undefined && !protocol.upgradesOnlySockets;
+  };
   if ("shouldUpgradeCallback" in http.createServer()) return { shouldUpgradeCallback } as ServerOptions;
   // Node 22.18 and 24.2 lack that option, and decide by this property of the request.
   const offers = new WeakSet<IncomingMessage>();

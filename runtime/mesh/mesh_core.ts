@@ -47,7 +47,7 @@ import { probeReadiness } from "../selector/registry_selector.ts";
 import type { Traffic } from "../server/debug.ts";
 import type { Outgoing, Parent } from "../server/server_call.ts";
 import type { CallHandler } from "../transport/transport.ts";
-import { untilAborted } from "../util/async.ts";
+import { BackgroundWork } from "../system/background_work.ts";
 import type { Components } from "./components.ts";
 import { publicationMetrics } from "../events/event_stats.ts";
 import { Publisher } from "../events/publisher.ts";
@@ -85,7 +85,7 @@ export class MeshCore implements Mesh, Outgoing {
   readonly resources: Resources;
   readonly #contractTargets = new WeakMap<ServiceDefinition, Map<string, Target>>();
   readonly #compatibility = new WeakMap<ServiceDefinition, Compatibility>();
-  readonly #waited = new Set<Promise<unknown>>();
+  readonly #waited: BackgroundWork;
   #environment: Readonly<Record<string, unknown>> | undefined;
 
   constructor(
@@ -94,6 +94,7 @@ export class MeshCore implements Mesh, Outgoing {
     { accept, address, services }: Serving = {},
   ) {
     this.#components = components;
+    this.#waited = new BackgroundWork(components.log);
     const use = <T>(resource: Resource<T>) => this.resources.use(resource);
     const { system, codecs, broker, findElsewhere, log, recorder } = components;
     const settings = components.resources ?? settingsOfCode(options);
@@ -264,7 +265,6 @@ export class MeshCore implements Mesh, Outgoing {
 
   waitUntil(work: Promise<unknown>): void {
     this.#waited.add(work);
-    void work.then(() => this.#waited.delete(work));
   }
 
   /**
@@ -318,17 +318,8 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   /** Waits until the work of `waitUntil` has ended, or the signal is aborted. */
-  async waited(signal: AbortSignal): Promise<void> {
-    while (this.#waited.size > 0 && !signal.aborted) {
-      await untilAborted(Promise.all(this.#waited), signal).catch(() => {
-        this.#components.log.warn(
-          "the stop does not wait longer for waitUntil, or for a detached context, whose work may have ended",
-          {
-            unfinished: this.#waited.size,
-          },
-        );
-      });
-    }
+  waited(signal: AbortSignal): Promise<void> {
+    return this.#waited.ended(signal);
   }
 
   /** Waits until all running calls have ended, or the signal is aborted. */

@@ -43,6 +43,20 @@ export interface Reading {
   readonly limits: Required<Limits>;
 }
 
+/** The limits for reading a body, and the clock for them. */
+export interface BodyLimits {
+  /** Measures `bodyTimeout`. */
+  readonly clock: Clock;
+  /** Limits of this process. */
+  readonly limits: Required<Limits>;
+}
+
+/** A request whose body the middleware of a site may read, too. */
+export interface SharedRequest extends BareRequest {
+  /** Reads the body for all its readers. Nobody else may read or cancel it. @default {the body has one reader} */
+  readonly shared?: { read(how: BodyLimits): Promise<Uint8Array> } | undefined;
+}
+
 /** Whether a request may have a body. */
 export function hasBody(request: BareRequest): boolean {
   const length = request.headers.get("content-length");
@@ -72,7 +86,7 @@ export function arrivedBody(request: BareRequest, { maxMessage }: Limits): Uint8
  */
 export async function readRequestBody(
   request: BareRequest,
-  { clock, limits }: { readonly clock: Clock; readonly limits: Required<Limits> },
+  { clock, limits }: BodyLimits,
 ): Promise<RequestBody> {
   const { headers } = request;
   const contentType = headers.get("content-type");
@@ -115,14 +129,15 @@ export function refuseBodyOfGet(
   );
 }
 
-function received(
-  request: BareRequest,
-  { clock, limits: { maxMessage, bodyTimeout } }: {
-    readonly clock: Clock;
-    readonly limits: Required<Limits>;
-  },
-): Promise<Uint8Array> {
-  const { whole } = request;
+/**
+ * Reads the bytes of a body as they were sent.
+ *
+ * @throws {MuonError} If the body is too large, too slow or cut off.
+ */
+export function received(request: SharedRequest, how: BodyLimits): Promise<Uint8Array> {
+  const { clock, limits: { maxMessage, bodyTimeout } } = how;
+  const { whole, shared } = request;
+  if (shared !== undefined) return shared.read(how);
   if (whole !== undefined && whole.length <= maxMessage) return Promise.resolve(whole);
   return new Promise((resolve, reject) => {
     const late = () =>
@@ -135,7 +150,9 @@ function received(
         resolve,
         (error) =>
           reject(
-            error instanceof MuonError ? error : refusal("invalid_argument", CUT_OFF),
+            error instanceof MuonError
+              ? error
+              : new MuonError("invalid_argument", CUT_OFF, { id: ID, notProcessed: true, cause: error }),
           ),
       )
       .finally(() => timer?.cancel());

@@ -7,8 +7,9 @@
 
 import { hasToken, TOKEN_COOKIE } from "../model/authorization.ts";
 import type { Page } from "../system/cors.ts";
-import type { BareHeaders, BareRequest } from "../system/host.ts";
+import type { BareHeaders } from "../system/host.ts";
 import { bytesOf } from "../util/body.ts";
+import type { SharedRequest } from "./body.ts";
 
 const PREFIX = `${TOKEN_COOKIE}=`;
 
@@ -35,7 +36,7 @@ export function headersWithCookieToken(headers: BareHeaders, page: Page): BareHe
 }
 
 /** Returns a request with the headers of {@link headersWithCookieToken}. */
-export function requestWithCookieToken(request: BareRequest, page: Page): BareRequest {
+export function requestWithCookieToken(request: SharedRequest, page: Page): SharedRequest {
   const { headers } = request;
   if (!headers.get("cookie")?.includes(PREFIX)) return request;
   const { method, url, path } = request;
@@ -45,6 +46,7 @@ export function requestWithCookieToken(request: BareRequest, page: Page): BareRe
     ...path !== undefined && { path },
     headers: headersWithCookieToken(headers, page),
     bodyUsed: request.bodyUsed,
+    shared: request.shared,
     // Hosts create the body and the signal when they are first read.
     get body() {
       return request.body;

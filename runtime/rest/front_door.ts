@@ -153,9 +153,15 @@ export function routeMethod(method: string, header: (name: string) => string | n
   return meant === "HEAD" ? "GET" : meant;
 }
 
+/** The steps of one request ask for its path one after the other. */
+let last = { url: "/", path: "/" };
+
 /** Returns the path of a request, without its query. */
 export function pathOf(request: Pick<BareRequest, "url" | "path">): string {
-  return withoutQuery(request.path ?? pathOfUrl(request.url));
+  if (request.path !== undefined) return withoutQuery(request.path);
+  const { url } = request;
+  if (url !== last.url) last = { url, path: withoutQuery(pathOfUrl(url)) };
+  return last.path;
 }
 
 /** Returns the response to a request whose path has routes only for other HTTP methods. */

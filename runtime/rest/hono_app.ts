@@ -27,8 +27,8 @@ interface HandlesErrors {
 /** The path of a webhook may be its secret, and lists of paths go into logs. */
 const LIKE_A_SECRET = /(?<=\/)(?=[^/]*\d)\w[\w:-]{19,}/g;
 
-/** The log for each request, by its `c.env`: several services may share an application. */
-export const LOGS: WeakMap<object, Logger> = new WeakMap();
+/** The key in `c.env` of a request's log: several services may share an application. */
+export const LOG: unique symbol = Symbol("muon.log");
 
 /**
  * Replaces Hono's default error handler, which prints only a stack trace to stderr. Keeps a handler that the user has set.
@@ -40,7 +40,7 @@ export function logErrors(app: object, fresh: object): void {
   const { errorHandler } = fresh as HandlesErrors;
   if (errorHandler === undefined || (app as HandlesErrors).errorHandler !== errorHandler) return;
   (app as HandlesErrors).onError?.((error, context) => {
-    const log = "getResponse" in error ? undefined : LOGS.get(context.env as object);
+    const log = "getResponse" in error ? undefined : (context.env as { [LOG]?: Logger } | undefined)?.[LOG];
     if (log === undefined) return errorHandler(error, context);
     log.error("a route failed", { method: context.req.method, path: context.req.path, error });
     return context.text("Internal Server Error", 500);

@@ -12,7 +12,7 @@ import { sizeOf } from "../model/schema/large_values.ts";
 import { decodeBody, isJson, type Reading, type RequestBody } from "./body.ts";
 import { overLimit, refusal, wrongField } from "./errors.ts";
 import { objectOf } from "./field_tree.ts";
-import { fileOf } from "./field_value.ts";
+import { fileOf, takesAnyText } from "./field_value.ts";
 import { readFields } from "./fields.ts";
 import { jsonWithin } from "./json.ts";
 import { checkSpellings } from "./path_spelling.ts";
@@ -75,6 +75,9 @@ export function inputOf(
   if (body !== undefined && query === "" && target.isWholeInput?.(body, { shape, limits })) {
     return checked(decodeBody(body, { shape, limits }), { shape, limits });
   }
+  if (query === "" && !body?.bytes.length && target.body === undefined && takesAsTexts(shape, path)) {
+    return checked(path, { shape, limits });
+  }
   const parameters = Object.entries(path);
   const isWhole = query === "" && parameters.length === 0 && target.body === undefined;
   const needsCheck = limits.maxItems < Infinity || shape.contains(ENUMS.where);
@@ -111,6 +114,24 @@ export function inputOf(
 }
 
 type Fields = Readonly<Record<string, unknown>>;
+
+/** The fields of each input that take nothing but a text, as it is. */
+const TEXT_FIELDS = new WeakMap<Shape, ReadonlySet<string>>();
+
+/** Whether the parameters of a path need no conversion. */
+function takesAsTexts(shape: Shape, path: Fields): boolean {
+  let names = TEXT_FIELDS.get(shape);
+  if (names === undefined) {
+    const texts = [...shape.fields].filter(([, field]) => isPlainText(field)).map(([name]) => name);
+    TEXT_FIELDS.set(shape, names = new Set(shape.contains(isTagged) ? [] : texts));
+  }
+  for (const name in path) if (!names.has(name)) return false;
+  return true;
+}
+
+function isPlainText(shape: Shape): boolean {
+  return !shape.isAny && shape.members.length === 1 && shape.types.size === 1 && takesAnyText(shape);
+}
 
 function isTagged(shape: Shape): boolean {
   return shape.tags.length > 0;

@@ -22,7 +22,7 @@ import { errorHeaders, responseHeaders } from "../transport/http/responses.ts";
 import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { isPromise } from "../util/async.ts";
 import { EMPTY, utf8 } from "../util/bytes.ts";
-import { arrivedBody, hasBody, readRequestBody, type RequestBody } from "./body.ts";
+import { arrivedBody, hasBody, readRequestBody, type RequestBody, type SharedRequest } from "./body.ts";
 import { Download } from "./download.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
 import { inputOf, type InputTarget } from "./input.ts";
@@ -202,16 +202,16 @@ export class RestServer<T extends RestTarget> {
     const mark = path.indexOf("?");
     const query = mark < 0 ? "" : path.slice(mark + 1);
     const timeout = timeoutOf(given.timeout) ?? target.timeout;
-    const metadata = given.metadata(maxMetadata);
-    const note = servesTypedCalls ? undefined : metadata.get(TYPED_CALL_HEADER);
+    const metadata = given.metadata(maxMetadata, (key) => staysInside(key, without));
+    const note = servesTypedCalls ? null : request.headers.get(TYPED_CALL_HEADER);
     // Read as plain REST, the input could arrive changed.
-    if (note !== undefined && isWrittenFor(note, request, prefix)) {
+    if (note !== null && isWrittenFor(note, request, prefix)) {
       throw refusal("unimplemented", "the typed client needs the option web with the handler typedCalls");
     }
     const head = {
       service: target.service,
       endpoint: target.endpoint,
-      metadata: withoutInternal(metadata, without).with(added),
+      metadata: metadata.with(added),
       contentType: JSON_TYPE,
       timeout: timeout ?? 0,
       idempotent: false,
@@ -292,11 +292,11 @@ export class RestServer<T extends RestTarget> {
  * @param thrown Any error. The texts of those that are not a {@link MuonError} stay inside.
  */
 export function refuse(
-  request: Pick<BareRequest, "body">,
+  request: Pick<SharedRequest, "body" | "shared">,
   thrown: unknown,
   { status, headers }: { readonly status?: number } & Pick<Admitted, "headers"> = {},
 ): BareAnswer {
-  request.body?.cancel().catch(() => {});
+  if (request.shared === undefined) request.body?.cancel().catch(() => {});
   const error = forCaller(thrown);
   return {
     status: status ?? statusOf(error),
@@ -319,9 +319,12 @@ function forCaller(thrown: unknown): MuonError {
 
 /** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */
 export function withoutInternal(metadata: Metadata, without: readonly string[] = []): Metadata {
-  const staysInside = (key: string): boolean => INTERNAL.test(key) || without.includes(key);
-  if (!metadata.pairs.some((text, at) => at % 2 === 0 && staysInside(text))) return metadata;
-  return Metadata.trusted(new Map([...metadata].filter(([key]) => !staysInside(key))));
+  if (!metadata.pairs.some((text, at) => at % 2 === 0 && staysInside(text, without))) return metadata;
+  return Metadata.trusted(new Map([...metadata].filter(([key]) => !staysInside(key, without))));
+}
+
+function staysInside(key: string, without: readonly string[] | undefined): boolean {
+  return INTERNAL.test(key) || without?.includes(key) === true;
 }
 
 /** As {@link withoutInternal}, for the headers of a response. Keeps those that a {@link RestServer} reads and removes. */

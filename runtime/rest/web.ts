@@ -33,6 +33,12 @@ export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
+/** What a door gets in a process that can stop. */
+export interface SiteDoorOptions extends LocalDoorOptions {
+  /** Lets the stop wait for work, which never rejects. @default {each request brings such a function} */
+  readonly waitUntil?: (work: Promise<unknown>) => void;
+}
+
 /** What the edge knows about a request. */
 export interface EdgeArrival extends Arrival {
   /** Variables and bindings. @default {none} */
@@ -64,7 +70,7 @@ export interface LocalDoor extends ServedProtocol {
 }
 
 /** A door as `defineWeb` opens it. */
-export type SiteDoor = LocalDoor & SiteProtocol;
+export type SiteDoor = SiteProtocol & LocalDoor;
 
 /** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */
 export function checkWeb(web: Web | undefined): void {

@@ -28,8 +28,6 @@ export interface FetchDoorOptions {
   readonly log: Logger;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
-  /** Keeps the service running until some work has ended. It must not reject. */
-  readonly waitUntil: (work: Promise<unknown>) => void;
   /** Runs each request in a new async context. @default {none} */
   readonly inScope: RunInContext | undefined;
 }
@@ -44,11 +42,15 @@ export class FetchDoor {
   #hasWarned = false;
 
   constructor(options: FetchDoorOptions) {
-    const { served, log } = this.#options = options;
+    const { served, log, inScope } = this.#options = options;
     this.#router = new ProtocolRouter({ onUnserved: notFoundLogger(log) });
-    for (const protocol of "respond" in served ? [this.#protocolOf(served)] : served) {
-      this.#router.mount(protocol);
-    }
+    const protocols = "respond" in served
+      ? [{
+        ...served,
+        fetch: scoped(inScope, (request: Request, peer: Peer) => served.respond(request, { peer })),
+      }]
+      : served;
+    for (const protocol of protocols) this.#router.mount(protocol);
   }
 
   /** Responds to a request. */
@@ -77,20 +79,6 @@ export class FetchDoor {
     if (this.#pending > 0) {
       await until(signal, (this.#idle ??= Promise.withResolvers()).promise).catch(() => {});
     }
-  }
-
-  /** Lets the work that a middleware passes to `c.executionCtx.waitUntil` count as that of the service. */
-  #protocolOf(door: LocalDoor): Protocol {
-    const { log, inScope } = this.#options;
-    const waitUntil = (work: Promise<unknown>): void =>
-      this.#options.waitUntil(
-        Promise.resolve(work).catch((error) => log.error("a route failed after its response", { error })),
-      );
-    return {
-      name: door.name,
-      matches: () => true,
-      fetch: scoped(inScope, (request: Request, peer: Peer) => door.respond(request, { peer, waitUntil })),
-    };
   }
 
   #addressIn(options: FetchOptions | undefined): string {

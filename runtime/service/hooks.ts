@@ -4,10 +4,13 @@
  * @module
  */
 
-import type { Hook, ServiceOptions } from "../config/options.ts";
+import type { ServiceOptions } from "../config/options.ts";
 import { MuonError } from "../model/errors.ts";
 import { type Deadline, until } from "../mesh/phases.ts";
 import type { Service } from "./service.ts";
+
+type HookOf<S> = (service: S) => unknown;
+type Hooks<S> = HookOf<S> | readonly HookOf<S>[] | undefined;
 
 /** Runs the hooks of a start in order, until the signal cancels the start. The first error ends it. */
 export async function runStartHooks(
@@ -25,11 +28,11 @@ export async function runStartHooks(
 }
 
 /** Runs the hooks of a stop in order. Collects their errors, and does not wait for them after the deadline. */
-export async function runStopHooks(
+export async function runStopHooks<S>(
   which: "beforeStop" | "afterStop",
   { service, options, deadline, errors }: {
-    readonly service: Service;
-    readonly options: ServiceOptions;
+    readonly service: S;
+    readonly options: { readonly beforeStop?: Hooks<S>; readonly afterStop?: Hooks<S> };
     readonly deadline: Deadline;
     readonly errors: unknown[];
   },
@@ -49,7 +52,7 @@ export async function runStopHooks(
   }
 }
 
-function listOf(hooks: Hook | readonly Hook[] | undefined): readonly Hook[] {
+function listOf<S>(hooks: Hooks<S>): readonly HookOf<S>[] {
   if (hooks === undefined) return [];
   return typeof hooks === "function" ? [hooks] : hooks;
 }

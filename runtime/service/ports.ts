@@ -21,7 +21,13 @@ import { servePublic } from "./public_port.ts";
 import type { DeclaredRoutes } from "../rest/service_routes.ts";
 import { createRoutes, routesFirst, routesOr, type RoutesProtocol } from "./routes.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
-import { type LocalDoor, type LocalDoorOptions, OPEN_DOOR, type SiteDoor } from "../rest/web.ts";
+import {
+  type LocalDoor,
+  type LocalDoorOptions,
+  OPEN_DOOR,
+  type SiteDoor,
+  type SiteDoorOptions,
+} from "../rest/web.ts";
 import { scoped } from "../system/scopes.ts";
 
 import { RequestRecorder } from "../tracing/requests.ts";
@@ -159,8 +165,7 @@ export class Ports {
           platform,
           log,
           routes: this.#publicProtocols(declared, app),
-          limits: limitsOf(options.limits),
-          connectionTimes: connectionTimesOf(options),
+          options,
         });
         this.#public = await until(signal, serve, dispose);
         own(this.#public);
@@ -222,27 +227,20 @@ export class Ports {
   }
 
   async #openFetchDoor(app: RoutesProtocol | undefined): Promise<FetchDoor> {
-    const { mesh, stopping, how: { components: { log, inScope } } } = this.#options;
+    const { stopping, how: { components: { log, inScope } } } = this.#options;
     const { FetchDoor } = await import("./fetch_door.ts");
     // Only the other server knows who can reach it, and by which names.
     const protocols = this.#web === undefined
       ? this.#publicProtocols(await this.#declaredRoutes(false), app)
       : [];
-    const waitUntil = (work: Promise<unknown>): void => mesh.waitUntil(work);
-    return new FetchDoor({
-      served: this.#web ?? protocols,
-      log,
-      stopping,
-      waitUntil,
-      inScope: inScope?.here,
-    });
+    return new FetchDoor({ served: this.#web ?? protocols, log, stopping, inScope: inScope?.here });
   }
 
   #publicProtocols(
     declared: DeclaredRoutes | undefined,
     app: RoutesProtocol | undefined,
   ): readonly Protocol[] {
-    const { stopping, how: { options: { web }, components: { log, inScope } } } = this.#options;
+    const { mesh, stopping, how: { options: { web }, components: { log, inScope } } } = this.#options;
     if (web === undefined) {
       this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
       return declared === undefined
@@ -254,14 +252,20 @@ export class Ports {
         "with web, only the service's own port serves service.app: move public routes to the app of web",
       );
     }
-    const door: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, { ...this.#doorOptions, stopping });
+    const options: SiteDoorOptions = {
+      ...this.#doorOptions,
+      stopping,
+      waitUntil: (work) => mesh.waitUntil(work),
+    };
+    const door: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, options);
     this.#doors.push(door);
     this.#publicPaths = door.paths;
     const answer = door.hasApp ? { answer: scoped(inScope, door.answer!) } : {};
     return [{
       ...door,
       ...answer,
-      fetch: scoped(inScope, door.fetch!),
+      // A tracer of the runtime's server has begun the request's span in the current context.
+      fetch: scoped(door.native ? inScope?.here : inScope, door.fetch!),
       upgrade: scoped(inScope, door.upgrade!),
     }];
   }

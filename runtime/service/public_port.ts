@@ -4,12 +4,14 @@
  * @module
  */
 
-import type { ConnectionTimes } from "../system/connection_times.ts";
+import { connectionTimesOf } from "../system/connection_times.ts";
 import { errorReason } from "../model/errors.ts";
-import type { Limits } from "../model/policy.ts";
-import type { Host, Protocol, TlsOptions } from "../system/host.ts";
+import { limitsOf } from "../model/policy.ts";
+import type { Host, TlsOptions } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
+import { checkNativeServer, type SiteHostOptions } from "../system/native_server.ts";
 import type { Platform } from "../system/platform.ts";
+import type { SiteProtocol } from "../system/protocol_router.ts";
 import { StartError } from "../system/start_error.ts";
 import { type HostPort, parseAddress } from "../system/host_port.ts";
 import type { ServiceOptions } from "../config/options.ts";
@@ -58,29 +60,44 @@ export function publicPort(
   return { ...address, tls: own, ...options.publicReusePort && { reusePort: true } };
 }
 
-/** Listens on the public port. */
+/**
+ * Listens on the public port.
+ *
+ * @throws {StartError} If it cannot listen, or the site's server cannot follow a setting.
+ */
 export async function servePublic(
   { tls, ...address }: PublicPort,
-  { platform, log, routes, limits, connectionTimes }: {
-    readonly limits: Limits;
-    readonly connectionTimes?: ConnectionTimes;
+  { platform, log, routes, options }: {
+    readonly options: ServiceOptions;
     readonly platform: Platform;
     readonly log: Logger;
-    readonly routes: readonly Protocol[];
+    readonly routes: readonly SiteProtocol[];
   },
 ): Promise<Host> {
+  const limits = limitsOf(options.limits);
+  const native = routes[0]?.native;
+  if (native !== undefined) {
+    const others = {
+      "publicReusePort (--public_reuse_port)": address.reusePort,
+      "maxConnectionAge (--max_connection_age)": options.maxConnectionAge !== undefined,
+      "certificates that are renewed (--tls_cert_file or renewTls, without --insecure)": tls?.renewable,
+    };
+    checkNativeServer(native, { runtime: platform.runtime, limits: options.limits, others });
+  }
   try {
-    const host = await platform.serve({
+    const listening: SiteHostOptions = {
       ...address,
+      native,
       exposed: true,
       upgrades: routes.some(({ upgrade }) => upgrade !== undefined),
       maxMessage: limits.maxMessage,
       limits,
-      connectionTimes,
+      connectionTimes: connectionTimesOf(options),
       report: (message, error) => log.error(message, { error }),
       onUnserved: notFoundLogger(log),
       ...(tls === undefined ? {} : { tls }),
-    });
+    };
+    const host = await platform.serve(listening);
     for (const protocol of routes) host.mount(protocol);
     return host;
   } catch (error) {

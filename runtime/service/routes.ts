@@ -76,7 +76,7 @@ export async function createRoutes(
   },
 ): Promise<RoutesProtocol> {
   const { Hono } = await import("hono");
-  const { logErrors, LOGS, middlewareFor, pathsOf } = await import("../rest/hono_app.ts");
+  const { logErrors, LOG, middlewareFor, pathsOf } = await import("../rest/hono_app.ts");
   const own: App = new Hono<RouteEnv>();
   if (routes.some((route) => typeof route === "function")) await keepHono4Members(own);
   logErrors(own, new Hono());
@@ -132,8 +132,7 @@ export async function createRoutes(
           ?.some(([[, { method, path }]]) => method !== "ALL" || !path.endsWith("*"))
       ),
     fetch: scoped(inScope, async (request: Request, peer: Peer) => {
-      const env = { peer, stopping };
-      LOGS.set(env, log);
+      const env = { peer, stopping, [LOG]: log };
       const response = await own.fetch(request, env);
       if (response.status === 404) {
         logNotFound({ method: request.method, path: new URL(request.url).pathname });

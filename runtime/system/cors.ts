@@ -121,7 +121,7 @@ export class Cors {
     // Browsers send no `Origin` for images, links and most requests that only read.
     const referrer = origin === null ? headers.get("referer") : null;
     if (origin === null && site === null && referrer === null) return "unknown";
-    const url = URL.parse(origin ?? referrer ?? "");
+    const url = (origin ?? referrer) === null ? null : URL.parse(origin ?? referrer!);
     const isSameOrigin = site === "same-origin" || site === "none" && origin === null;
     if (this.#isOwnPage(url, { host: headers.get("host"), isSameOrigin })) return "own";
     const isFromOtherSite = site !== null && !isSameOrigin;

@@ -6,7 +6,8 @@
 
 import { utf8 } from "../util/bytes.ts";
 import { MuonError } from "../model/errors.ts";
-import type { BareAnswer, HostOptions, Protocol, RequestHead } from "./host.ts";
+import type { BareAnswer, HostOptions, Peer, Protocol, RequestHead } from "./host.ts";
+import type { NativeConnection, NativeOptions } from "./native_server.ts";
 
 /** A protocol that handles WebSockets. */
 export type SocketProtocol = Protocol & Required<Pick<Protocol, "socket" | "subprotocol">>;
@@ -15,10 +16,20 @@ export type FetchProtocol = Protocol & Required<Pick<Protocol, "fetch">>;
 /** A protocol that can handle HTTP requests without a web `Request`. */
 export type AnswerProtocol = FetchProtocol & Required<Pick<Protocol, "answer">>;
 
-/** A protocol that may serve a site. */
-export interface SiteProtocol extends Protocol {
+/** What the port of a site has to know about it. */
+export interface SiteNeeds {
   /** Whether its responses come from an application. @default {true if it has no `answer`} */
   readonly hasApp?: boolean | undefined;
+  /** Whether `upgrade` takes only WebSockets, so that other offers are ignored. @default {false} */
+  readonly upgradesOnlySockets?: boolean | undefined;
+  /** Set if it asks for the runtime's own server. */
+  readonly native?: NativeOptions | undefined;
+}
+
+/** A protocol that may serve a site. */
+export interface SiteProtocol extends Protocol, SiteNeeds {
+  /** Gets a `connection` from the runtime's own server. */
+  fetch?(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response> | Response;
 }
 
 /** An error response from the host itself. */

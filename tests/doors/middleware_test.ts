@@ -25,7 +25,7 @@ import { browserCalls, defineWeb } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
 const ran = [];
-const openFeeds = new Set();
+const openFeeds = new Map();
 
 @Service("shop")
 class Shop {
@@ -80,8 +80,8 @@ class Shop {
   }
 
   @Method({ output: z.string(), http: "GET /admin/feed" })
-  async *feed(_, { signal }: Context) {
-    openFeeds.add(signal);
+  async *feed(_, { signal, metadata }: Context) {
+    openFeeds.set(signal, metadata.get("how"));
     yield "first";
     if (!signal.aborted) await once(signal, "abort");
     ran.push("feed ended");
@@ -106,6 +106,8 @@ const guard = () => basicAuth({ username: "admin", password: "tea" });
 const TAGGED = { "content-type": "application/vnd.muon.tagged" };
 const JSON_TYPE = { "content-type": "application/json" };
 const serve = (app, more = {}) => siteDoors([Shop], defineWeb({ app, handlers: [browserCalls], ...more }));
+const withSockets = ({ doors }) =>
+  [doors.public, doors.api, doors.native ?? [], doors.nativeApi ?? []].flat();
 const clientAt = ({ address }, metadata = {}) => createClient("shop", { url: `http://${address}`, metadata });
 
 test("no other path, name or handler leads around a guard", async () => {
@@ -274,7 +276,7 @@ test("a stream passes the middleware at once, and ends when its client leaves", 
 test("a WebSocket passes the middleware of its route", async () => {
   await using site = await serve(new Hono().post("/admin/chat", guard()), { expose: "shop" });
   const upgrade = { connection: "upgrade", upgrade: "websocket" };
-  for (const door of [site.doors.public, site.doors.api]) {
+  for (const door of withSockets(site)) {
     const status = async (path, more) =>
       (await door.send(`GET ${path}`, { headers: { ...upgrade, ...more } })).status;
     assert.equal(await status("/admin/chat"), 401);
@@ -392,11 +394,13 @@ test("a stream whose response a middleware discards is canceled", async () => {
       });
       if (how === "keep") {
         assert.match(Buffer.from((await response.body.getReader().read()).value).toString(), /first/);
-        assert.deepEqual([...openFeeds].map(({ aborted }) => aborted), [false]);
+        // A gateway's late call may reach the service only now.
+        const kept = [...openFeeds].filter(([, of]) => of === how);
+        assert.deepEqual(kept.map(([{ aborted }]) => aborted), [false]);
         leave.abort();
       } else await response.text();
       if (how === "late") await late();
-      await until(() => [...openFeeds].every(({ aborted }) => aborted));
+      await until(() => [...openFeeds.keys()].every(({ aborted }) => aborted));
     }
   });
 });
@@ -511,7 +515,7 @@ test("a refusal after the method says that the method has run, and opens no WebS
   await site.each(async (door) => {
     await assert.rejects(clientAt(door).wipe(), { status: "permission_denied", notProcessed: false });
   });
-  for (const { address } of [site.doors.public, site.doors.api]) {
+  for (const { address } of withSockets(site)) {
     await assert.rejects(once(new WebSocket(`ws://${address}/admin/chat`), "open"));
   }
 });

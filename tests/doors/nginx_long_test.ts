@@ -6,10 +6,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
+import { Hono } from "hono";
 import { z } from "zod";
 import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { pathOf, without } from "../../tools/programs.ts";
 import { startMuon } from "../support/command.ts";
+import { defineWeb } from "../../web/site/mod.ts";
+import { publicDoor } from "../support/doors.ts";
 import { startNginx } from "../support/nginx.ts";
 
 const PAGE = "https://app.example";
@@ -56,7 +59,18 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
     const flags =
       `--api_address 127.0.0.1:0 --api_auth none --api_cors ${PAGE} --api_handler http --expose shop`;
     const api = await stack.use(startMuon(`api ${flags}`, { code: memory })).printed(/http:\/\/([\d.:]+)/);
-    const locations = Object.entries({ own: service.address, public: service.publicAddress, api }).map((
+    const nativeAt = async (app) =>
+      stack.use(await publicDoor([Shop], { namespace: "native", web: defineWeb({ server: "native", app }) }))
+        .address;
+    const native = await nativeAt(undefined);
+    const nativeApp = await nativeAt(new Hono().post("/mine", (c) => c.text("no", 401)));
+    const locations = Object.entries({
+      own: service.address,
+      public: service.publicAddress,
+      api,
+      native,
+      nativeApp,
+    }).map((
       [name, address],
     ) => `
       location /${name}/ { proxy_pass http://${address}/; }
@@ -74,6 +88,9 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
     "own/shop/mine": 401,
     "public/upload": 413,
     "public/shop/mine": 401,
+    "native/upload": 413,
+    "nativeApp/upload": 413,
+    "nativeApp/mine": 401,
     "api/upload": 413,
     "api/nothing": 404,
     "api/shop/mine": 401,

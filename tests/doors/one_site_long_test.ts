@@ -29,8 +29,12 @@ const TO_LOOPBACK = [
   "--ignore-certificate-errors",
 ];
 
-async function buildSite(project: Project): Promise<void> {
+async function buildSite(project: Project, { isNative = false } = {}): Promise<void> {
   await cp(join(ROOT, "tests/fixtures/album"), project.folder, { recursive: true });
+  if (isNative) {
+    const site = await readFile(join(project.folder, "web.ts"), "utf8");
+    await project.write("web.ts", site.replace("defineWeb({", '$& server: "native",'));
+  }
   await project.link(["jose", "zod", "vite", "tsx"]);
   await writeStaticSite(join(project.folder, "dist"));
   await project.sh("node node_modules/vite/bin/vite.js build --no-emptyOutDir");
@@ -172,57 +176,61 @@ async function visit(url: string, project: Project, interruptions: (() => Promis
   await assertOldPageWorks(page, url);
 }
 
-test("as one binary that contains the page", IN_CHROMIUM, async () => {
-  await using project = await Project.of("greeter");
-  await buildSite(project);
-  await project.sh((await blockWith("docs/guides/single_file.md", "--asset")).split("\n")[0]);
-  await rename(join(project.folder, "site"), join(project.parent, "site"));
-  await rm(project.folder, { recursive: true });
-  const [port] = await freePorts();
-  await using site = project.start(`./site --public_address 127.0.0.1:${port}`, { cwd: project.parent });
-  await site.ready(/muon: album/);
+for (const isNative of [false, true]) {
+  test(`as one binary that contains the page${isNative ? ", on Bun.serve" : ""}`, IN_CHROMIUM, async () => {
+    await using project = await Project.of("greeter");
+    await buildSite(project, { isNative });
+    await project.sh((await blockWith("docs/guides/single_file.md", "--asset")).split("\n")[0]);
+    await rename(join(project.folder, "site"), join(project.parent, "site"));
+    await rm(project.folder, { recursive: true });
+    const [port] = await freePorts();
+    await using site = project.start(`./site --public_address 127.0.0.1:${port}`, { cwd: project.parent });
+    await site.ready(/muon: album/);
 
-  await visit(`http://localhost:${port}`, project);
-  await assertStaticSite(`http://127.0.0.1:${port}`);
-});
+    await visit(`http://localhost:${port}`, project);
+    await assertStaticSite(`http://127.0.0.1:${port}`);
+  });
+}
 
-test("behind muon api on Node and nginx, through a deployment and a crash", {
-  ...IN_CHROMIUM,
-  skip: without("chromium", "nginx") || OLD.skip,
-}, async () => {
-  await using project = await Project.of("greeter");
-  await buildSite(project);
-  await using stack = new AsyncDisposableStack();
-  const startNode = async () => {
-    const node = stack.use(project.start("node --import tsx main.ts"));
-    await node.ready(/muon: album/);
-    return node;
-  };
-  let node = await startNode();
-  const gateway = (await blockWith(GUIDE, "muon api")).trim()
-    .replace("npx muon", "node node_modules/@muon/muon/dist/bin/muon.mjs");
-  const api = stack.use(project.start(`${gateway} --api_address 127.0.0.1:0`));
-  const [, address] = await api.ready(/muon api on http:\/\/(\S+)\n/);
-  const [port] = await freePorts();
-  await project.write("tls.pem", `${SERVER_CERT}\n${SERVER_KEY}`);
-  const server = `server {
+for (const [server, command] of [["Node", "node"], ["Deno.serve", "deno run -A"]]) {
+  test(`behind muon api on ${server} and nginx, through a deployment and a crash`, {
+    ...IN_CHROMIUM,
+    skip: without("chromium", "nginx") || OLD.skip,
+  }, async () => {
+    await using project = await Project.of("greeter");
+    await buildSite(project, { isNative: server !== "Node" });
+    await using stack = new AsyncDisposableStack();
+    const startNode = async () => {
+      const node = stack.use(project.start("node --import tsx main.ts"));
+      await node.ready(/muon: album/);
+      return node;
+    };
+    let node = await startNode();
+    const gateway = (await blockWith(GUIDE, "muon api")).trim()
+      .replace("npx muon", `${command} node_modules/@muon/muon/dist/bin/muon.mjs`);
+    const api = stack.use(project.start(`${gateway} --api_address 127.0.0.1:0`));
+    const [, address] = await api.ready(/muon api on http:\/\/(\S+)\n/);
+    const [port] = await freePorts();
+    await project.write("tls.pem", `${SERVER_CERT}\n${SERVER_KEY}`);
+    const server = `server {
     listen 127.0.0.1:${port} ssl; ssl_certificate tls.pem; ssl_certificate_key tls.pem;
     ${(await blockWith("docs/guides/public_api.md", "proxy_pass")).replace("127.0.0.1:8080", address)}
   }`;
-  stack.use(await startNginx(project.folder, server));
+    stack.use(await startNginx(project.folder, server));
 
-  const deploy = async () => {
-    const old = node;
-    node = await startNode();
-    assert.equal(await old.stop("SIGTERM"), 0);
-  };
-  const crash = async () => {
-    await node.stop("SIGKILL");
-    node = await startNode();
-  };
-  await visit(`https://album.test:${port}`, project, [deploy, crash]);
-  await assertStaticSite(`http://${address}`);
-});
+    const deploy = async () => {
+      const old = node;
+      node = await startNode();
+      assert.equal(await old.stop("SIGTERM"), 0);
+    };
+    const crash = async () => {
+      await node.stop("SIGKILL");
+      node = await startNode();
+    };
+    await visit(`https://album.test:${port}`, project, [deploy, crash]);
+    await assertStaticSite(`http://${address}`);
+  });
+}
 
 test("on workerd, with the Worker's assets", IN_CHROMIUM, async () => {
   await using project = await Project.of("greeter");

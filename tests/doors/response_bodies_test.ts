@@ -262,7 +262,7 @@ test("no text of a site lacks a type, and no other type changes", async () => {
     moved: undefined,
     nothing: undefined,
   };
-  await using site = await siteDoors([Shop], defineWeb({ app }));
+  await using site = await siteDoors([Shop], defineWeb({ app }), { native: false });
   await site.each(async (door) => {
     for (const [path, type] of Object.entries(types)) {
       const { headers } = await door.send(`GET /${path}`);

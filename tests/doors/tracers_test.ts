@@ -35,7 +35,7 @@ test("each request of a site with an application runs in the span of a tracer", 
       c.header("x-span", spans.getStore() ?? "none");
     })
     .get("/page", (c) => c.text("page"));
-  await using site = await siteDoors([Shop], defineWeb({ app }));
+  await using site = await siteDoors([Shop], defineWeb({ app }), { native: false });
   await site.each(async ({ address }) => {
     // Not `send`, whose `connection: close` alone would move the connection to `node:http`.
     for (const [method, path] of [["GET", "/page"], ["POST", "/orders"]]) {

@@ -10,7 +10,8 @@ import { join } from "node:path";
 import { edge } from "../../edge.ts";
 import { createService, type ServiceOptions, SILENT, system } from "../../mod.ts";
 import { createGateway } from "../../web/gateway/mod.ts";
-import type { Web } from "../../web/site/mod.ts";
+import { settingsOf } from "../../web/site/define.ts";
+import { defineWeb, type Web } from "../../web/site/mod.ts";
 import { startMuon } from "./command.ts";
 import { type RawRequest, rawRequest, type RawResponse } from "./raw_http.ts";
 
@@ -97,13 +98,23 @@ export async function apiDoor(web: Web, flags: string = ""): ReturnType<typeof c
 
 /** One site at a public port, `muon api`, `createGateway` and `edge`. */
 export interface SiteDoors extends AsyncDisposable {
-  readonly doors: Readonly<Record<"public" | "api" | "gateway" | "edge", Door>>;
+  readonly doors: Readonly<
+    Record<"public" | "api" | "gateway" | "edge", Door> & Partial<Record<"native" | "nativeApi", Door>>
+  >;
   /** Runs a check at each door. A failure names its door. */
   each(check: (door: Door, name: string) => Promise<void>): Promise<void>;
 }
 
-/** Serves classes with the same site at every door that takes `web`. */
-export async function siteDoors(classes: readonly object[], web: Web): Promise<SiteDoors> {
+/** Whether `server: "native"` has an effect on this runtime. */
+export const HAS_NATIVE_SERVER: boolean = "Bun" in globalThis || "Deno" in globalThis;
+
+/** Serves classes with the same site at every door that takes `web`. With `native`, also on the runtime's server. */
+export async function siteDoors(
+  classes: readonly object[],
+  web: Web,
+  { native = HAS_NATIVE_SERVER } = {},
+): Promise<SiteDoors> {
+  const nativeWeb = defineWeb({ ...settingsOf(web), server: "native" });
   const own = await publicDoor(classes, { web });
   const gateway = await createGateway({ mesh: own.service, web });
   const doors = {
@@ -111,6 +122,10 @@ export async function siteDoors(classes: readonly object[], web: Web): Promise<S
     api: await apiDoor(web, "--api_auth none"),
     gateway: await fetchDoor(gateway.fetch),
     edge: await edgeDoor(classes, { web }),
+    ...native && {
+      native: await publicDoor(classes, { web: nativeWeb, namespace: "native" }),
+      nativeApi: await apiDoor(nativeWeb, "--api_auth none"),
+    },
   };
   return {
     doors,
@@ -122,8 +137,10 @@ export async function siteDoors(classes: readonly object[], web: Web): Promise<S
       }
     },
     async [Symbol.asyncDispose]() {
-      for (const part of [doors.edge, doors.gateway, gateway, doors.api, own]) {
-        await part[Symbol.asyncDispose]();
+      for (
+        const part of [doors.nativeApi, doors.native, doors.edge, doors.gateway, gateway, doors.api, own]
+      ) {
+        await part?.[Symbol.asyncDispose]();
       }
     },
   };

@@ -18,6 +18,7 @@ import type {
   ProxyAnswer,
   RequestHead,
 } from "../../runtime/system/host.ts";
+import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { SiteProtocol } from "../../runtime/system/protocol_router.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { checkedOption, OptionError } from "../../runtime/config/option_error.ts";
@@ -39,12 +40,12 @@ export interface GuardedServer extends AsyncDisposable {
 }
 
 /** What responds to the requests that a guard lets through. */
-export interface Handlers extends Pick<SiteProtocol, "hasApp"> {
+export interface Handlers extends Pick<SiteProtocol, "hasApp" | "native"> {
   /** Responds to a request. */
-  readonly fetch: (request: Request, peer: Peer) => Response | Promise<Response>;
+  readonly fetch: NonNullable<SiteProtocol["fetch"]>;
   /** Does the same without a web `Request`, which costs less on Node. */
   readonly answer?: (request: BareRequest, peer: Peer) => BareAnswer | Promise<BareAnswer>;
-  /** Takes the upgrade requests that `sockets` does not. */
+  /** Takes the WebSockets that `sockets` does not. */
   readonly upgrade?: (request: BareRequest, peer: Peer) => ProxyAnswer | Promise<ProxyAnswer>;
 }
 
@@ -96,7 +97,8 @@ export async function serveGuarded(
   const rules = { ...who, local, hosts: local ? hosts : [platform.hostname, ...hosts] };
   const upgrades = (who.upgrade ?? section?.upgrade) !== undefined;
   const { maxMessage } = limits;
-  const host = await platform.serve({
+  const listening: SiteHostOptions = {
+    native: who.native,
     hostname,
     port,
     upgrades,
@@ -109,7 +111,8 @@ export async function serveGuarded(
       },
     }),
     ...(tls === undefined ? {} : { tls }),
-  })
+  };
+  const host = await platform.serve(listening)
     .catch(
       (cause) => {
         if (!(cause instanceof StartError)) throw cause;
@@ -172,8 +175,9 @@ function behind(
     name,
     matches,
     hasApp,
-    async fetch(request, peer) {
-      const response = guard.refuse(request) ?? await fetch(request, peer);
+    upgradesOnlySockets: true,
+    async fetch(request, peer, connection) {
+      const response = guard.refuse(request) ?? await fetch(request, peer, connection);
       return door === "web" ? response : guard.protect(response, request);
     },
     ...(answer && { answer: guarded(answer) }),

@@ -30,18 +30,18 @@ export interface ImitationOptions extends Pick<ApiDoorOptions, "backend" | "cloc
 /**
  * Returns the passage of a call by name to a method with a route; `undefined` for any other request.
  *
- * @param hasRoute Whether the request matches the route of a method.
+ * @param match Returns the route of a method that the request matches.
  * @throws {MuonError} `invalid_argument` if the request looks like an imitation, or the route cannot carry its input.
  */
 export function imitation(
   request: Request,
-  hasRoute: boolean,
+  match: () => object | undefined,
   options: ImitationOptions,
 ): Passage | Promise<Passage> | undefined {
   if (request.url.includes("?") && new URL(request.url).searchParams.has(TYPED_CALL)) {
     throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
   }
-  if (hasRoute || !options.handlers.includes(browserCalls)) return undefined;
+  if (!options.handlers.includes(browserCalls) || match() !== undefined) return undefined;
   const url = new URL(request.url);
   const named = options.door.namedAt(url.pathname);
   if (named?.route === undefined) return undefined;

@@ -16,6 +16,8 @@ import type {
   ProxyAnswer,
   RequestHead,
 } from "../../runtime/system/host.ts";
+import type { NativeConnection } from "../../runtime/system/native_server.ts";
+import { BackgroundWork } from "../../runtime/system/background_work.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { type Exposure, exposureOf } from "../routing/exposure.ts";
 import { Admission, type AdmissionOptions } from "../access/admission.ts";
@@ -97,7 +99,7 @@ export interface Gateway extends AsyncDisposable {
   takesSocket(path: string): boolean;
   /** Calls the method at a path over a WebSocket: each message is a value as JSON, in both directions. */
   socket(socket: MessageSocket, peer: Peer, head: RequestHead): void;
-  /** Ends the endless streams, and waits for the other calls. At the signal, ends the streams that are still open. */
+  /** Ends the endless streams, and waits for other calls and `waitUntil`. At the signal, ends the streams that are still open. */
   drain(signal: AbortSignal): Promise<void>;
 }
 
@@ -161,11 +163,19 @@ export interface CommandRules {
   readonly auth?: string | undefined;
 }
 
+/** A gateway as a command serves it. */
+export interface CommandGateway extends ListedGateway {
+  /** As {@link Gateway.fetch}, also for the runtime's own server. */
+  respond(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response>;
+  /** Resolves when the work that routes have passed to `waitUntil` has ended, or at the signal. */
+  waited(signal: AbortSignal): Promise<void>;
+}
+
 /** As {@link createGateway}, for a command. */
 export async function openGateway(
   options: GatewayOptions,
   { hosts, refusesEmbedding, webTimeout, auth, requests }: CommandRules,
-): Promise<ListedGateway> {
+): Promise<CommandGateway> {
   const settings = options.web && settingsOf(options.web);
   const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
   const {
@@ -206,6 +216,7 @@ export async function openGateway(
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
   const shared = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
   const stopping = new AbortController();
+  const background = new BackgroundWork(log);
   const site = web &&
     new Site(web, {
       ...shared,
@@ -216,6 +227,7 @@ export async function openGateway(
       inTurn,
       trustedProxies,
       stopping: stopping.signal,
+      waitUntil: (work) => background.add(work),
     });
   const setting = options.corsFlag ?? "--api_cors (or the option cors)";
   const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
@@ -236,6 +248,8 @@ export async function openGateway(
   // With `web`, a WebSocket comes through `upgrade`, which runs the middleware first.
   const streamAt = (path: string): ReturnType<ApiDoor["streamAt"]> =>
     site === undefined ? door.streamAt(path.split("?", 1)[0]!) : undefined;
+  const respond: CommandGateway["respond"] = async (request, peer, connection) =>
+    await site?.fetch(request, peer, connection) ?? responseOf(await front.answer(request, { peer }));
   await backend.open();
   return {
     get routes(): Routes {
@@ -245,10 +259,9 @@ export async function openGateway(
     get paths(): readonly string[] {
       return (site ?? door).paths;
     },
-    fetch: async (request, { peer = { address: "" } } = {}) =>
-      site === undefined
-        ? responseOf(await front.answer(request, { peer }))
-        : (await site.respond(request, { peer })).response,
+    respond,
+    waited: (signal) => background.ended(signal),
+    fetch: (request, { peer = { address: "" } } = {}) => respond(request, peer),
     answer: (request, peer) => front.answer(request, { peer }),
     upgrade: (request, peer) => refuseUpgrade(request) ?? front.answer(request, { peer, isUpgrade: true }),
     takesSocket: (path) => streamAt(path) !== undefined,
@@ -262,6 +275,7 @@ export async function openGateway(
       // The door does not know the requests that still wait before the middleware.
       if (inTurn !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
       await door.calls.drain(signal);
+      await background.ended(signal);
     },
     [Symbol.asyncDispose]() {
       queue?.close();

@@ -15,7 +15,7 @@ import type { Exposure } from "../routing/exposure.ts";
 import { isReady, preferReady } from "../../runtime/model/record/readiness.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import { notAvailable } from "../routing/absences.ts";
-import type { GatewayHandler, Passed, Unrouted } from "../routing/handler.ts";
+import { type GatewayHandler, type Passed, TUNNELING, type Unrouted } from "../routing/handler.ts";
 import { seedService } from "./seed_paths.ts";
 import { headersOf } from "./seed_request.ts";
 
@@ -48,7 +48,7 @@ export function proxy(
   warnOfNames(options, { names: ["exposure", "namespace", "strip", "ca", "log"], of: "proxy" });
   const { exposure, namespace = "", strip = false, ca, log } = options;
   let turn = 0;
-  return async ({ request, path, upgrade, catalog, absences, admit, clock }) => {
+  const handler: GatewayHandler = async ({ request, path, upgrade, catalog, absences, admit, clock }) => {
     const service = seedService(path, namespace);
     const nodes = webNodesOf(catalog.recordsOf(service));
     const isAway = nodes.length === 0 && webNodesOf(absences?.recordsOf(service) ?? []).length > 0;
@@ -93,6 +93,8 @@ export function proxy(
     if (!left.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
     throw notAvailable(service, cause);
   };
+  TUNNELING.add(handler);
+  return handler;
 }
 
 /** The headers for the service. `Host` stays, as in Go Micro: servers compare it with `Origin`. */

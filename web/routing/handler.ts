@@ -126,3 +126,6 @@ export function pathsOfHandler(
     ? paths(routes, prefix)
     : paths ?? [`ALL /* (handler ${name || "without a name"})`];
 }
+
+/** The handlers that take over connections, which the runtimes' own servers cannot hand over. */
+export const TUNNELING: WeakSet<GatewayHandler> = new WeakSet();

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { BareRequest, Peer, Protocol } from "../../runtime/system/host.ts";
+import type { BareRequest, Protocol } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 
 /** Names the route of a request, such as `GET /orders/:id`; `undefined` if it has none. */
@@ -28,13 +28,13 @@ export type RequestObserver = <A extends { readonly status: number }>(
 
 /** Returns a protocol that does the same within an observer. */
 export function observed(protocol: Protocol, observer: RequestObserver, routeOf: RouteOf): Protocol {
-  const around = <Q extends BareRequest, A extends { readonly status: number }>(
-    respond: (request: Q, peer: Peer) => A | Promise<A>,
+  const around = <Q extends BareRequest, R extends unknown[], A extends { readonly status: number }>(
+    respond: (request: Q, ...rest: R) => A | Promise<A>,
   ) =>
-  (request: Q, peer: Peer): Promise<A> => {
+  (request: Q, ...rest: R): Promise<A> => {
     const path = (request.path ?? pathOfUrl(request.url)).split("?", 1)[0]!;
     const seen = { request, path, route: routeOf(request.method, path) };
-    return observer(seen, () => respond.call(protocol, request, peer));
+    return observer(seen, () => respond.call(protocol, request, ...rest));
   };
   const { fetch, answer, upgrade } = protocol;
   return {

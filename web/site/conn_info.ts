@@ -32,22 +32,24 @@ const CLIENT = Symbol.for("muon.web.client");
  */
 export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
   const env = context.env as { readonly [CLIENT]?: string; readonly peer?: Peer } | undefined;
-  const address = env?.[CLIENT] ?? ipOf(env?.peer?.address ?? "");
+  const address = ipOf(env?.[CLIENT] ?? "") ?? ipOf(env?.peer?.address ?? "");
   return { remote: address === undefined ? {} : { address, addressType: familyOf(address) } };
 }
 
+/** Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is what trusted proxies report. */
+export function siteBindings(peer: Peer, stopping: AbortSignal, forwarded: string | undefined): object {
+  return { peer, stopping, [CLIENT]: forwarded ?? peer.address };
+}
+
 /**
- * Returns the values of `c.env` for {@link getConnInfo}, and for Hono's helpers of that name on Bun and Deno. Those helpers
- * report the connection, as they do without muon.
- *
- * @param forwarded The address that trusted proxies report.
+ * Returns the values of `c.env` for Hono's helpers `getConnInfo` of Bun and Deno, where the runtime does not give them. Those
+ * helpers report the connection, as they do without muon.
  */
-export function connectionBindings(peer: Peer, forwarded: string | undefined): object {
+export function connectionBindings(peer: Peer): object {
   const address = ipOf(peer.address);
-  const [, digits] = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(peer.address) ?? [];
+  const digits = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(peer.address)?.[1];
   const port = digits === undefined ? undefined : Number(digits);
   return {
-    [CLIENT]: forwarded ?? address,
     remoteAddr: { transport: "tcp", hostname: address, port },
     requestIP: () => address === undefined ? null : { address, family: familyOf(address), port },
   };

@@ -9,19 +9,21 @@ import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { applies, commonEdition, type LeavesRows } from "../../runtime/model/edition.ts";
 import {
   checkWeb,
-  type LocalDoorOptions,
   OPEN_DOOR,
   type SiteDoor,
+  type SiteDoorOptions,
   type Web,
 } from "../../runtime/rest/web.ts";
 import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
 import type { BareRequest, Peer } from "../../runtime/system/host.ts";
+import type { NativeConnection } from "../../runtime/system/native_server.ts";
+import type { SiteNeeds } from "../../runtime/system/protocol_router.ts";
 import { sentUrlOf } from "../../runtime/system/web_messages.ts";
 import { exposureOf, matchesAny } from "../routing/exposure.ts";
 import { limitsOf } from "../../runtime/model/policy.ts";
 import { Admission, PROXY_HEADERS } from "../access/admission.ts";
 import { refuseUpgrade, wantsSocket } from "../routing/api_door.ts";
-import type { Passed } from "../routing/handler.ts";
+import { type Passed, TUNNELING } from "../routing/handler.ts";
 import { addLastRoute } from "./last_route.ts";
 import { localBackend } from "./local_backend.ts";
 import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
@@ -68,6 +70,12 @@ export function settingsOf(web: Web): WebOptions {
   throw new TypeError("web comes from another copy of muon: run the project's own command, as with npx muon");
 }
 
+/** Returns what the port of a site has to know about it. */
+export function needsOf({ app, server, websocket, handlers = [] }: WebOptions): SiteNeeds {
+  const hasProxy = handlers.some((handler) => TUNNELING.has(handler));
+  return { hasApp: app !== undefined, upgradesOnlySockets: true, native: server && { websocket, hasProxy } };
+}
+
 /** Returns the rows of the edition that the middleware of a site can notice. */
 function rowsOf({ app, trustedProxies, forwardedProto }: WebOptions): LeavesRows["editionRows"] {
   if (app === undefined) return [];
@@ -78,7 +86,7 @@ function rowsOf({ app, trustedProxies, forwardedProto }: WebOptions): LeavesRows
 function openDoor(
   web: WebOptions,
   services: readonly ServiceDefinition[],
-  options: LocalDoorOptions,
+  options: SiteDoorOptions,
 ): SiteDoor {
   const { app, expose, rate, trustedProxies = 0, timeout = WEB_TIMEOUT } = web;
   const { forwardedProto = applies("forwardedProto", commonEdition(services)) } = web;
@@ -93,6 +101,7 @@ function openDoor(
     backend,
     admission,
     handlers: [],
+    waitUntil: options.waitUntil,
     trustedProxies,
   });
   site.checkRoutes();
@@ -105,18 +114,21 @@ function openDoor(
     paths: site.paths,
     matches: () => true,
     declares: (path) => site.declares(path),
-    hasApp: app !== undefined,
+    ...needsOf(web),
     answer: (request, peer) =>
       site.answer(request, {
         peer: app === undefined ? peer : withDestination(peer, request, sentUrlOf(request)),
       }),
-    fetch: async (request, peer) =>
-      (await site.respond(request, { peer: withDestination(peer, request, request.url) })).response,
+    fetch: (request: Request, peer: Peer, connection?: NativeConnection) =>
+      site.fetch(request, withDestination(peer, request, request.url), connection),
     upgrade: async (request, peer) =>
       refuseUpgrade(request) ?? await site.answer(request, { peer, isUpgrade: true }),
     async respond(request, arrival) {
       const isUpgrade = arrival.upgrade !== undefined && wantsSocket(request);
-      const { response, upgrade } = await site.respond(request, { ...arrival, isUpgrade });
+      const { response, upgrade } = await site.respond(
+        request,
+        isUpgrade ? { ...arrival, isUpgrade } : arrival,
+      );
       if (upgrade?.opened === undefined) return response;
       const subprotocol = upgrade.headers["sec-websocket-protocol"] ?? "";
       return arrival.upgrade!({

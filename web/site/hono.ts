@@ -5,6 +5,7 @@
  */
 
 import type { Context } from "hono";
+import type { StatusCode } from "hono/utils/http-status";
 import { headerList } from "../../runtime/system/response.ts";
 import { Cors } from "../../runtime/system/cors.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
@@ -22,9 +23,11 @@ export interface RespondOptions {
  * route, the other headers of the answer replace those of the middleware.
  */
 export function respondWith(context: Context, answer: BareAnswer, { isDownload }: RespondOptions): Response {
-  // The `Response` of @hono/node-server would share its headers with Hono's own. In version 1, it also forgets later changes
-  // unless it is given a `Headers`, which costs more than a record.
-  const headers = new Headers(context.res.headers);
+  const body = answer.body as ReadableStream | null;
+  const response = sharesHeaders()
+    ? new Response(body, { status: answer.status, headers: new Headers(context.res.headers) })
+    : context.newResponse(body, answer.status as StatusCode);
+  const { headers } = response;
   for (const [name, value] of headerList(answer)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
     else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
@@ -34,7 +37,18 @@ export function respondWith(context: Context, answer: BareAnswer, { isDownload }
   }
   // Hono would merge the two responses by replacing the cookies and `Vary` of the later response.
   context.res = undefined;
-  return context.res = new Response(answer.body as BodyInit | null, { status: answer.status, headers });
+  return context.res = response;
+}
+
+let probed: { readonly type: typeof Response; readonly sharesHeaders: boolean } | undefined;
+
+/** Whether a response would share its headers with Hono's own, as once @hono/node-server has replaced the class `Response`. */
+function sharesHeaders(): boolean {
+  if (probed?.type !== Response) {
+    const headers = new Headers();
+    probed = { type: Response, sharesHeaders: new Response(null, { headers }).headers === headers };
+  }
+  return probed.sharesHeaders;
 }
 
 function yields(answer: BareAnswer, name: string): boolean {
@@ -48,9 +62,9 @@ export async function ownNotFound(context: Context): Promise<Response | undefine
 }
 
 /** Returns the rule for a page that a middleware, such as Hono's `cors`, has allowed; `undefined` if none has. */
-export function corsOf({ req, res: { headers } }: Context): Cors | undefined {
-  const origin = req.header("origin");
-  if (origin === undefined) return undefined;
+export function corsOf(context: Context, origin: string | null): Cors | undefined {
+  if (origin === null) return undefined;
+  const { headers } = context.res;
   const allowed = headers.get("access-control-allow-origin");
   if (allowed !== origin && allowed !== "*") return undefined;
   const takesCookies = headers.get("access-control-allow-credentials") === "true" &&

@@ -9,7 +9,7 @@
  */
 
 import type { Context, Hono, MiddlewareHandler, Next } from "hono";
-import { type AppRoute, isMiddleware, logErrors, LOGS } from "../../runtime/rest/hono_app.ts";
+import { type AppRoute, isMiddleware, LOG, logErrors } from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { ownNotFound } from "./hono.ts";
@@ -17,8 +17,12 @@ import type { HonoApp } from "./options.ts";
 
 /** What a door does for one context of Hono. */
 export interface Dispatch {
-  /** The route of the request's method. */
-  readonly route: MatchedRoute | undefined;
+  /**
+   * Is called before the first middleware, and returns the route of the request's method.
+   *
+   * @param hasOwnRoute Returns whether a route of the application matches, too.
+   */
+  begin(context: Context, hasOwnRoute: () => boolean): MatchedRoute | undefined;
   /** Responds if the request passes all middleware, and no other route responds. */
   readonly respond: (context: Context) => Promise<Response>;
   /** Gets the application's response, and returns the final one. @default {the caller of {@link runApp} does that} */
@@ -43,6 +47,9 @@ type Matched = [[Entry, Record<string, string | number>][], string[]?];
 
 /** The key in `c.env` of the door's {@link Enter}. */
 const ENTER = Symbol("muon.web.enter");
+
+/** As in `hono/utils/constants`, which early versions of Hono 4 lack. */
+const COMPOSED_HANDLER = "__COMPOSED_HANDLER";
 
 /** How many routes each application had when it got its last route. */
 const routeCounts = new WeakMap<HonoApp, number>();
@@ -79,18 +86,19 @@ export interface RunOptions {
 }
 
 /** Returns the response of an application. */
-export async function runApp(
+export function runApp(
   app: HonoApp,
   request: Request,
   { bindings, waitUntil, log, dispatch, inner }: RunOptions,
-): Promise<Response> {
+): Response | Promise<Response> {
   checkLastRoute(app);
   // Nothing can use `c.env` before the first context has it.
   let contexts = 0;
   const enter: Enter = (entering) => contexts++ === 0 ? dispatch : inner(entering);
-  const env = Object.assign(bindings, { [ENTER]: enter });
-  LOGS.set(env, log);
-  return await (app as Hono).fetch(request, env, { waitUntil, passThroughOnException() {}, props: {} });
+  const env = bindings as Record<symbol, unknown>;
+  env[ENTER] = enter;
+  env[LOG] = log;
+  return (app as Hono).fetch(request, env, { waitUntil, passThroughOnException() {}, props: {} });
 }
 
 /** A router of Hono that leaves the matching to the application's own router. */
@@ -126,7 +134,7 @@ class DoorRouter {
       const dispatch = enterOf(context)?.(context.req.raw);
       if (dispatch === undefined) return handler(context, next);
       const run = (known: Dispatch): unknown => {
-        bindLastRoute(matched, known);
+        bindLastRoute(matched, known.begin(context, () => shared.some(isOwnRoute)), known.respond);
         const first = route.handler === lastRoute ? known.respond : handler;
         const rest = (): ReturnType<MiddlewareHandler> => first(context, next);
         return known.finish === undefined
@@ -138,6 +146,13 @@ class DoorRouter {
     found[0] = [[entering as MiddlewareHandler, route], parameters];
     return matched;
   }
+}
+
+/** Hono wraps the routes of a sub-application with `onError` in functions that take `next`, and marks those for tools. */
+function isOwnRoute([[, route]]: Matched[0][number]): boolean {
+  let { handler } = route;
+  while (COMPOSED_HANDLER in handler) handler = handler[COMPOSED_HANDLER] as Route["handler"];
+  return handler !== lastRoute && !isMiddleware({ ...route, handler });
 }
 
 function enterOf(context: Context): Enter | undefined {
@@ -156,7 +171,11 @@ async function lastRoute(context: Context): Promise<Response> {
  * Gives a request its own last route, which leads to its door. Without a method, that route takes the pattern of the
  * application's own route, which `routePath(c, -1)` is meant to find.
  */
-function bindLastRoute([found, values]: Matched, { route: ofMethod, respond }: Dispatch): void {
+function bindLastRoute(
+  [found, values]: Matched,
+  ofMethod: MatchedRoute | undefined,
+  respond: Dispatch["respond"],
+): void {
   const at = found.findIndex((one) => one[0][1].handler === lastRoute);
   if (at < 0) return;
   const [[, route], matchedParameters] = found[at]!;

@@ -62,6 +62,15 @@ export interface WebOptions<C = Context> {
    * @default {true if all classes of the process have the edition; false at a gateway}
    */
   readonly forwardedProto?: boolean | undefined;
+  /**
+   * `"native"` serves the site with `Bun.serve` or `Deno.serve`. They cost less, but do not limit connections, so put a proxy or
+   * a platform in front. On Node, on the edge and with `fetchHandler`, the option has no effect.
+   *
+   * @default {muon's own server}
+   */
+  readonly server?: "native" | undefined;
+  /** The option `websocket` of `Bun.serve`, for the WebSockets of `app`. It needs `server: "native"`. @default {none} */
+  readonly websocket?: object | undefined;
 }
 
 /** A Hono application with any bindings, variables and routes. */
@@ -137,6 +146,11 @@ const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown
   rate: ['a string, as "50/s"', (value) => typeof value === "string"],
   trustedProxies: ["a whole number", (value) => Number.isInteger(value) && value as number >= 0],
   forwardedProto: ["true or false", (value) => typeof value === "boolean"],
+  server: ['"native"', (value) => value === "native"],
+  websocket: [
+    "Bun's handler, with a function message",
+    (value) => typeof Object(value).message === "function",
+  ],
 };
 
 /** @throws {TypeError | OptionError} If an option is unknown or wrong. */
@@ -163,6 +177,9 @@ export function checkWebOptions(options: WebOptions): void {
   if (rate !== undefined) parseRate(rate, "rate");
   if (metadata !== undefined && app === undefined) {
     throw new TypeError('Option "metadata" of defineWeb needs "app"');
+  }
+  if (options.websocket !== undefined && options.server === undefined) {
+    throw new TypeError('Option "websocket" of defineWeb needs server: "native"');
   }
   for (const key of Object.keys(metadata ?? {})) Metadata.from({ [key]: "" });
 }

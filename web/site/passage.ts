@@ -4,35 +4,18 @@
  * @module
  */
 
-import { onlyReads } from "../../runtime/rest/body.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 
-/** The way of one request through the middleware. */
-export interface Passage<R = BareRequest | Promise<BareRequest>> {
+/** The way of a request that the middleware sees in another form than the door. */
+export interface Passage {
   /** The request that the middleware gets. */
   readonly shown: Request;
   /** Returns the request for the door, from the request that the middleware passes on. */
-  forDoor(passed: Request): R;
-  /** A copy of the request, for the case that the middleware reads the body. */
-  readonly spare?: Request | undefined;
+  forDoor(passed: Request): BareRequest | Promise<BareRequest>;
   /** Returns the response for the middleware, from that of the door. @default {it is the same} */
   readonly fromDoor?: (answer: ProxyAnswer) => ProxyAnswer;
   /** Whether a request that a middleware makes is a copy of the shown request. @default {only that request itself is} */
   readonly isCopy?: (request: Request) => Promise<boolean>;
-}
-
-/** Returns the passage of a request to a method. The method gets the original bytes, even if the middleware has read them. */
-export function methodPassage(request: Request): Passage<Request> {
-  // Not `hasBody`: after a look at `request.body`, Bun's `clone` locks that stream.
-  const mayHaveBody = !onlyReads(request) && request.headers.get("content-length") !== "0";
-  // Hono remembers a body as a text or a form, but a signature is made over the bytes.
-  const spare = mayHaveBody && !request.bodyUsed ? request.clone() : undefined;
-  const forDoor = (passed: Request): Request => {
-    if (spare !== undefined && passed.bodyUsed) return rebuilt(passed, { body: spare.body });
-    spare?.body?.cancel().catch(() => {});
-    return passed;
-  };
-  return { shown: request, forDoor, spare };
 }
 
 /** Returns the passage of a WebSocket, which the middleware sees with the HTTP method of its route. */

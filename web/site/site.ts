@@ -12,10 +12,11 @@ import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { type Answer, pathOf, routeMethod } from "../../runtime/rest/front_door.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
-import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
+import type { BareAnswer, BareRequest, Peer } from "../../runtime/system/host.ts";
+import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
-import { ApiDoor, type ApiDoorOptions } from "../routing/api_door.ts";
+import { ApiDoor, type ApiDoorOptions, wantsSocket } from "../routing/api_door.ts";
 import { methodTimeouts } from "../calls/typed_client.ts";
 import { browserCalls } from "../deprecated/browser_calls.ts";
 import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
@@ -34,7 +35,7 @@ export interface SiteOptions
   extends
     Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
     Pick<ApiDoorOptions, "apiAuth" | "requests">,
-    Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies">,
+    Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */
   readonly inTurn?: InTurn | undefined;
@@ -99,7 +100,16 @@ export class Site {
       errorAnswer: this.#errorAnswer,
     });
     this.#middleware = app &&
-      new Middleware(this.door, { ...options, app, metadata, handlers, forwardedProto });
+      new Middleware({
+        ...options,
+        door: this.door,
+        cors,
+        errorAnswer: this.#errorAnswer,
+        app,
+        metadata,
+        handlers,
+        forwardedProto,
+      });
     this.#ownRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#ownPaths = pathsOf(this.#ownRoutes);
@@ -149,25 +159,35 @@ export class Site {
     });
   }
 
-  async #respond(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
+  /** Responds to the request of another server. With a `connection`, that server also accepts the WebSockets of methods. */
+  async fetch(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response> {
+    const isUpgrade = connection !== undefined && wantsSocket(request);
+    const { response, upgrade } = await this.respond(request, { peer, connection, isUpgrade });
+    if (upgrade === undefined || connection === undefined) return response;
+    if (upgrade.opened === undefined) {
+      throw new TypeError('With server: "native", a handler cannot open a tunnel');
+    }
+    return connection.upgrade({ headers: response.headers, open: upgrade.opened });
+  }
+
+  #respond(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
     const { front } = this.door;
     const answer = this.#health(request) ??
-      (this.#middleware === undefined ? await front.answer(request, arrival) : front.refuseHost(request));
-    if (answer?.status === 101) return { response: responseOf({ ...answer, status: 204 }), upgrade: answer };
-    if (answer !== undefined) return { response: responseOf(answer) };
+      (this.#middleware === undefined ? front.answer(request, arrival) : front.refuseHost(request));
+    if (answer !== undefined) return siteResponseOf(answer);
     // Read now: Deno forgets the headers of a request that a route has upgraded.
-    const [origin, sent] = [request.headers.get("origin"), pageHeaders(request)];
-    const cors = origin !== null && this.#cors.pageOf(request.method, sent) === "allowed"
-      ? this.#cors.headers(origin, sent)
-      : undefined;
-    if (
-      cors !== undefined && request.method === "OPTIONS" && sent.get("access-control-request-method") !== null
-    ) {
-      // A preflight has no credentials, so it would not pass a guard.
-      return { response: responseOf(await front.answer(request, arrival)) };
+    const origin = request.headers.get("origin");
+    const sent = pageHeaders(request);
+    if (origin === null || this.#cors.pageOf(request.method, sent) !== "allowed") {
+      return this.#throughMiddleware(request, arrival);
     }
-    const result = await this.#throughMiddleware(request, arrival);
-    return cors === undefined ? result : { ...result, response: withCors(result.response, cors) };
+    // A preflight has no credentials, so it would not pass a guard.
+    if (request.method === "OPTIONS" && sent.get("access-control-request-method") !== null) {
+      return siteResponseOf(front.answer(request, arrival));
+    }
+    const cors = this.#cors.headers(origin, sent)!;
+    return this.#throughMiddleware(request, arrival)
+      .then((result) => ({ ...result, response: withCors(result.response, cors) }));
   }
 
   #throughMiddleware(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
@@ -190,6 +210,14 @@ export class Site {
     if (pathOf(request) !== HEALTH || this.declares(HEALTH)) return undefined;
     return request.method === "GET" ? HEALTHY : request.method === "HEAD" ? headAnswer(HEALTHY) : undefined;
   }
+}
+
+async function siteResponseOf(pending: Answer): Promise<SiteResponse> {
+  const answer = await pending;
+  // A `Response` cannot have the status 101.
+  return answer.status === 101
+    ? { response: responseOf({ ...answer, status: 204 }), upgrade: answer }
+    : { response: responseOf(answer) };
 }
 
 /** Lets an allowed page read what the application itself has responded, unless that has a policy of its own. */

@@ -33,6 +33,9 @@ const TRANSPORT: ReadonlySet<string> = new Set([
   "keep-alive",
   "origin",
   "referer",
+  "sec-fetch-dest",
+  "sec-fetch-mode",
+  "sec-fetch-site",
   "server",
   "te",
   "trailer",
@@ -160,23 +163,25 @@ export class CallHeaders {
    * Returns the metadata.
    *
    * @param limit Most bytes of keys and decoded values.
+   * @param isDropped Whether a key is left out. It still counts toward the limit.
    * @throws {MuonError} `resource_exhausted` if it is larger.
    */
-  metadata(limit: number): Metadata {
+  metadata(limit: number, isDropped?: (key: string) => boolean): Metadata {
     const entries = this.#metadata;
     if (entries === undefined) return Metadata.EMPTY;
     for (const [key, value] of entries) if (value.startsWith("=?")) entries.set(key, decodeValue(value));
-    const metadata = Metadata.trusted(entries);
     // Encoded metadata is never smaller. If it is within the limit, there is no need to measure the decoded one.
-    if (this.#size > limit && countedBytes(metadata) > limit) {
+    const size = this.#size > limit ? countedBytes(Metadata.trusted(entries)) : 0;
+    if (size > limit) {
       const error = new MuonError(
         "resource_exhausted",
-        `the metadata has ${countedBytes(metadata)} bytes: at most ${limit} are taken (limit maxMetadata)`,
+        `the metadata has ${size} bytes: at most ${limit} are taken (limit maxMetadata)`,
         { id: "muon.http", notProcessed: true },
       );
       throw withReason(error, "metadata_too_large");
     }
-    return metadata;
+    if (isDropped !== undefined) entries.forEach((_, key) => isDropped(key) && entries.delete(key));
+    return Metadata.trusted(entries);
   }
 }
 

@@ -36,6 +36,16 @@ const CORRECTIONS: readonly Correction[] = [
     lines: /^- (.*)\["__proto__","a"\],(.*)\n(?<between>(?:.*\n)*?)\+ \1\2\n/m,
   },
   { sent: /\/own\/echo /, lines: /^- content-length: \d+\n\+ transfer-encoding: chunked\n(?<between>)$/ },
+  // A middleware could not read the body after the method.
+  {
+    sent: /textLate/,
+    lines: /^- (.*read: value = )"throws TypeError"\n(?<between>(?:.*\n)*?)\+ \1"(?!throws).*\n/m,
+  },
+  // The URL had the host of the request line, which nobody had checked.
+  {
+    sent: /^send "\w+ http:\/\/other\.example/,
+    lines: /^- (.*)other\.example(.*)\n(?<between>(?:.*\n)*?)\+ \1shop\.example\2\n/m,
+  },
 ];
 
 /** Returns the differences of a conversation without those of a correction. */

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Web } from "../../../runtime/rest/web.ts";
+import { ErrorReports, REPORT_TIMEOUT } from "../../../runtime/system/error_reports.ts";
 import { matchesAny } from "../../../web/routing/exposure.ts";
 import type { ListedGateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";
@@ -13,18 +13,20 @@ import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "./flags.ts";
-import { serveApi } from "./serve.ts";
+import { serveApi, type ServeOptions } from "./serve.ts";
 import { HANDOVER, newsLine, WITH_REQUESTS } from "./handover.ts";
 
 /** How long running calls have to finish after Ctrl-C or SIGTERM, in ms. */
 const DRAIN = 10_000;
 
-/**
- * Returns the command.
- *
- * @param web A site in code. The command then has no flag `--api_web`. @default {that flag names the site}
- */
-export function apiCommand(web?: Web): Command {
+/** What `runGateway` passes in code. With `web`, the command has no flag `--api_web`. */
+export interface ApiCode extends Pick<ServeOptions, "web" | "withScope"> {
+  /** Called once the gateway listens. Returns how long the process may need after the command, in ms. */
+  readonly started?: () => number;
+}
+
+/** Returns the command. */
+export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
   const { api_web: _, ...withoutSite } = API_FLAGS;
   return defineCommand({
     summary: "Serves methods as a REST API to browsers, phones and partners",
@@ -53,8 +55,11 @@ export function apiCommand(web?: Web): Command {
       const handover = line.system.platform.env(HANDOVER);
       const isForDev = handover !== undefined;
       const claimPort = isForDev ? () => io.out(newsLine({ state: "loaded" })) : undefined;
-      await using api = await serveApi(line, {
+      const { onError } = line.options;
+      await using reports = onError && new ErrorReports({ onError, log: line.log }, line.system.clock);
+      await using api = await serveApi({ ...line, log: reports?.log ?? line.log }, {
         web,
+        withScope,
         claimPort,
         record: handover === WITH_REQUESTS
           ? (request) => io.out(newsLine({ state: "request", request }))
@@ -71,7 +76,8 @@ export function apiCommand(web?: Web): Command {
       for (const name of awaited) {
         writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
       }
-      io.endWithin?.(DRAIN + 1_000);
+      const afterDrain = (reports === undefined ? 0 : REPORT_TIMEOUT) + (started?.() ?? 0);
+      io.endWithin?.(DRAIN + afterDrain + 1_000);
       if (isForDev) io.out(newsLine({ state: "ready", paths: gateway.paths }));
       else report(io, { url: api.url, gateway, isWaiting: awaited.length > 0 });
       await interrupted(io).catch(() => {});

@@ -6,7 +6,16 @@
 
 import process from "node:process";
 import { checkOptions } from "../../../runtime/config/check_options.ts";
-import { MESH_OPTIONS, type MeshOptions } from "../../../runtime/config/options.ts";
+import {
+  MESH_OPTIONS,
+  type MeshOptions,
+  SERVICE_DEFAULTS,
+  type ServiceOptions,
+} from "../../../runtime/config/options.ts";
+import { system } from "../../../preset.ts";
+import { deadlineIn } from "../../../runtime/mesh/phases.ts";
+import { runStopHooks } from "../../../runtime/service/hooks.ts";
+import { messageOf } from "../../../runtime/model/errors.ts";
 import { checkWeb, type Web } from "../../../runtime/rest/web.ts";
 import { withoutNull } from "../../../runtime/util/without_null.ts";
 import { asksForHelp } from "../../../runtime/config/command_line.ts";
@@ -20,7 +29,8 @@ import { apiCommand } from "./api_command.ts";
  * Runs the gateway of `muon api`, with the flags and variables of this process. After SIGTERM or Ctrl-C, running calls finish,
  * and then the process ends. It also ends, with a message, if the gateway cannot start.
  *
- * @param options `web` is the site, in place of `--api_web`. The others are those of `connect`, such as `namespace`.
+ * @param options `web` is the site, in place of `--api_web`. `withScope` runs around each request, and `afterStop`
+ * before the process ends. The others are those of `connect`, such as `namespace` and `onError`.
  * @throws {TypeError} If an option is unknown or wrong.
  *
  * @example
@@ -29,12 +39,24 @@ import { apiCommand } from "./api_command.ts";
  * ```
  */
 export async function runGateway(
-  options: MeshOptions & { readonly web?: Web | undefined } = {},
+  options: MeshOptions & Pick<ServiceOptions, "withScope"> & {
+    readonly web?: Web | undefined;
+    readonly afterStop?: (() => unknown) | readonly (() => unknown)[];
+  } = {},
 ): Promise<never> {
-  const { web, ...code } = withoutNull(options);
+  const { web, withScope, afterStop, ...code } = withoutNull(options);
   checkWeb(web);
-  checkOptions(code, { of: "runGateway", names: MESH_OPTIONS });
-  const [command, io, args] = [apiCommand(web), terminal(), process.argv.slice(2)];
+  checkOptions({ ...code, withScope, afterStop }, {
+    of: "runGateway",
+    names: { ...MESH_OPTIONS, withScope: true, afterStop: true },
+  });
+  const { stopTimeout } = SERVICE_DEFAULTS;
+  let hasStarted = false;
+  const started = (): number => {
+    hasStarted = true;
+    return afterStop === undefined ? 0 : stopTimeout;
+  };
+  const [command, io, args] = [apiCommand({ web, withScope, started }), terminal(), process.argv.slice(2)];
   if (asksForHelp(args)) {
     const flags = commandFlagLines(command).map((line) => `  ${line}\n`).join("");
     io.out(`${command.summary}.\n\n${flags}\n${await flagsHelp()}`);
@@ -44,5 +66,12 @@ export async function runGateway(
   setInterval(() => {}, 2 ** 30);
   const entry = { name: "api", aliases: [], load: () => Promise.resolve({ default: command }) };
   const how = { code, ...code.system && { system: code.system } };
-  process.exit(await run(entry, args, io, how).catch((error) => fail(io, error)));
+  const exitCode = await run(entry, args, io, how).catch((error) => fail(io, error));
+  const errors: unknown[] = [];
+  if (hasStarted) {
+    using deadline = deadlineIn((code.system ?? await system()).clock, stopTimeout);
+    await runStopHooks("afterStop", { service: undefined, options: { afterStop }, deadline, errors });
+  }
+  for (const error of errors) io.err(`afterStop has failed: ${messageOf(error)}\n`);
+  process.exit(errors.length > 0 ? 1 : exitCode);
 }

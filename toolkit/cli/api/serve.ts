@@ -12,6 +12,8 @@ import { CALL_POLICY, type Limits, limitsOf } from "../../../runtime/model/polic
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
+import { checkNativeServer } from "../../../runtime/system/native_server.ts";
+import { scoped, scopeRunner, type WithScope } from "../../../runtime/system/scopes.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
 import { type ListedGateway, openGateway } from "../../../web/gateway/gateway.ts";
@@ -29,7 +31,7 @@ import { openOps } from "../../serving/ops.ts";
 import { apiAuthorize } from "../auth_flags.ts";
 import { checked, type COMMON_FLAGS, listOf, wrongUse } from "../command.ts";
 import { type GatewayHandler, withPaths } from "../../../web/routing/handler.ts";
-import { settingsOf } from "../../../web/site/define.ts";
+import { needsOf, settingsOf } from "../../../web/site/define.ts";
 import type { API_FLAGS } from "./flags.ts";
 import { loadWeb } from "./web_file.ts";
 import { whenPortIsFree } from "./handover.ts";
@@ -43,6 +45,8 @@ export interface ServeOptions {
   readonly flags?: ApiLine["flags"];
   /** The site. @default {that of `--api_web`, if the flag is set} */
   readonly web?: Web | undefined;
+  /** Gives each request an async context of its own. @default {none} */
+  readonly withScope?: WithScope | undefined;
   /** Whether the gateway is only for this machine, and refuses what comes through a proxy. @default {false} */
   readonly isPrivate?: boolean;
   /** Asks another process to give up the port. @default {a port that is taken is an error} */
@@ -76,7 +80,7 @@ export async function serveApi(line: ApiLine, options: ServeOptions = {}): Promi
 
 async function start(
   line: ApiLine,
-  { flags = line.flags, web: inCode, isPrivate = false, claimPort, record }: ServeOptions,
+  { flags = line.flags, web: inCode, withScope, isPrivate = false, claimPort, record }: ServeOptions,
   opened: AsyncDisposable[],
 ): Promise<Pick<ApiServer, "url" | "drain" | "gateway">> {
   const { options: { tls, policy }, system: { clock, platform } } = line;
@@ -97,8 +101,9 @@ async function start(
       "muon help api",
     );
   }
+  const givenLimits = { ...line.options.limits, ...numbersIn(flags.api_limits) };
   const limits = await checked(
-    () => limitsOf({ ...line.options.limits, ...numbersIn(flags.api_limits) }),
+    () => limitsOf(givenLimits),
     "--api_limits maxFields=1000,bodyTimeout=30000",
   );
   const mesh: Mesh = await line.mesh({
@@ -162,6 +167,16 @@ async function start(
   );
   opened.push(gateway);
   const proxies = ["http", "proxy", "web"].includes(name);
+  const needs = site && needsOf(site);
+  if (needs?.native !== undefined) {
+    const others = {
+      [`--api_handler ${name}`]: proxies,
+      "client certificates (--tls_client_ca_file)": tls?.clientCa !== undefined && line.tlsEnabled !== false,
+    };
+    checkNativeServer(needs.native, { runtime: platform.runtime, limits: givenLimits, others });
+  }
+  // In the request's own context, which has the span of a tracer.
+  const inScope = withScope && scopeRunner(withScope, { platform, log: line.log }).here;
   const ops = await openOps(line, {
     mesh,
     routeOf: routeNames(gateway, { proxies, namespace, app: site?.app, prefix: site?.prefix }),
@@ -179,11 +194,12 @@ async function start(
       limits,
       authFlag: isPrivate ? null : "--api_auth",
       authenticates: !isPrivate && flags.api_auth !== undefined,
-      fetch: (request, peer) => gateway.fetch(request, { peer }),
+      fetch: scoped(inScope, gateway.respond),
       // A proxy needs the real URL of a `Request`, and its `Response` gets all headers of the guard.
-      ...!proxies && { answer: (request, peer) => gateway.answer(request, peer) },
-      ...(proxies || site) && { upgrade: (request, peer) => gateway.upgrade(request, peer) },
-      hasApp: site?.app !== undefined,
+      ...!proxies && { answer: scoped(inScope, gateway.answer) },
+      ...(proxies || site) && { upgrade: scoped(inScope, gateway.upgrade) },
+      hasApp: false,
+      ...needs,
       sockets: gateway,
       ops,
     });
@@ -193,6 +209,8 @@ async function start(
   const drain = async (signal: AbortSignal): Promise<void> => {
     if (claimPort !== undefined) await server.handOver?.(signal);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
+    // The application's last requests may have left further work.
+    await gateway.waited(signal);
   };
   return { url: server.url, gateway, drain };
 }

@@ -1,0 +1,105 @@
+/**
+ * `Bun.serve` as the host of a site with `server: "native"`.
+ *
+ * @module
+ */
+
+import { LIMITS } from "../../runtime/model/policy.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
+import type { NativeConnection, SiteHostOptions } from "../../runtime/system/native_server.ts";
+import { isBunBefore } from "../machine/old_bun.ts";
+import { hostPort } from "../web/address.ts";
+import { NativeHost } from "../web/native_host.ts";
+import { WebRequest } from "../web/web_request.ts";
+import type { BunServer } from "./api.ts";
+import { allowLongHeads, listenWithBun } from "./host.ts";
+import { isLastUpload, serveLastUpload } from "./last_upload.ts";
+import { MethodSocket, SiteSockets } from "./site_sockets.ts";
+
+type Server = BunServer<unknown>;
+
+/** Without muon, `c.env` is the server, so applications call these methods on it. */
+const METHODS = ["upgrade", "requestIP", "timeout", "publish", "subscriberCount"] as const;
+
+/** Whether Bun loses a refusal that is sent while the client still uploads. */
+const RESETS_UPLOADS = isBunBefore("1.5.0");
+
+/** Listens with `Bun.serve`. */
+export class BunNativeHost extends NativeHost {
+  readonly addresses: readonly string[];
+  readonly #clock: Clock;
+  readonly #server: Server;
+  readonly #sockets: SiteSockets;
+  readonly #bindings: object;
+
+  /** @throws {Error} If it cannot listen on the address. */
+  constructor(options: SiteHostOptions, clock: Clock) {
+    super(options, clock);
+    allowLongHeads();
+    this.#clock = clock;
+    this.#sockets = new SiteSockets(options.native?.websocket ?? {}, options.maxMessage ?? LIMITS.maxMessage);
+    this.#server = listenWithBun(options, {
+      // Otherwise Bun shows errors to clients, with their source code.
+      development: false,
+      fetch: (request) => this.#fetch(request),
+      websocket: this.#sockets.handler,
+    });
+    this.#bindings = bindingsOf(this.#server);
+    this.addresses = [hostPort(this.#server.address.address, this.#server.address.port)];
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    // The connections close at once. On Bun 1.4, the promise would also wait for a route that never responds.
+    void this.#server.stop(true);
+    return Promise.resolve();
+  }
+
+  protected async finish(until: (isDone: () => boolean) => Promise<void>): Promise<void> {
+    const server = this.#server;
+    void server.stop(false);
+    await until(() => {
+      this.#sockets.closeThoseOfApp();
+      return server.pendingRequests + server.pendingWebSockets === 0;
+    });
+  }
+
+  #fetch(request: Request): Promise<Response> {
+    const server = this.#server;
+    // A running request may be silent for longer than an idle connection.
+    server.timeout(request, 0);
+    const from = server.requestIP(request);
+    const connection: NativeConnection = {
+      bindings: (given) => given === request ? this.#bindings : bindingsOf(forCopies(server, request)),
+      upgrade: ({ headers, open }) =>
+        server.upgrade(request, { headers, data: new MethodSocket(headers, open) })
+          ? new Response(null, { status: 101 })
+          : new Response("Cannot upgrade to a WebSocket", { status: 400 }),
+    };
+    // Without the header `Host`, the URL is only a path.
+    const whole = request.url.startsWith("/") ? new WebRequest(request).forFetch : request;
+    const peer = { address: from === null ? "" : hostPort(from.address, from.port) };
+    return RESETS_UPLOADS && isLastUpload(whole)
+      ? serveLastUpload(whole, (copy) => this.respond(copy, peer, connection), this.#clock)
+      : this.respond(whole, peer, connection);
+  }
+}
+
+function bindingsOf(server: Server): object {
+  const methods = METHODS.map((name) => [name, Reflect.get(server, name).bind(server)]);
+  return { server, ...Object.fromEntries(methods) };
+}
+
+/** Bun knows only its own request. Returns a server that also takes the copy that muon has made. */
+function forCopies(server: Server, original: Request): Server {
+  return new Proxy(server, {
+    get(_, name): unknown {
+      const member: unknown = Reflect.get(server, name);
+      if (typeof member !== "function") return member;
+      return (...given: unknown[]): unknown =>
+        member.apply(
+          server,
+          name !== "fetch" && given[0] instanceof Request ? given.with(0, original) : given,
+        );
+    },
+  });
+}

@@ -1,0 +1,81 @@
+/**
+ * `Deno.serve` as the host of a site with `server: "native"`.
+ *
+ * @module
+ */
+
+import type { Clock } from "../../runtime/system/clock.ts";
+import type { HostOptions } from "../../runtime/system/host.ts";
+import type { SocketAcceptance } from "../../runtime/system/native_server.ts";
+import { hostPort } from "../web/address.ts";
+import { NativeHost } from "../web/native_host.ts";
+import { DenoListener, type Info } from "./listener.ts";
+
+/** Listens with `Deno.serve`. */
+export class DenoNativeHost extends NativeHost {
+  readonly addresses: readonly string[];
+  readonly #listener: DenoListener;
+
+  /** @throws {Error} If it cannot listen on the address. */
+  constructor(options: HostOptions, clock: Clock) {
+    super(options, clock);
+    this.#listener = new DenoListener(options, {
+      clock,
+      answer: (request, info) => this.#fetch(request, info),
+    });
+    this.addresses = [this.#listener.address];
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#listener[Symbol.asyncDispose]();
+  }
+
+  /** The port closes as early as it can, because a proxy tries another server after a refused connection, but not after 503. */
+  protected async finish(until: (isDone: () => boolean) => Promise<void>): Promise<void> {
+    const { sockets } = this.#listener;
+    // A shutdown would cut the calls on these sockets.
+    await until(() => sockets.size === 0);
+    if (sockets.size > 0) return;
+    let isDone = false;
+    void this.#listener.shutdown().catch(() => {}).then(() => isDone = true);
+    await until(() => isDone);
+  }
+
+  #fetch(request: Request, info: Info): Promise<Response> {
+    const { remoteAddr } = info;
+    return this.respond(request, { address: hostPort(remoteAddr.hostname, remoteAddr.port) }, {
+      bindings: () => ({ remoteAddr, completed: new Completion(info) }),
+      upgrade: (how) => this.#upgrade(request, how),
+    });
+  }
+
+  #upgrade(request: Request, { headers, open }: SocketAcceptance): Response {
+    const subprotocol = headers.get("sec-websocket-protocol") ?? "";
+    const response = this.#listener.upgrade(request, { subprotocol, text: true }, open);
+    for (const [name, value] of headers) {
+      if (name === "set-cookie" || !response.headers.has(name)) response.headers.append(name, value);
+    }
+    return response;
+  }
+}
+
+/** Deno's promise `completed`, once somebody waits for it. Asking Deno for that promise slows a request down. */
+class Completion implements Omit<Promise<void>, symbol> {
+  readonly #info: Info;
+
+  constructor(info: Info) {
+    this.#info = info;
+  }
+
+  get then(): Promise<void>["then"] {
+    return (fulfilled, rejected) => this.#info.completed.then(fulfilled, rejected);
+  }
+
+  get catch(): Promise<void>["catch"] {
+    return (rejected) => this.#info.completed.catch(rejected);
+  }
+
+  get finally(): Promise<void>["finally"] {
+    return (settled) => this.#info.completed.finally(settled);
+  }
+}

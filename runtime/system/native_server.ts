@@ -1,0 +1,66 @@
+/**
+ * What a site with `server: "native"` and the runtime's server know of each other.
+ *
+ * @module
+ */
+
+import type { Limits } from "../model/policy.ts";
+import type { HostOptions, MessageSocket } from "./host.ts";
+import { StartError } from "./start_error.ts";
+
+/** What a site asks of the runtime's server. */
+export interface NativeOptions {
+  /** Bun's handler for the WebSockets of the application. */
+  readonly websocket: object | undefined;
+  /** Whether the site has the handler `proxy`, which needs whole connections for WebSockets. */
+  readonly hasProxy: boolean;
+}
+
+/** The options of a host that may serve a site. */
+export interface SiteHostOptions extends HostOptions {
+  /** Selects `Bun.serve` or `Deno.serve`, which give every request to `fetch`. Node ignores it. @default {none} */
+  readonly native?: NativeOptions | undefined;
+}
+
+/** How to accept the WebSocket of a method. Its messages are text. */
+export interface SocketAcceptance {
+  /** The headers of the response. */
+  readonly headers: Headers;
+  /** Gets the socket once it is open. */
+  readonly open: (socket: MessageSocket) => void;
+}
+
+/** What the runtime's server offers for one request. */
+export interface NativeConnection {
+  /** Returns the values of `c.env` that the runtime would give. `request` is the runtime's request, or a copy of it. */
+  bindings(request: Request): object;
+  /** Accepts the request's WebSocket, and returns the response for the runtime. */
+  upgrade(how: SocketAcceptance): Response;
+}
+
+/**
+ * Checks that a native site has no setting that only muon's server can follow.
+ *
+ * @param asked `limits`: only those that the program has set. `others`: whether each such setting is on, by its name.
+ * @throws {StartError} If there is such a setting.
+ */
+export function checkNativeServer(
+  { hasProxy }: NativeOptions,
+  { runtime, limits, others }: {
+    readonly runtime: string;
+    readonly limits: Partial<Limits> | undefined;
+    readonly others: Readonly<Record<string, boolean | undefined>>;
+  },
+): void {
+  if (runtime !== "bun" && runtime !== "deno") return;
+  const [setting] = Object.entries({
+    "the limit maxConnections": Number.isFinite(limits?.maxConnections),
+    "the limit headersTimeout": Number.isFinite(limits?.headersTimeout),
+    "the handler proxy": hasProxy,
+    ...others,
+  }).find(([, isSet]) => isSet) ?? [];
+  if (setting === undefined) return;
+  throw new StartError(
+    `The site has server: "native", but only muon's server supports ${setting}: remove one of the two settings`,
+  );
+}

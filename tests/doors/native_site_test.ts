@@ -1,0 +1,271 @@
+/** With `server: "native"`, an application works as on the bare runtime, and methods as on muon's server. */
+// test: every runtime
+// test: heavy
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { Hono } from "hono";
+import { setCookie } from "hono/cookie";
+import { etag } from "hono/etag";
+import { secureHeaders } from "hono/secure-headers";
+import { streamText } from "hono/streaming";
+import { WebSocket } from "ws";
+import { z } from "zod";
+import { Method, Service } from "../../mod.ts";
+import { below, seeded } from "../../runtime/system/random.ts";
+import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
+import { realLimit, until } from "../../testing/conformance/real_time.ts";
+import { createGateway, proxy } from "../../web/gateway/mod.ts";
+import { defineWeb, getConnInfo } from "../../web/site/mod.ts";
+import { apiDoor, doorAt, HAS_NATIVE_SERVER, publicDoor } from "../support/doors.ts";
+import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
+
+const { Bun: bun, Deno: deno } = globalThis;
+const helpers = bun ? await import("hono-4/bun") : deno && await import("hono-4/deno");
+
+@Service("shop", { edition: 2027 })
+class Shop {
+  @Method({ input: z.string(), output: z.string(), kind: "bidi", http: "POST /chat" })
+  async *chat(lines) {
+    for await (const line of lines) yield line.toUpperCase();
+  }
+}
+
+const nativeWeb = (options = {}) => defineWeb({ server: "native", ...options });
+
+function nativeTest(name, body) {
+  test(name, ifApplicable(() => HAS_NATIVE_SERVER ? body() : notApplicable("Node has only muon's server")));
+}
+
+async function socketAt({ address }, path, headers = {}) {
+  const socket = new WebSocket(`ws://${address}${path}`, { headers });
+  const closed = new Promise((resolve) => socket.on("close", resolve));
+  await once(socket, "open");
+  const ask = async (text) => (socket.send(text), String((await once(socket, "message"))[0]));
+  return { socket, closed, ask };
+}
+
+function echoApp() {
+  return new Hono().get(
+    "/echo",
+    helpers.upgradeWebSocket(() => ({ onMessage: ({ data }, socket) => socket.send(data) })),
+  );
+}
+
+function sampleApp() {
+  return new Hono()
+    .use("/secure/*", secureHeaders())
+    .use("/tagged/*", etag())
+    .all("/:group/facts/:id", async (c) => {
+      const { method, url, raw } = c.req;
+      return c.json([
+        method,
+        url,
+        c.req.param(),
+        [...raw.headers],
+        await c.req.text(),
+        helpers.getConnInfo(c).remote.address,
+      ]);
+    })
+    .all("/:group/text", (c) => c.text("thé"))
+    .all("/:group/bytes", () => new Response(Uint8Array.of(0, 255), { status: 418, statusText: "Tea" }))
+    .all("/:group/file", () => new Response(bun?.file(import.meta.filename) ?? new Blob(["file"])))
+    .all("/:group/empty", (c) => c.body(null, 204))
+    .all("/:group/moved", (c) => (setCookie(c, "a", "1"), setCookie(c, "b", "2"), c.redirect("/")))
+    .all("/:group/stream", (c) => streamText(c, async (out) => void await (await out.write("a")).write("b")))
+    .all("/:group/bug", () => Promise.reject(new Error("a bug")))
+    .onError((error, c) => c.text(error.message, 500));
+}
+
+function bareDoor({ fetch }) {
+  const where = { hostname: "127.0.0.1", port: 0 };
+  const server = bun?.serve({ ...where, fetch }) ?? deno.serve({ ...where, onListen() {} }, fetch);
+  return doorAt(`127.0.0.1:${server.port ?? server.addr.port}`, {
+    [Symbol.asyncDispose]: () => bun ? server.stop(true) : server.shutdown(),
+  });
+}
+
+nativeTest(
+  "seeded requests get the responses of the bare runtime, except where the manual says otherwise",
+  async () => {
+    const web = nativeWeb({ app: sampleApp(), hosts: ["shop.example"] });
+    await using bare = bareDoor(sampleApp());
+    await using port = await publicDoor([Shop], { web });
+    await using api = await apiDoor(web, "--api_auth none");
+    const random = seeded(1);
+    const pick = (...choices) => choices[below(random, choices.length)];
+    for (let round = 0; round < 300; round++) {
+      const method = pick("GET", "GET", "HEAD", "POST", "PUT", "DELETE", "OPTIONS");
+      const route = pick(
+        "facts/7",
+        "facts/a%2Fb%C3%A9",
+        "text",
+        "bytes",
+        "file",
+        "empty",
+        "moved",
+        "stream",
+        "bug",
+      );
+      const line = `${method} /${pick("plain", "secure", "tagged")}/${route}${
+        pick("", "?", "?a=1&a=%20", "?q='x'")
+      }`;
+      const request = {
+        headers: {
+          host: pick("shop.example", "Shop.Example:80", "localhost:1"),
+          ...pick({}, { range: "bytes=1-2" }, { origin: "https://other.example" }, { connection: "close" }),
+          ...pick({}, { cookie: "__Host-muon-token=a" }, { "x-forwarded-for": "192.0.2.1" }, {
+            "if-none-match": "*",
+          }),
+        },
+        ...method.startsWith("P") && { body: pick("", "thé", "x".repeat(3_000)) },
+      };
+      const [expected, ...found] = await Promise.all([bare, port, api].map(async (door) => {
+        const { status, headers, bytes, complete } = await door.send(line, request);
+        headers.delete("date");
+        return { line, request, status, headers: [...headers], body: bytes.toString("latin1"), complete };
+      }));
+      assert.deepEqual(found, [expected, expected]);
+    }
+    const listed = [["/healthz", 200], ["/a/text", 403, "other.example"], ["/a/text?muon-typed-call", 400], [
+      "/a/b/../text",
+      200,
+    ]];
+    for (const [path, status, host = "localhost"] of listed) {
+      assert.equal((await port.send(`GET ${path}`, { headers: { host } })).status, status, path);
+    }
+  },
+);
+
+nativeTest("WebSockets of the application and of methods share a port, each with its own limit", async () => {
+  const web = nativeWeb({ app: echoApp(), websocket: helpers.websocket, trustedProxies: 1 });
+  await using port = await publicDoor([Shop], { web, limits: { maxMessage: 2_000 } });
+  await using api = await apiDoor(web, "--api_auth none --enable_stats --api_limits maxMessage=2000");
+  const large = JSON.stringify("x".repeat(2_000));
+  for (const door of [port, api]) {
+    const own = await socketAt(door, "/echo", { "x-forwarded-proto": "https" });
+    const ofMethod = await socketAt(door, "/chat", { "x-forwarded-proto": "https" });
+    assert.deepEqual([await own.ask(large), await ofMethod.ask('"hi"')], [large, '"HI"']);
+    ofMethod.socket.send(large);
+    assert.equal(await ofMethod.closed, 1009);
+    own.socket.close();
+    await own.closed;
+  }
+});
+
+test(
+  "on Bun, a socket of the application needs its handler, and keeps a lower limit",
+  ifApplicable(async () => {
+    if (!bun) notApplicable("only Bun has one handler for all sockets");
+    await using without = await publicDoor([Shop], { web: nativeWeb({ app: echoApp() }) });
+    assert.equal(await (await socketAt(without, "/echo")).closed, 1011);
+    const websocket = { ...helpers.websocket, maxPayloadLength: 4 };
+    await using door = await publicDoor([Shop], { web: nativeWeb({ app: echoApp(), websocket }) });
+    const { ask, socket, closed } = await socketAt(door, "/echo");
+    assert.equal(await ask("four"), "four");
+    socket.send("café");
+    assert.equal(await closed, 1009);
+  }),
+);
+
+nativeTest("behind a proxy, c.env has the runtime's values and muon's", async () => {
+  let completed;
+  const app = new Hono().get("/who", (c) => {
+    completed = c.env.completed?.then(() => "sent");
+    return c.json([
+      c.req.url,
+      getConnInfo(c).remote.address,
+      helpers.getConnInfo(c).remote.address,
+      c.env.stopping.aborted,
+    ]);
+  });
+  await using door = await publicDoor([Shop], { web: nativeWeb({ app, trustedProxies: 1 }) });
+  const headers = { host: "localhost", "x-forwarded-for": "192.0.2.7", "x-forwarded-proto": "https" };
+  const { text } = await door.send("GET /who", { headers });
+  assert.deepEqual(JSON.parse(text), ["https://localhost/who", "192.0.2.7", "127.0.0.1", false]);
+  assert.equal(await completed, deno && "sent");
+});
+
+nativeTest(
+  "a stop lets requests and the sockets of methods finish, and closes the port and the application's sockets",
+  async () => {
+    const [arrived, resumed] = [Promise.withResolvers(), Promise.withResolvers()];
+    const app = echoApp().get("/slow", async (c) => (arrived.resolve(), c.text(await resumed.promise)));
+    const web = nativeWeb({ app, websocket: helpers.websocket });
+    await using door = await publicDoor([Shop], { web, stopTimeout: realLimit(60_000) });
+    const [own, ofMethod] = [await socketAt(door, "/echo"), await socketAt(door, "/chat")];
+    await ofMethod.ask('"first"');
+    const slow = door.send("GET /slow");
+    await arrived.promise;
+    const stopped = door.service.stop();
+    await until(async () => (await door.send("GET /healthz")).status !== 200);
+    assert.equal(await ofMethod.ask('"last"'), '"LAST"');
+    ofMethod.socket.send("");
+    assert.deepEqual([await ofMethod.closed, await own.closed], [1000, 1001]);
+    await until(async () => (await door.send("GET /healthz")).status === 0);
+    resumed.resolve("done");
+    assert.deepEqual([(await slow).text, (await slow).headers.get("connection")], ["done", "close"]);
+    await stopped;
+  },
+);
+
+test("a stop ends in time although a route never responds", async () => {
+  const [arrived, resumed] = [Promise.withResolvers(), Promise.withResolvers()];
+  const app = new Hono().get("/stuck", async (c) => (arrived.resolve(), c.text(await resumed.promise)));
+  await using door = await publicDoor([Shop], { web: nativeWeb({ app }) });
+  const stuck = door.send("GET /stuck");
+  await arrived.promise;
+  await door.service.stop();
+  assert.equal((await door.send("GET /healthz")).status, 0);
+  resumed.resolve("late");
+  await stuck;
+});
+
+test("each way to serve a site waits for the work of waitUntil when it stops", async () => {
+  let done = 0;
+  const app = new Hono().get("/hook", (c) => {
+    const work = once(c.env.stopping, "abort").then(() => new Promise((resolve) => setTimeout(resolve, 200)));
+    c.executionCtx.waitUntil(work.then(() => done++));
+    return c.body(null, 202);
+  });
+  for (const web of [defineWeb({ app }), nativeWeb({ app })]) {
+    done = 0;
+    await using door = await publicDoor([Shop], { web, stopTimeout: realLimit(60_000) });
+    await using gateway = await createGateway({ mesh: door.service, web });
+    await gateway.fetch(new Request("http://localhost/hook"));
+    await gateway.drain(new AbortController().signal);
+    assert.equal(done, 1);
+    await door.send("GET /hook");
+    await door.service.stop();
+    assert.equal(done, 2);
+  }
+});
+
+nativeTest("a setting that needs muon's server fails the start, and the error names both", async () => {
+  const tls = { cert: SERVER_CERT, key: SERVER_KEY };
+  const settings = {
+    maxConnections: { limits: { maxConnections: 10 } },
+    headersTimeout: { limits: { headersTimeout: 1_000 } },
+    maxConnectionAge: { maxConnectionAge: 60_000 },
+    publicReusePort: { publicReusePort: true },
+    renewTls: { tls, renewTls: () => tls },
+    proxy: { web: nativeWeb({ handlers: [proxy({ exposure: { allows: () => true } })] }) },
+  };
+  for (const [name, options] of Object.entries(settings)) {
+    await assert.rejects(
+      publicDoor([Shop], { web: nativeWeb(), ...options }),
+      new RegExp(`server: "native".*${name}`),
+    );
+  }
+  await assert.rejects(apiDoor(nativeWeb(), "--api_limits maxConnections=10"), /native.*maxConnections/s);
+  await assert.rejects(apiDoor(nativeWeb(), "--api_handler http"), /native.*api_handler/s);
+});
+
+test("limits that the server can follow pass, and wrong options do not", async () => {
+  const limits = { maxConnections: HAS_NATIVE_SERVER ? Infinity : 10 };
+  await using door = await publicDoor([Shop], { web: nativeWeb(), limits });
+  assert.equal((await door.send("GET /healthz")).status, 200);
+  assert.throws(() => defineWeb({ server: "bun" }), /"server" of defineWeb must be "native"/);
+  assert.throws(() => defineWeb({ websocket: { message() {} } }), /needs server: "native"/);
+  assert.throws(() => nativeWeb({ websocket: {} }), /with a function message/);
+});
