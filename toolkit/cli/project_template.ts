@@ -255,6 +255,8 @@ function siteOf(name: string, isForEdge: boolean): string {
     }} }), { url: "/" })`,
     "export default defineWeb({",
     ...isForEdge ? [] : [
+      "  // Bun.serve or Deno.serve. Remove this line if no proxy or platform stands between the port and the internet.",
+      '  server: "native",',
       '  // Your domains, such as "shop.example". localhost needs no entry.',
       "  hosts: [],",
       "  // Methods with an `http` route are public. Name further methods here.",
