@@ -7,11 +7,10 @@
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { NativeConnection, SiteHostOptions } from "../../runtime/system/native_server.ts";
-import { isBunBefore } from "../machine/old_bun.ts";
 import { hostPort } from "../web/address.ts";
 import { NativeHost } from "../web/native_host.ts";
 import { WebRequest } from "../web/web_request.ts";
-import type { BunServer } from "./api.ts";
+import { bun, type BunServer } from "./api.ts";
 import { allowLongHeads, listenWithBun } from "./host.ts";
 import { isLastUpload, serveLastUpload } from "./last_upload.ts";
 import { MethodSocket, SiteSockets } from "./site_sockets.ts";
@@ -22,7 +21,7 @@ type Server = BunServer<unknown>;
 const METHODS = ["upgrade", "requestIP", "timeout", "publish", "subscriberCount"] as const;
 
 /** Whether Bun loses a refusal that is sent while the client still uploads. */
-const RESETS_UPLOADS = isBunBefore("1.5.0");
+const RESETS_UPLOADS = bun.version.startsWith("1.4.");
 
 /** Listens with `Bun.serve`. */
 export class BunNativeHost extends NativeHost {

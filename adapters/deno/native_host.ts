@@ -35,7 +35,6 @@ export class DenoNativeHost extends NativeHost {
     const { sockets } = this.#listener;
     // A shutdown would cut the calls on these sockets.
     await until(() => sockets.size === 0);
-    if (sockets.size > 0) return;
     let isDone = false;
     void this.#listener.shutdown().catch(() => {}).then(() => isDone = true);
     await until(() => isDone);

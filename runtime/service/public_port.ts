@@ -9,7 +9,7 @@ import { errorReason } from "../model/errors.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { Host, TlsOptions } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
-import { checkNativeServer, type SiteHostOptions } from "../system/native_server.ts";
+import type { SiteHostOptions } from "../system/native_server.ts";
 import type { Platform } from "../system/platform.ts";
 import type { SiteProtocol } from "../system/protocol_router.ts";
 import { StartError } from "../system/start_error.ts";
@@ -82,6 +82,7 @@ export async function servePublic(
       "maxConnectionAge (--max_connection_age)": options.maxConnectionAge !== undefined,
       "certificates that are renewed (--tls_cert_file or renewTls, without --insecure)": tls?.renewable,
     };
+    const { checkNativeServer } = await import("../system/native_server.ts");
     checkNativeServer(native, { runtime: platform.runtime, limits: options.limits, others });
   }
   try {

@@ -557,3 +557,20 @@ test("a replaced response has no header of the method, also with a Response that
     globalThis.Response = original;
   }
 });
+
+test("a method's headers are complete when its Response is created, as @hono/node-server 1 needs them", async () => {
+  const site = edge(Shop, { web: defineWeb({ app: new Hono() }), log: SILENT });
+  const original = Response;
+  globalThis.Response = class extends original {
+    constructor(body, init) {
+      super(body, init);
+      this.sent = new Headers(init?.headers);
+    }
+  };
+  try {
+    const { sent } = await site.fetch(new Request("http://localhost/users/me"));
+    assert.deepEqual([sent.get("content-type"), sent.get("set-cookie")], ["application/json", "method=1"]);
+  } finally {
+    globalThis.Response = original;
+  }
+});

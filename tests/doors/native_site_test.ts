@@ -11,7 +11,7 @@ import { secureHeaders } from "hono/secure-headers";
 import { streamText } from "hono/streaming";
 import { WebSocket } from "ws";
 import { z } from "zod";
-import { Method, Service } from "../../mod.ts";
+import { Method, Service, system } from "../../mod.ts";
 import { below, seeded } from "../../runtime/system/random.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
@@ -219,6 +219,24 @@ test("a stop ends in time although a route never responds", async () => {
   assert.equal((await door.send("GET /healthz")).status, 0);
   resumed.resolve("late");
   await stuck;
+});
+
+nativeTest("sockets that outlast a stop are told that the server goes away", async () => {
+  await using door = await publicDoor([Shop], {
+    web: nativeWeb({ app: echoApp(), websocket: helpers.websocket }),
+  });
+  const sockets = [await socketAt(door, "/echo"), await socketAt(door, "/chat")];
+  await door.service.stop();
+  assert.equal(await sockets[0].closed, 1001);
+  await sockets[1].closed;
+});
+
+nativeTest("while a server is replaced, it serves requests, and asks for new connections", async () => {
+  await using host = await (await system()).platform.serve({ native: {} });
+  host.mount({ name: "site", matches: () => true, fetch: () => new Response("served") });
+  await host.handOver(AbortSignal.abort());
+  const { text, headers } = await doorAt(host.addresses[0]).send("GET /");
+  assert.deepEqual([text, headers.get("connection")], ["served", "close"]);
 });
 
 test("each way to serve a site waits for the work of waitUntil when it stops", async () => {

@@ -192,13 +192,13 @@ for (const isNative of [false, true]) {
   });
 }
 
-for (const [server, command] of [["Node", "node"], ["Deno.serve", "deno run -A"]]) {
-  test(`behind muon api on ${server} and nginx, through a deployment and a crash`, {
+for (const [host, command] of [["Node", "node"], ["Deno.serve", "deno run -A"]]) {
+  test(`behind muon api on ${host} and nginx, through a deployment and a crash`, {
     ...IN_CHROMIUM,
     skip: without("chromium", "nginx") || OLD.skip,
   }, async () => {
     await using project = await Project.of("greeter");
-    await buildSite(project, { isNative: server !== "Node" });
+    await buildSite(project, { isNative: host !== "Node" });
     await using stack = new AsyncDisposableStack();
     const startNode = async () => {
       const node = stack.use(project.start("node --import tsx main.ts"));

@@ -53,6 +53,15 @@ const STEPS = {
   copy: (c) => c.req.raw = new Request(c.req.raw),
   wrap: (c) => c.req.raw = new Proxy(c.req.raw, { get: (request, name) => request[name] }),
   replace: (c) => replace(c, '{"role":"member"}'),
+  lock: (c) => c.req.raw.body.getReader(),
+  patch: async (c) => {
+    c.req.raw.text = () => Promise.resolve("patched");
+    assert.equal(await c.req.text(), "patched");
+  },
+  redefine: (c) =>
+    Object.defineProperty(c.req, "raw", {
+      value: new Request(c.req.url, { method: "POST", headers: JSON_TYPE, body: '{"role":"member"}' }),
+    }),
   replaceAndRead: (c) => replace(c, '{"role":"member"}').text(),
 };
 
@@ -78,11 +87,22 @@ test("a method gets the exact bytes of the last request, however they were read"
         "look text",
         "copy raw",
         "text wrap",
+        "lock",
+        "patch",
       ]
     ) {
       assert.equal(await post("/hook", steps, Uint8Array.of(239, 187, 191, 255)), "[239,187,191,255]", steps);
     }
-    for (const steps of ["replace", "raw replace text", "text replace", "replace raw", "replaceAndRead"]) {
+    for (
+      const steps of [
+        "replace",
+        "raw replace text",
+        "text replace",
+        "replace raw",
+        "replaceAndRead",
+        "redefine",
+      ]
+    ) {
       for (const path of ["/users", "/shop/unrouted"]) {
         assert.equal(await post(path, steps, ADMIN), '"member"', steps);
       }

@@ -5,7 +5,6 @@
  */
 
 import type { Context } from "hono";
-import type { StatusCode } from "hono/utils/http-status";
 import { headerList } from "../../runtime/system/response.ts";
 import { Cors } from "../../runtime/system/cors.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
@@ -23,11 +22,9 @@ export interface RespondOptions {
  * route, the other headers of the answer replace those of the middleware.
  */
 export function respondWith(context: Context, answer: BareAnswer, { isDownload }: RespondOptions): Response {
-  const body = answer.body as ReadableStream | null;
-  const response = sharesHeaders()
-    ? new Response(body, { status: answer.status, headers: new Headers(context.res.headers) })
-    : context.newResponse(body, answer.status as StatusCode);
-  const { headers } = response;
+  // The `Response` of @hono/node-server would share its headers with Hono's own. In version 1, it also forgets later changes
+  // unless it is given a `Headers`, which costs more than a record.
+  const headers = new Headers(context.res.headers);
   for (const [name, value] of headerList(answer)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
     else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
@@ -37,18 +34,7 @@ export function respondWith(context: Context, answer: BareAnswer, { isDownload }
   }
   // Hono would merge the two responses by replacing the cookies and `Vary` of the later response.
   context.res = undefined;
-  return context.res = response;
-}
-
-let probed: { readonly type: typeof Response; readonly sharesHeaders: boolean } | undefined;
-
-/** Whether a response would share its headers with Hono's own, as once @hono/node-server has replaced the class `Response`. */
-function sharesHeaders(): boolean {
-  if (probed?.type !== Response) {
-    const headers = new Headers();
-    probed = { type: Response, sharesHeaders: new Response(null, { headers }).headers === headers };
-  }
-  return probed.sharesHeaders;
+  return context.res = new Response(answer.body as BodyInit | null, { status: answer.status, headers });
 }
 
 function yields(answer: BareAnswer, name: string): boolean {

@@ -88,7 +88,7 @@ export class LastHandler implements Dispatch {
     // A slow middleware may pass a call on after another has told the client that the method will not run.
     if (call?.stage === "refused") return context.body(null, 408);
     if (call !== undefined) call.stage = "at the door";
-    const passed = this.#body?.request ?? context.req.raw;
+    const passed = this.#body?.passedOn(context.req) ?? context.req.raw;
     let isUnserved = false;
     let called: ExposedMethod | undefined;
     const request = passage?.forDoor(passed) ?? this.#readable(passed);
@@ -127,22 +127,14 @@ export class LastHandler implements Dispatch {
 
   /** Takes the application's response, with which muon's streams end, and returns the final response. */
   end(response: Response): Response {
-    this.#closeBody();
+    this.#body?.close(this.answer !== undefined);
     return this.streams.until(this.#refusalOfBody(response) ?? response);
   }
 
   /** Ends a request for which the application has no response. */
   abandon(): void {
-    this.#closeBody();
+    this.#body?.close(this.answer !== undefined);
     this.streams.end();
-  }
-
-  #closeBody(): void {
-    this.#body?.close();
-    // muon has refused the request, and its unread bytes would block the connection.
-    if (this.answer !== undefined && this.#body?.request.bodyUsed === false) {
-      this.#body.request.body?.cancel().catch(() => {});
-    }
   }
 
   /** A validator takes a failed read for malformed input, and `onError` may take it for a bug. */

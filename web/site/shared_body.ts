@@ -42,8 +42,9 @@ export class SharedBody {
     this.#limits = limits;
   }
 
-  /** The current `c.req.raw`. */
-  get request(): Request {
+  /** Returns the request that the middleware passes on, also if a middleware has redefined `raw`. */
+  passedOn(request: HonoRequest): Request {
+    this.#replace(this.#withRaw(this.#request, () => request.raw) as Request);
     return this.#request;
   }
 
@@ -72,7 +73,10 @@ export class SharedBody {
         return bytes;
       });
     }
-    const source = this.#clone !== undefined && this.#request.bodyUsed ? this.#clone : this.#request;
+    const request = this.#request;
+    const source = this.#clone !== undefined && (request.bodyUsed || request.body?.locked)
+      ? this.#clone
+      : request;
     if (source !== this.#clone) this.#dropClone();
     return this.#bytes = how === undefined ? bytesOf(source) : received(source, how);
   }
@@ -86,10 +90,15 @@ export class SharedBody {
     return new ReadableStream({ pull }, { highWaterMark: 0 });
   }
 
-  /** Frees the clone when the application has responded. */
-  close(): void {
+  /**
+   * Frees the clone when the application has responded.
+   *
+   * @param isAnswered Whether muon has responded. Unread bytes would then block the connection.
+   */
+  close(isAnswered: boolean): void {
     this.#isClosed = true;
     this.#dropClone();
+    if (isAnswered && !this.#request.bodyUsed) this.#request.body?.cancel().catch(() => {});
   }
 
   #handOut(): Request {
@@ -117,7 +126,9 @@ export class SharedBody {
   /** Returns what Hono's readers take for the request. */
   #readers(): object {
     const { headers, bodyUsed } = this.#request;
-    if (bodyUsed && this.#bytes === undefined) return this.#request;
+    const hasOwnReader = this.#clone !== undefined &&
+      READERS.some((name) => Object.hasOwn(this.#request, name));
+    if ((bodyUsed || hasOwnReader) && this.#bytes === undefined) return this.#request;
     const bytes = (): Promise<Uint8Array> => {
       // Unless Bun has made the stream, a later copy of the request looks unread, and has an empty body.
       void this.#request.body;
@@ -173,8 +184,8 @@ export class SharedBody {
     const prototype = Object.create(base);
     for (const name of GETTERS) {
       Object.defineProperty(prototype, name, {
-        get(this: SharingRequest): string {
-          return this[BODY].#request[name];
+        get(this: SharingRequest): unknown {
+          return this[BODY].#withRaw(this[BODY].#request, () => Reflect.get(base, name, this));
         },
       });
     }

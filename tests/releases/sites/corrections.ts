@@ -41,6 +41,17 @@ const CORRECTIONS: readonly Correction[] = [
     sent: /textLate/,
     lines: /^- (.*read: value = )"throws TypeError"\n(?<between>(?:.*\n)*?)\+ \1"(?!throws).*\n/m,
   },
+  // Nor after muon had refused a foreign page, because the refusal canceled the body.
+  {
+    sent: /^send "POST .*(?:Origin: https|Sec-Fetch-Site: cross-site)/,
+    lines: /^- (.*read: used = )true\n\+ \1false\n(?<between>)/m,
+  },
+  // The method got the client's body if a middleware had read the replacement.
+  {
+    sent: /replaceBody text/,
+    lines:
+      /^- content-length: 28\n(?:- .*count.*\n){2}\+ content-length: 18\n(?:\+ .*replaced.*\n){2}(?<between>)$/,
+  },
   // The URL had the host of the request line, which nobody had checked.
   {
     sent: /^send "\w+ http:\/\/other\.example/,
