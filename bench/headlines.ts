@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { SERVERS } from "./rest/question.ts";
 import { type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { type Answer, answerTo, type Row, titleOf } from "./page.ts";
 import { DATA_ROWS } from "./page_sections.ts";
@@ -28,8 +29,8 @@ function cpu(question: string, title: string): Headline {
   return { title, question, measure: "cpu", runtime: "bun", of: "muon", beside: PEERS };
 }
 
-function server(question: string, title: string): Headline {
-  return { ...cpu(question, title), measure: "server", beside: { Hono: "Hono" } };
+function server(of: string, title: string): Headline {
+  return { ...cpu("rest_middleware_get", title), of, measure: "server", beside: { Hono: "Hono" } };
 }
 
 /** Returns the rows of the table. The first two are muon's best and worst call beside the peers, on any runtime. */
@@ -56,8 +57,8 @@ const USUAL: readonly Headline[] = [
   cpu("workload_order", "a call with an order, 1 kB each way"),
   cpu("workload_page", "a call that returns a page of 50 rows, 19 kB"),
   cpu("workload_gateway", "that page through an HTTP gateway"),
-  server("rest_plain_get", "a browser's `GET` of a REST route, only the server"),
-  server("rest_middleware_get", "the same with `requestId` and `secureHeaders`"),
+  server(SERVERS.native, "a browser's `GET` of a REST route with middleware, only the server"),
+  server(SERVERS.port, "the same on muon's own server"),
   cpu("cold_start", "from the start to the first response"),
   {
     ...cpu("cold_start", "the same, as a binary with bytecode"),

@@ -6,7 +6,7 @@
  */
 import { connect, type Socket } from "node:net";
 
-/** Sends the text of a request, and returns the body of its response. It rejects unless the status is 200. */
+/** Sends the text of a request, and returns the body of its response. It rejects unless the status is 200 or 204. */
 export type Send = (request: string) => Promise<string>;
 
 /** Returns a client of `host:port`. It opens a connection for each request that finds no free one. */
@@ -57,8 +57,11 @@ class Connection {
     const text = this.#text;
     const end = text.indexOf("\r\n\r\n");
     if (end < 0) return;
-    if (!text.startsWith("HTTP/1.1 200")) return this.#done.reject(new Error(`not the answer: ${text}`));
-    const body = bodyOf(text, end);
+    const isEmpty = text.startsWith("HTTP/1.1 204");
+    if (!isEmpty && !text.startsWith("HTTP/1.1 200")) {
+      return this.#done.reject(new Error(`not the answer: ${text}`));
+    }
+    const body = isEmpty ? "" : bodyOf(text, end);
     if (body === undefined) return;
     this.#text = "";
     this.#done.resolve(body);

@@ -116,23 +116,21 @@ function site(of: string, titles: Readonly<Record<string, string>>): Row[] {
 
 const rest: Table = {
   text:
-    `Requests with a browser's headers, compared with Hono on the runtime's own server. Both check a method's input and output
-with zod. The middleware is \`requestId\` and \`secureHeaders\`. muon serves as \`fetchHandler\` on that server, or at its public
-port, which uses \`node:net\` to limit connections and slow clients. With middleware, a request also passes \`node:http\`, so that tracers see it.`,
+    `Browsers' requests as a proxy passes them on, with varying paths and headers and one \`OPTIONS\` in 50, compared with Hono on the runtime's own server.
+Both run \`requestId\` and \`secureHeaders\`, and check a method's input and output with zod. On Node, a native site runs on muon's server.`,
   head: "the server's CPU for a request, µs",
   rows: [
-    ...site(SERVERS.port, {
-      plain_get: "no middleware: `GET` of a method",
-      plain_post: "no middleware: `POST` of 1 kB",
-      middleware_get: "middleware: `GET` of a method",
-      middleware_post: "middleware: `POST` of 1 kB",
-      middleware_own: "middleware: a route of the application",
+    ...site(SERVERS.native, {
+      middleware_get: "native: `GET` of a method",
+      middleware_post: "native: `POST` of 1 kB",
+      middleware_own: "native: a route of the application",
+      middleware_page: "native: a page of 100 kB",
     }),
     ...site(SERVERS.handler, {
-      middleware_get: "`fetchHandler`, middleware: `GET` of a method",
-      middleware_post: "`fetchHandler`, middleware: `POST` of 1 kB",
-      middleware_own: "`fetchHandler`, middleware: a route of the application",
+      middleware_get: "`fetchHandler`: `GET` of a method",
+      middleware_post: "`fetchHandler`: `POST` of 1 kB",
     }),
+    ...site(SERVERS.port, { middleware_get: "muon's server: `GET` of a method" }),
   ],
 };
 

@@ -1,7 +1,7 @@
 /**
- * muon with the site, at its public port or as `fetchHandler` on the runtime's own server.
+ * muon with the site, on muon's server, as a native site, or as `fetchHandler` on the runtime's server.
  *
- *   muon.ts plain|middleware port|handler
+ *   muon.ts port|native|handler
  */
 import process from "node:process";
 import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
@@ -10,7 +10,7 @@ import { serve, settings } from "../load.ts";
 import { start } from "../peers/hono_app.ts";
 import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "./site.ts";
 
-const [site, form] = process.argv.slice(2);
+const form = process.argv[2];
 
 @Service("bench.shop", { edition: 2027 })
 class Shop {
@@ -28,11 +28,15 @@ class Shop {
 const service = createService({
   registryAddress: settings().directory,
   log: SILENT,
-  web: defineWeb({ hosts: ["127.0.0.1"], ...site === "middleware" && { app: applicationWithMiddleware() } }),
-  ...form === "port" && { publicAddress: "127.0.0.1:0" },
+  web: defineWeb({
+    hosts: ["127.0.0.1"],
+    ...form === "native" && { server: form },
+    app: applicationWithMiddleware(),
+  }),
+  ...form !== "handler" && { publicAddress: "127.0.0.1:0" },
 }).handle(Shop);
 
-if (form === "port") {
+if (form !== "handler") {
   await service.start();
   serve(service.publicAddress!);
 } else {

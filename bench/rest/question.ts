@@ -6,26 +6,34 @@
 import { type Goal, PER_CALL, perCall, type Question, type Variant } from "../question.ts";
 
 /** The names of the variants. */
-export const SERVERS = { hono: "Hono", port: "muon", handler: "muon as fetchHandler" } as const;
+export const SERVERS = {
+  hono: "Hono",
+  port: "muon",
+  native: "muon, native",
+  handler: "muon as fetchHandler",
+} as const;
 
 const ROUTES = {
   get: "a GET of a method",
   post: "a POST of 1 kB to a method",
   own: "a GET of a route of the application",
+  page: "a GET of a page of 100 kB",
 } as const;
 
 /** The name of a route of the site. */
 export type RouteName = keyof typeof ROUTES;
 
-function askAbout(site: "plain" | "middleware", route: RouteName): Question {
-  const hasMiddleware = site === "middleware";
+type Form = Exclude<keyof typeof SERVERS, "hono">;
+
+/** @param goals For each form, the most CPU on Bun and Deno, as a multiple of Hono's. */
+function askAbout(route: RouteName, goals: Readonly<Partial<Record<Form, number>>>): Question {
   const load = { script: "rest/load.ts", args: [route] };
-  const forms = hasMiddleware ? ["port", "handler"] as const : ["port"] as const;
+  const forms = Object.keys(goals) as Form[];
   return {
-    name: `rest_${site}_${route}`,
-    asks: `What does ${ROUTES[route]} cost the server, ${hasMiddleware ? "with" : "without"} middleware?`,
+    name: `rest_middleware_${route}`,
+    asks: `What does ${ROUTES[route]} cost the server, with middleware?`,
     // On Node, `fetchHandler` runs on `@hono/node-server`.
-    ...hasMiddleware && { packages: "peers" },
+    packages: "peers",
     calls: 2_000,
     quickCalls: 50,
     inflight: 32,
@@ -33,9 +41,9 @@ function askAbout(site: "plain" | "middleware", route: RouteName): Question {
     // Bun compiles a server's code for about 50,000 requests.
     warmupRounds: 25,
     variants: [
-      { name: SERVERS.hono, kind: "peer", server: { script: "peers/hono_rest.ts", args: [site] }, load },
+      { name: SERVERS.hono, kind: "peer", server: { script: "peers/hono_rest.ts" }, load },
       ...forms.map((form): Variant => (
-        { name: SERVERS[form], kind: "muon", server: { script: "rest/muon.ts", args: [site, form] }, load }
+        { name: SERVERS[form], kind: "muon", server: { script: "rest/muon.ts", args: [form] }, load }
       )),
     ],
     measures: [{ ...PER_CALL.find(({ key }) => key === "server")!, digits: 1, ratio: true }],
@@ -46,15 +54,14 @@ function askAbout(site: "plain" | "middleware", route: RouteName): Question {
       measure: "server",
       divide: SERVERS[form],
       by: SERVERS.hono,
-      atMost: hasMiddleware ? 2 : { bun: 1.5, deno: 1.5, node: 1.1 },
+      atMost: { bun: goals[form]!, deno: goals[form]! },
     })),
   };
 }
 
 export default [
-  askAbout("plain", "get"),
-  askAbout("plain", "post"),
-  askAbout("middleware", "get"),
-  askAbout("middleware", "post"),
-  askAbout("middleware", "own"),
+  askAbout("get", { native: 1.8, handler: 1.8, port: 4.5 }),
+  askAbout("post", { native: 1.8, handler: 1.8 }),
+  askAbout("own", { native: 1.3 }),
+  askAbout("page", { native: 1.3 }),
 ] as readonly Question[];
