@@ -21,7 +21,6 @@ import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
 import type { Dispatch, MatchedRoute } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
-import type { SiteArrival } from "./middleware.ts";
 import { OpenStreams } from "./open_streams.ts";
 import type { WebOptions } from "./options.ts";
 import { type Passage, rebuilt, withoutBodyHeaders } from "./passage.ts";
@@ -40,7 +39,7 @@ export interface AppRequest {
   readonly request: Request;
   /** Set if that is not what the client has sent, as for a WebSocket. */
   readonly passage: Passage | undefined;
-  readonly arrival: SiteArrival;
+  readonly arrival: ApiArrival;
   readonly routeAt: RouteFinder;
   /** How far the typed client's call has come, if this request is that call. */
   readonly call: CallProgress | undefined;
