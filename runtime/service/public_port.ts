@@ -77,13 +77,7 @@ export async function servePublic(
   const limits = limitsOf(options.limits);
   const native = routes[0]?.native;
   if (native !== undefined) {
-    const others = {
-      "publicReusePort (--public_reuse_port)": address.reusePort,
-      "maxConnectionAge (--max_connection_age)": options.maxConnectionAge !== undefined,
-      "certificates that are renewed (--tls_cert_file or renewTls, without --insecure)": tls?.renewable,
-    };
-    const { checkNativeServer } = await import("../system/native_server.ts");
-    checkNativeServer(native, { runtime: platform.runtime, limits: options.limits, others });
+    (await import("./native_port.ts")).checkNativePort(native, { platform, options, tls });
   }
   try {
     const listening: SiteHostOptions = {

@@ -8,6 +8,7 @@ import { ErrorReports, REPORT_TIMEOUT } from "../../../runtime/system/error_repo
 import { matchesAny } from "../../../web/routing/exposure.ts";
 import type { ListedGateway } from "../../../web/gateway/gateway.ts";
 import type { Routes } from "../../../web/routing/routes.ts";
+import type { CommandLine } from "../../process/command_line.ts";
 import { type Command, defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
@@ -22,7 +23,7 @@ const DRAIN = 10_000;
 /** What `runGateway` passes in code. With `web`, the command has no flag `--api_web`. */
 export interface ApiCode extends Pick<ServeOptions, "web" | "withScope"> {
   /** Called once the gateway listens. Returns how long the process may need after the command, in ms. */
-  readonly started?: () => number;
+  readonly started?: (line: Pick<CommandLine, "log" | "system">) => number;
 }
 
 /** Returns the command. */
@@ -76,7 +77,7 @@ export function apiCommand({ web, withScope, started }: ApiCode = {}): Command {
       for (const name of awaited) {
         writeNote(io, `--api_expect ${name} is not running yet, so unknown paths get 503`, "muon list");
       }
-      const afterDrain = (reports === undefined ? 0 : REPORT_TIMEOUT) + (started?.() ?? 0);
+      const afterDrain = (reports === undefined ? 0 : REPORT_TIMEOUT) + (started?.(line) ?? 0);
       io.endWithin?.(DRAIN + afterDrain + 1_000);
       if (isForDev) io.out(newsLine({ state: "ready", paths: gateway.paths }));
       else report(io, { url: api.url, gateway, isWaiting: awaited.length > 0 });

@@ -12,14 +12,12 @@ import {
   SERVICE_DEFAULTS,
   type ServiceOptions,
 } from "../../../runtime/config/options.ts";
-import { system } from "../../../preset.ts";
 import { deadlineIn } from "../../../runtime/mesh/phases.ts";
 import { runStopHooks } from "../../../runtime/service/hooks.ts";
-import { messageOf } from "../../../runtime/model/errors.ts";
 import { checkWeb, type Web } from "../../../runtime/rest/web.ts";
 import { withoutNull } from "../../../runtime/util/without_null.ts";
 import { asksForHelp } from "../../../runtime/config/command_line.ts";
-import { flagsHelp } from "../../process/command_line.ts";
+import { type CommandLine, flagsHelp } from "../../process/command_line.ts";
 import { fail, run } from "../run_command.ts";
 import { terminal } from "../terminal.ts";
 import { commandFlagLines } from "../view/flag_lines.ts";
@@ -51,9 +49,9 @@ export async function runGateway(
     names: { ...MESH_OPTIONS, withScope: true, afterStop: true },
   });
   const { stopTimeout } = SERVICE_DEFAULTS;
-  let hasStarted = false;
-  const started = (): number => {
-    hasStarted = true;
+  let running: Pick<CommandLine, "log" | "system"> | undefined;
+  const started = (line: typeof running): number => {
+    running = line;
     return afterStop === undefined ? 0 : stopTimeout;
   };
   const [command, io, args] = [apiCommand({ web, withScope, started }), terminal(), process.argv.slice(2)];
@@ -68,10 +66,10 @@ export async function runGateway(
   const how = { code, ...code.system && { system: code.system } };
   const exitCode = await run(entry, args, io, how).catch((error) => fail(io, error));
   const errors: unknown[] = [];
-  if (hasStarted) {
-    using deadline = deadlineIn((code.system ?? await system()).clock, stopTimeout);
+  if (running !== undefined) {
+    using deadline = deadlineIn(running.system.clock, stopTimeout);
     await runStopHooks("afterStop", { service: undefined, options: { afterStop }, deadline, errors });
+    for (const error of errors) running.log.error("afterStop has failed", { error });
   }
-  for (const error of errors) io.err(`afterStop has failed: ${messageOf(error)}\n`);
   process.exit(errors.length > 0 ? 1 : exitCode);
 }

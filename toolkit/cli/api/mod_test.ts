@@ -24,7 +24,7 @@ for (const [env, exitCode] of [[{ SERVER: "native" }, 0], [{ FAIL: "1" }, 1]]) {
       "tracked for late: Error: a late bug",
       "tracker flushed",
     ]);
-    assert.equal(gateway.stderr.includes("afterStop has failed: no network"), exitCode === 1);
+    assert.equal(/afterStop has failed.*no network/s.test(gateway.stderr), exitCode === 1);
   });
 }
 

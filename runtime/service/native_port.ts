@@ -1,0 +1,27 @@
+/**
+ * Checks the settings of a public port for a site with `server: "native"`. Other services do not load this file.
+ *
+ * @module
+ */
+
+import type { ServiceOptions } from "../config/options.ts";
+import type { TlsOptions } from "../system/host.ts";
+import { checkNativeServer, type NativeOptions } from "../system/native_server.ts";
+import type { Platform } from "../system/platform.ts";
+
+/** @throws {StartError} If only muon's server can follow a setting. */
+export function checkNativePort(
+  native: NativeOptions,
+  { platform, options, tls }: {
+    readonly platform: Platform;
+    readonly options: ServiceOptions;
+    readonly tls: TlsOptions | undefined;
+  },
+): void {
+  const others = {
+    "publicReusePort (--public_reuse_port)": options.publicReusePort,
+    "maxConnectionAge (--max_connection_age)": options.maxConnectionAge !== undefined,
+    "certificates that are renewed (--tls_cert_file or renewTls, without --insecure)": tls?.renewable,
+  };
+  checkNativeServer(native, { runtime: platform.runtime, limits: options.limits, others });
+}
