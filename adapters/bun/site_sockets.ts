@@ -4,7 +4,6 @@
  * @module
  */
 
-import { Buffer } from "node:buffer";
 import type { SocketAcceptance } from "../../runtime/system/native_server.ts";
 import type { BunServerSocket, BunSocketHandler } from "./api.ts";
 import { BunSocket } from "./host.ts";

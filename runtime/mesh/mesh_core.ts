@@ -47,7 +47,7 @@ import { probeReadiness } from "../selector/registry_selector.ts";
 import type { Traffic } from "../server/debug.ts";
 import type { Outgoing, Parent } from "../server/server_call.ts";
 import type { CallHandler } from "../transport/transport.ts";
-import { BackgroundWork } from "../system/background_work.ts";
+import { BackgroundWork } from "./phases.ts";
 import type { Components } from "./components.ts";
 import { publicationMetrics } from "../events/event_stats.ts";
 import { Publisher } from "../events/publisher.ts";

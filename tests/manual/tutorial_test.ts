@@ -7,6 +7,7 @@ import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
+import { without } from "../../tools/programs.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { builtPackage } from "../support/package.ts";
@@ -46,16 +47,20 @@ function commandsOf({ language, code, path }) {
   });
 }
 
-test("docs/tutorial.md leads from muon new to binaries on gossip, as printed", async () => {
-  const [api, web] = await freePorts(2);
-  const page = await readFile(join(ROOT, "docs/tutorial.md"), "utf8");
-  const commands = blocksOf(page.replaceAll("localhost:8080", `127.0.0.1:${api}`)).flatMap(commandsOf);
-  assert.ok(commands.length > 40);
+test(
+  "docs/tutorial.md leads from muon new to binaries on gossip, as printed",
+  { skip: without("curl") },
+  async () => {
+    const [api, web] = await freePorts(2);
+    const page = await readFile(join(ROOT, "docs/tutorial.md"), "utf8");
+    const commands = blocksOf(page.replaceAll("localhost:8080", `127.0.0.1:${api}`)).flatMap(commandsOf);
+    assert.ok(commands.length > 40);
 
-  await using project = await Project.of("greeter");
-  await project.sh(`npm install "${(await builtPackage()).tarball}" zod`);
-  await project.write("tutorial.sh", [PRELUDE, ...commands].join("\n"));
-  const env = { MUON_API_ADDRESS: `127.0.0.1:${api}`, MUON_WEB_ADDRESS: `127.0.0.1:${web}` };
-  const printed = await project.sh("bash -e tutorial.sh", { env });
-  assert.match(printed, /waiting/, "muon workflows lists the run that waits for its payment");
-});
+    await using project = await Project.of("greeter");
+    await project.sh(`npm install "${(await builtPackage()).tarball}" zod`);
+    await project.write("tutorial.sh", [PRELUDE, ...commands].join("\n"));
+    const env = { MUON_API_ADDRESS: `127.0.0.1:${api}`, MUON_WEB_ADDRESS: `127.0.0.1:${web}` };
+    const printed = await project.sh("bash -e tutorial.sh", { env });
+    assert.match(printed, /waiting/, "muon workflows lists the run that waits for its payment");
+  },
+);

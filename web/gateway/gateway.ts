@@ -17,7 +17,7 @@ import type {
   RequestHead,
 } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { BackgroundWork } from "../../runtime/system/background_work.ts";
+import { BackgroundWork } from "../../runtime/mesh/phases.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { type Exposure, exposureOf } from "../routing/exposure.ts";
 import { Admission, type AdmissionOptions } from "../access/admission.ts";

@@ -9,7 +9,6 @@
  */
 
 import type { HonoRequest } from "hono";
-import { HTTPException } from "hono/http-exception";
 import type { MuonError } from "../../runtime/model/errors.ts";
 import { type BodyLimits, onlyReads, received } from "../../runtime/rest/body.ts";
 import { ID, statusOf } from "../../runtime/rest/errors.ts";
@@ -153,7 +152,9 @@ export class SharedBody {
     // The middleware gets the runtime's own error for a body that was cut off.
     if (status !== 408 && status !== 413) throw error.cause ?? error;
     this.exceeded = error;
-    throw new HTTPException(status, { message: error.detail });
+    // Hono takes this for an `HTTPException`. Importing that class would make every site need Hono.
+    const getResponse = (): Response => new Response(error.detail, { status });
+    throw Object.assign(new Error(error.detail), { status, getResponse });
   }
 
   #withRaw(raw: object, run: () => unknown): unknown {
