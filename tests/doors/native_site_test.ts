@@ -221,7 +221,7 @@ test("a stop ends in time although a route never responds", async () => {
   await stuck;
 });
 
-nativeTest("sockets that outlast a stop are told that the server goes away", async () => {
+nativeTest("a socket of the application closes with 1001, also if the stop times out", async () => {
   await using door = await publicDoor([Shop], {
     web: nativeWeb({ app: echoApp(), websocket: helpers.websocket }),
   });

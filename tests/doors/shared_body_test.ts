@@ -217,3 +217,16 @@ test("the URL has a checked host, and an offer to upgrade is ignored", async () 
     );
   });
 });
+
+test("after the response, a body that muon has refused is canceled, and no request is cloned", async () => {
+  let context;
+  const { fetch } = siteOf(
+    new Hono().use(async (c, next) => (context = c).req.header("own") ? c.text("own") : await next()),
+  );
+  for (const [headers, isCanceled] of [[{ origin: "https://other.example" }, true], [{ own: "1" }, false]]) {
+    const request = new Request("http://localhost/users", { method: "POST", headers, body: ADMIN });
+    request.clone = () => assert.fail("the request was cloned");
+    await (await fetch(request)).text();
+    assert.equal(context.req.raw.bodyUsed, isCanceled);
+  }
+});

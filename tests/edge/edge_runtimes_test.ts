@@ -408,9 +408,9 @@ if (currentRuntime() === "node") {
       const [greeter = "", worker = ""] = Array.from(guide.matchAll(/```ts\n(.*?)```/gs), ([, code]) => code);
       await writeFile(join(folder, "greeter.ts"), greeter);
       const bytes = await fromPackage(worker);
-      assert.ok(bytes <= 632_000, `it has ${bytes} bytes`);
+      assert.ok(bytes <= 631_000, `it has ${bytes} bytes`);
       const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
-      assert.ok(site - bytes < 71_000, `web adds ${site - bytes} bytes`);
+      assert.ok(site - bytes < 69_360, `web adds ${site - bytes} bytes`);
     });
 
     for (const [fixture, most] of Object.entries(HEAVIEST)) {

@@ -150,11 +150,12 @@ export class LastHandler implements Dispatch {
   /** Returns a request with the body that the middleware has passed on. Other handlers than methods get a real `Request`. */
   #readable(passed: Request): BareRequest {
     const body = this.#body;
+    if (body === undefined) return passed;
     const path = pathOf(passed);
     if (this.#routeAt(passed, path) !== undefined) return new MethodRequest(passed, body);
-    const named = body && this.#site.door.namedAt(path);
+    const named = this.#site.door.namedAt(path);
     if (named !== undefined && named.route === undefined) return new MethodRequest(passed, body);
-    if (body === undefined || !passed.bodyUsed || body.isLost) return passed;
+    if (!passed.bodyUsed || body.isLost) return passed;
     return rebuilt(passed, { body: body.stream() });
   }
 

@@ -128,22 +128,16 @@ export class SharedBody {
     const hasOwnReader = this.#clone !== undefined &&
       READERS.some((name) => Object.hasOwn(this.#request, name));
     if ((bodyUsed || hasOwnReader) && this.#bytes === undefined) return this.#request;
-    const bytes = (): Promise<Uint8Array> => {
-      // Unless Bun has made the stream, a later copy of the request looks unread, and has an empty body.
-      void this.#request.body;
-      return this.read(this.#limits).catch((error) => this.#fail(error));
-    };
-    const text = async (): Promise<string> => new TextDecoder().decode(await bytes());
-    const typed = async (): Promise<Response> => new Response(await bytes() as BodyInit, { headers });
-    return {
-      headers,
-      text,
-      json: async (): Promise<unknown> => JSON.parse(await text()),
-      // A copy, because a middleware may change the buffer.
-      arrayBuffer: async (): Promise<ArrayBuffer> => new Uint8Array(await bytes()).buffer,
-      blob: async (): Promise<Blob> => (await typed()).blob(),
-      formData: async (): Promise<FormData> => (await typed()).formData(),
-    };
+    const readers: Record<string, unknown> = { headers };
+    for (const name of READERS) {
+      readers[name] = async (): Promise<unknown> => {
+        // Unless Bun has made the stream, a later copy of the request looks unread, and has an empty body.
+        void this.#request.body;
+        const bytes = await this.read(this.#limits).catch((error) => this.#fail(error));
+        return new Response(bytes as BodyInit, { headers })[name]();
+      };
+    }
+    return readers;
   }
 
   #fail(error: MuonError): never {
