@@ -67,7 +67,7 @@ describe("examples/conduit", { skip: without("chromium") }, () => {
     await assertPageWorks(url, "bob");
   });
 
-  test("as one binary that contains the page", LONG, async () => {
+  async function assertBinaryWorks(username) {
     await project.sh("npm run build:page\nnpm run build:binary");
     await removeBuiltPage();
     await rename(join(project.folder, "dist", "conduit"), join(project.parent, "conduit"));
@@ -76,7 +76,16 @@ describe("examples/conduit", { skip: without("chromium") }, () => {
     });
     const [, address] = await binary.ready(/"public":"([^"]+)"/);
     await assertApiWorks(`http://${address}`);
-    await assertPageWorks(`http://${address}`, "eve");
+    await assertPageWorks(`http://${address}`, username);
+  }
+
+  test("as one binary that contains the page", LONG, () => assertBinaryWorks("eve"));
+
+  test("as such a binary with muon's own server", LONG, async () => {
+    const source = await readFile(join(project.folder, "apps/gateway/api.ts"), "utf8");
+    const [option] = /server: "native".*/.exec(source);
+    await project.write("apps/gateway/api.ts", source.replace(option, ""));
+    await assertBinaryWorks("fay");
   });
 });
 

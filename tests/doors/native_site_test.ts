@@ -3,6 +3,9 @@
 // test: heavy
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { setCookie } from "hono/cookie";
@@ -18,7 +21,7 @@ import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { createGateway, proxy } from "../../web/gateway/mod.ts";
 import { defineWeb, getConnInfo } from "../../web/site/mod.ts";
 import { apiDoor, doorAt, HAS_NATIVE_SERVER, publicDoor } from "../support/doors.ts";
-import { SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
+import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 
 const { Bun: bun, Deno: deno } = globalThis;
 const helpers = bun ? await import("hono-4/bun") : deno && await import("hono-4/deno");
@@ -277,6 +280,23 @@ nativeTest("a setting that needs muon's server fails the start, and the error na
   }
   await assert.rejects(apiDoor(nativeWeb(), "--api_limits maxConnections=10"), /native.*maxConnections/s);
   await assert.rejects(apiDoor(nativeWeb(), "--api_handler http"), /native.*api_handler/s);
+});
+
+nativeTest("a gateway that must check the certificates of clients does not start", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-pem-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true }) };
+  let flags = "";
+  for (const [name, text] of Object.entries({ cert: SERVER_CERT, key: SERVER_KEY, client_ca: CA_CERT })) {
+    await writeFile(join(folder, name), text);
+    flags += ` --tls_${name}_file '${join(folder, name)}'`;
+  }
+  await assert.rejects(apiDoor(nativeWeb(), flags), /native.*tls_client_ca_file/s);
+});
+
+nativeTest("a handler's tunnel fails with 500, and leaves no socket open", async () => {
+  const handlers = [() => ({ status: 101, headers: {}, body: null, tunnel: (input) => input })];
+  await using door = await publicDoor([Shop], { web: nativeWeb({ handlers }) });
+  await assert.rejects(socketAt(door, "/tunnel"), /500/);
 });
 
 test("limits that the server can follow pass, and wrong options do not", async () => {

@@ -28,7 +28,9 @@ const SUITES = [
   { file: "os/store/kv_test.ts" },
   { file: "runtime/service/tls_renewal_test.ts" },
   { file: "tests/calls/async_context_test.ts" },
+  { file: "tests/doors/native_site_test.ts" },
   { file: "tests/doors/requests_test.ts" },
+  { file: "tests/doors/shared_body_test.ts" },
 ];
 
 /** Further tests for a runtime. `only` is a pattern for their names. */
