@@ -24,7 +24,7 @@ import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_
 import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, keyIn } from "../store/names.ts";
-import { jsonFor } from "./message_values.ts";
+import { checkInvalidDates, invalidDates, jsonFor } from "./message_values.ts";
 import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
 import { type Store, type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
@@ -224,6 +224,7 @@ export class BucketCore implements Bucket<unknown> {
   ): Promise<Entry<unknown>> {
     const full = this.#key(key);
     const writing = jsonFor(this.#options.schema, value, full);
+    const dates = isPromise(writing) || writing?.includes("null") ? invalidDates(value) : [];
     const json = isPromise(writing) ? await writing : writing;
     if (json === undefined) {
       throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
@@ -236,6 +237,7 @@ export class BucketCore implements Bucket<unknown> {
       isUpdate ? `result of the update of ${full}, as an input,` : `value of ${full}, as it is stored,`,
     );
     const checked = isPromise(checking) ? await checking : checking;
+    checkInvalidDates(dates, checked.read, full);
     if (isUpdate) checkReadsBack(json, checked, full);
     const row = checked.isInput ? await this.storedInput(key, checked) : checked;
     this.checkValue(key, row.stored);

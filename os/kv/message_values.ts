@@ -7,6 +7,7 @@
  */
 
 import { typeOf } from "../../runtime/codec/codec.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
 import { isBytes, toBase64 } from "../../runtime/util/bytes.ts";
@@ -45,7 +46,7 @@ export function jsonFor(schema: StandardSchemaV1, value: unknown, key: string): 
     const converted = convert(given);
     return converted === given ? json : exactJson(converted);
   }
-  const paths = isJsonValue(value, LIMITS.maxDepth) ? [] : lackingPaths(value, []);
+  const paths = isJsonValue(value, LIMITS.maxDepth) ? [] : pathsTo(isLacking, value);
   return paths.length === 0 ? JSON.stringify(value) : jsonWithMessages(schema, value, { paths, key });
 }
 
@@ -110,15 +111,41 @@ function isLacking(value: unknown): boolean {
   return typeof value === "bigint" || isBytes(value) || typeof value === "number" && !Number.isFinite(value);
 }
 
-/** Returns where a value has parts that JSON lacks. `outer` has the objects around it, as it may contain itself. */
-function lackingPaths(value: unknown, outer: readonly unknown[]): Path[] {
-  if (isLacking(value)) return [[]];
+/** Returns where a value has an invalid `Date`, which JSON turns into `null`. */
+export function invalidDates(value: unknown): Path[] {
+  if (isJsonValue(value, LIMITS.maxDepth)) return [];
+  return pathsTo((part) => part instanceof Date && Number.isNaN(part.getTime()), value);
+}
+
+/**
+ * Checks what a read would return at the places of {@link invalidDates}. A schema that coerces makes 1970 of `null`.
+ *
+ * @throws {MuonError} `invalid_argument`, if that is a valid date.
+ */
+export function checkInvalidDates(paths: readonly Path[], read: unknown, key: string): void {
+  for (const path of paths) {
+    const part = partAt(read, path);
+    if (!(part instanceof Date) || Number.isNaN(part.getTime())) continue;
+    const problem = `${path.join(".") || "it"} is an invalid Date, which would read back as ${part.toJSON()}`;
+    throw new MuonError("invalid_argument", `Cannot store the value of ${key}: ${problem}`, {
+      id: "muon.kv",
+    });
+  }
+}
+
+/** Returns where a value has certain parts. `outer` has the objects around it, as it may contain itself. */
+function pathsTo(
+  isWanted: (part: unknown) => boolean,
+  value: unknown,
+  outer: readonly unknown[] = [],
+): Path[] {
+  if (isWanted(value)) return [[]];
   if (typeof value !== "object" || value === null || outer.includes(value)) return [];
   // `toJSON` decides what is stored of such an object.
   if (typeof (value as Parts).toJSON === "function") return [];
   const within = [...outer, value];
   return Object.entries(value).flatMap(([key, part]) =>
-    lackingPaths(part, within).map((path) => [key, ...path])
+    pathsTo(isWanted, part, within).map((path) => [key, ...path])
   );
 }
 

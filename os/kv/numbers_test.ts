@@ -42,6 +42,23 @@ for (const declare of [kv, table]) {
     assert.deepEqual(await quotas.get("1"), { used: 1, limit: Infinity });
   });
 
+  test(`${declare.name}: an invalid Date is refused only if it would read back as a valid date`, async () => {
+    await using mesh = await connect(inMemory());
+    const date = z.coerce.date();
+    const plans = mesh.use(
+      declare("plans", z.object({ paid: z.array(date), ends: date.nullable(), note: z.any() })),
+    );
+    const invalid = new Date(NaN);
+    await plans.set("1", { paid: [null, new Date(1)], ends: invalid, note: invalid, unknown: invalid });
+    const refusal = { status: "invalid_argument", detail: /plans\/1: paid\.1 is an invalid Date/ };
+    for (const note of ["", NaN]) {
+      const bad = { ends: invalid, paid: [new Date(1), invalid], note };
+      await assert.rejects(plans.set("1", bad), refusal);
+      await assert.rejects(plans.update("1", () => bad), refusal);
+    }
+    assert.deepEqual(await plans.get("1"), { paid: [new Date(0), new Date(1)], ends: null, note: null });
+  });
+
   test(`${declare.name}: the error for a bigint names its field`, async () => {
     await using mesh = await connect(inMemory());
     const orders = mesh.use(declare("orders", z.object({ total: z.object({ cents: z.bigint() }) })));
