@@ -75,7 +75,7 @@ export interface WorkflowOptions<
   readonly lease?: number;
   /**
    * How long a run is kept after its end, in ms: at least 5 s; `Infinity`: for ever. A child also stays until its parent has read
-   * its result.
+   * its result. A longer time also applies to the runs that have already ended; a shorter time does not.
    *
    * @default {30 days with the edition, and 7 without}
    */

@@ -161,6 +161,20 @@ describe("a run that has ended", () => {
     assert.deepEqual(world.keys(), []);
   });
 
+  test("stays for a retention that is raised later, and for its own if that is lowered", async () => {
+    for (const [later, kept] of [[3 * MINUTE, 3 * MINUTE], [5_000, MINUTE]]) {
+      await using world = new WorkflowWorld();
+      const first = await world.node(method, options);
+      await first.run().start(1);
+      const { ended } = await world.status(first.run(), 1_000);
+      await first.stop();
+      const { run } = await world.node(method, { retention: later });
+      assert.equal(await world.state(run(), Number(ended) + kept - 1 - world.clock.wall()), "done");
+      await world.clock.advance(1_000);
+      assert.deepEqual(world.keys(), []);
+    }
+  });
+
   test("stays if its retention has no end, until an operator deletes it", async () => {
     await using world = new WorkflowWorld();
     const { run, remove } = await world.node(method, { retention: Infinity });

@@ -128,6 +128,26 @@ test("only the step that the reason names gets a new key", async () => {
   assert.equal(await world.state(world.run), "done");
 });
 
+const PARALLEL_RETRIES = {
+  "at the same time": [{ backoff: 0 }, { backoff: 0 }],
+  "before the other's next attempt": [{ backoff: 0 }, { backoff: DAY, maxBackoff: DAY }],
+  "in their last attempts": [{ attempts: 2, backoff: 0 }, { attempts: 2, backoff: 0 }],
+  "beside a step without a second attempt": [{ attempts: 2, backoff: 0 }, { attempts: 1 }],
+};
+for (const [when, retries] of Object.entries(PARALLEL_RETRIES)) {
+  test(`the reason names each step that may have taken effect, ${when}`, async () => {
+    const steps = (flow) =>
+      ["a", "b", "done"].map((name, n) => flow.step(name, book(name), { retry: retries[n] }));
+    await using world = await bank((flow) => Promise.all(steps(flow)), { failing: ["a", "b"] });
+    const { reason } = await world.status(world.run, HOUR);
+    const [, other, covered] =
+      /old keys: the step "(.)"\. Only the step "(.)" can get a new key/.exec(reason) ?? [];
+    assert.deepEqual([other, covered].sort(), ["a", "b"], reason);
+    await world.declareNoEffect();
+    assert.deepEqual(world.head().newKeys, { [`step ${covered}`]: 1 });
+  });
+}
+
 test("a step keeps its new key when a later step and an undo get theirs", async () => {
   await using world = await bank(async (flow) => {
     await charge(flow);

@@ -33,9 +33,6 @@ export interface Explanation {
   readonly reasonFields?: ReasonFields & { readonly digest: string } | undefined;
 }
 
-/** Follows the error of a step whose call `once` has refused. A plain `resume` would send the same key. */
-export const NO_EFFECT_ADVICE = ". If the step has not taken effect, resume the run with --no_effect";
-
 /**
  * Returns the explanation for an error.
  *

@@ -7,7 +7,7 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
-import { explained, NO_EFFECT_ADVICE } from "../replay/explanation.ts";
+import { explained } from "../replay/explanation.ts";
 import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
 import type { Replay } from "../replay/replay.ts";
 import { isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
@@ -16,6 +16,7 @@ import type { Attempt } from "./attempt.ts";
 import { type Errand, nextErrand } from "./calls.ts";
 import type { CallFault } from "./children.ts";
 import { activeHead, blockedHead, restartedHead } from "./heads.ts";
+import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 import { beginningOf, endedPauses } from "./pauses.ts";
 
 /** What the owner knows of a run, after the method has got all recorded facts. */
@@ -152,7 +153,8 @@ function blockForFault({ replay, head, size, busy, finished, now }: Situation): 
   if (facts.length < faults.length) return { facts };
   if (risky[0] !== undefined) {
     const lead = `Only resume repeats ${labelOf(risky[0])}: `;
-    const blocked = blockedByAttempt(active, risky[0], { lead, advice: NO_EFFECT_ADVICE, now });
+    const advice = noEffectAdvice(risky[0], otherFailedSteps(risky[0], replay.tasks(), faults));
+    const blocked = blockedByAttempt(active, risky[0], { lead, advice, now });
     return { facts, leave: { ...blocked, due: undefined } };
   }
   return { facts, leave: blockedByAttempt(active, fault, { now }) };
@@ -191,7 +193,7 @@ function undo(situation: Situation): Decision {
       const lead = `The last attempt of ${labelOf(first)} has failed: `;
       const blocked = blockedByAttempt(head, first, {
         lead,
-        advice: hasUnknownOutcome ? NO_EFFECT_ADVICE : "",
+        advice: hasUnknownOutcome ? noEffectAdvice(first) : "",
         now,
       });
       return { facts: [first], leave: { ...blocked, due: undefined } };

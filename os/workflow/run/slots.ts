@@ -11,6 +11,7 @@ import type { RunInContext } from "../../../runtime/system/platform.ts";
 import { wakeParent } from "../parts.ts";
 import { deleteRun } from "../store/deletion.ts";
 import {
+  dueAt,
   type Head,
   indexValue,
   leaseOf,
@@ -254,9 +255,16 @@ export class Slots {
   }
 
   async #expire(stored: StoredHead): Promise<void> {
-    const { runs, system: { clock } } = this.#options.parts;
-    if (stored.head.deleting || !await isAwaited(runs, stored.head)) return await deleteRun(runs, stored);
-    await runs.replace(stored, { ...stored.head, due: Math.ceil(clock.wall() + KEPT_FOR_PARENT) });
+    const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#options.parts;
+    const { head } = stored;
+    if (head.deleting) return await deleteRun(runs, stored);
+    // The retention may have been raised since the run has ended.
+    let keptUntil = head.ended! + retention;
+    if (keptUntil <= clock.wall()) {
+      if (!await isAwaited(runs, head)) return await deleteRun(runs, stored);
+      keptUntil = clock.wall() + KEPT_FOR_PARENT;
+    }
+    await runs.replace(stored, { ...head, due: dueAt(keptUntil) });
   }
 
   /** Reads the journal of a run, or only its new facts if this node still has the run's method. */

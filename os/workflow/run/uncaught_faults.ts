@@ -10,7 +10,7 @@ import { hasUnknownOutcome, isOwnError } from "../../../runtime/model/own_errors
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { isFailure } from "../../responses/failures.ts";
 import type { EngineParts } from "../parts.ts";
-import { explained, type Explanation, NO_EFFECT_ADVICE } from "../replay/explanation.ts";
+import { explained, type Explanation } from "../replay/explanation.ts";
 import { reasonOf, type TaskFact } from "../replay/facts.ts";
 import type { Replay, Uncaught } from "../replay/replay.ts";
 import { isStep, labelOf } from "../replay/tasks.ts";
@@ -18,6 +18,7 @@ import { entriesIn, errorsIn, replayed, rewritten } from "../retry/rewriting.ts"
 import type { Head } from "../store/head.ts";
 import type { Entry, Journal } from "../store/run_store.ts";
 import { activeHead, blockedHead } from "./heads.ts";
+import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 
 /** A run whose method has thrown a fault, and whose running steps are recorded. */
 export interface FaultedRun {
@@ -92,7 +93,8 @@ export async function blockOf(run: FaultedRun, journal: Journal): Promise<Block>
   const ordered = [...changed.filter((entry) => !hasAny(risky)(entry)), ...changed.filter(hasAny(risky))];
   const [first] = risky;
   const isUnknown = faults.some(({ error, task }) => task?.name === first?.name && hasUnknownOutcome(error));
-  const advice = isUnknown ? NO_EFFECT_ADVICE : "";
+  const others = first === undefined ? [] : otherFailedSteps(first, trial.tasks(), [...repeated]);
+  const advice = first && (isUnknown || others.length > 0) ? noEffectAdvice(first, others) : "";
   const explanation = first === undefined
     ? because(`An attempt of ${labelOf(culprit)} has failed: `)
     : explained(`Only resume repeats ${labelOf(first)}: `, first.reason! + advice, { step: first.name });
