@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 
 /** The default of brokers that store events on a disk, in ms: 7 days. */
@@ -27,6 +28,15 @@ export const RETENTION_FLAG = {
 export function checkRetention(retention: number): number {
   if (retention > 0) return retention;
   throw new RangeError(`retention must be a number of ms above 0: current value is ${retention}`);
+}
+
+/**
+ * Returns a function that tells whether a broker which starts now has run for an hour, and so may delete unused named queues.
+ * After a long pause of the whole system, every queue looks unused until its subscriber has started.
+ */
+export function queueGrace(clock: Clock): () => boolean {
+  const end = clock.now() + 3_600_000;
+  return () => clock.now() >= end;
 }
 
 /** How a process uses a topic. */

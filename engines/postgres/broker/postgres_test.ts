@@ -1,7 +1,7 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
-import { connect, createService, SILENT } from "../../../mod.ts";
+import { connect, createService, SILENT, system } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
@@ -152,7 +152,11 @@ describe("postgres broker", { skip }, () => {
 
   test("abandoned queues are deleted with their work, and a member of a lost queue goes on where it was", async () => {
     const lines = [];
-    await using broker = await open(url, { retention: 200, log: lineLogger((line) => lines.push(line)) });
+    const machine = await system();
+    let uptime = 0;
+    const clock = { ...machine.clock, now: () => machine.clock.now() + uptime };
+    const log = lineLogger((line) => lines.push(line));
+    await using broker = await open(url, { retention: 200, log, system: { ...machine, clock } });
     const stopped = await broker.subscribe("t", () => ({ retry: 60_000 }), { queue: "abandoned" });
     const got = [];
     await broker.subscribe("t", ({ message }) => void got.push(message.id), { queue: "lost" });
@@ -166,7 +170,11 @@ describe("postgres broker", { skip }, () => {
       `UPDATE muon_broker_queue SET seen = now() - interval '31 days' WHERE name = 'abandoned';
       DELETE FROM muon_broker_queue WHERE name = 'lost'; SELECT muon_publish('t', '2')`,
     );
-    await until(async () => got.length === 2 && (await sql(url, "TABLE muon_broker_work")).length === 0);
+    await broker.publish("swept", messageOf("1"));
+    await until(async () => got.length === 2 && (await ids(broker, "swept")).length === 0);
+    assert.equal((await broker.queues()).length, 2, "a process that has just started deletes no queue");
+    uptime = 3_600_000;
+    await until(async () => (await sql(url, "TABLE muon_broker_work")).length === 0);
     assert.deepEqual((await broker.queues()).map(({ queue }) => queue), ["lost"]);
     assert.match(lines.join(), /queue deleted with the events.*abandoned/);
     assert.match(lines.join(), /the server has lost a queue/);

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { DISK_RETENTION, nextRetention, type Role } from "../../../runtime/broker/retention.ts";
+import { DISK_RETENTION, nextRetention, queueGrace, type Role } from "../../../runtime/broker/retention.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { PostgresLetters } from "./letters.ts";
@@ -21,7 +21,7 @@ const ABANDONED_TTL = 30 * 86_400_000;
 const QUEUES = `
 WITH members AS (DELETE FROM muon_broker_member WHERE until < ${inMs(-NAMELESS_TTL)})
 DELETE FROM muon_broker_queue
-WHERE seen < ${inMs(-NAMELESS_TTL)} AND (name IS NULL OR seen < ${
+WHERE seen < ${inMs(-NAMELESS_TTL)} AND (name IS NULL OR $1 AND seen < ${
   inMs(-ABANDONED_TTL)
 }) RETURNING topic, name`;
 /** These two return a row if they should run again. */
@@ -93,6 +93,7 @@ export interface SweeperOptions {
 export class Sweeper implements Disposable {
   readonly #server: Server;
   readonly #options: SweeperOptions;
+  readonly #mayDeleteQueues: () => boolean;
   readonly #retained = { publisher: new Set<string>(), subscriber: new Set<string>() };
   readonly #stopped = new AbortController();
   #running: Promise<void> | undefined;
@@ -100,6 +101,7 @@ export class Sweeper implements Disposable {
   constructor(server: Server, options: SweeperOptions) {
     this.#server = server;
     this.#options = options;
+    this.#mayDeleteQueues = queueGrace(options.clock);
   }
 
   /** Starts to sweep, and stores the retention of a topic, once. Never rejects. */
@@ -157,7 +159,8 @@ export class Sweeper implements Disposable {
     const query = <Row>(statement: string, parameters: readonly unknown[] = []): Promise<Row[]> =>
       this.#server.query<Row>(statement, parameters, { signal });
     this.#server.checkAgain();
-    for (const { topic, name: queue } of await query<{ topic: string; name: string | null }>(QUEUES)) {
+    const deleted = await query<{ topic: string; name: string | null }>(QUEUES, [this.#mayDeleteQueues()]);
+    for (const { topic, name: queue } of deleted) {
       if (queue === null) continue;
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
         topic,

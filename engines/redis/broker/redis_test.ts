@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Redis } from "ioredis";
+import { system } from "../../../mod.ts";
 import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { testBuiltInBroker } from "../../../tests/support/broker_pins.ts";
@@ -125,6 +126,24 @@ describe("redis broker", { skip }, () => {
     const count = async (topic) => (await Array.fromAsync(script.read(topic, {}))).length;
     await until(async () => await count("blog") === 0);
     assert.deepEqual([await count("ledger"), await count("usual")], [1, 1]);
+  });
+
+  test("a process deletes an unused queue only when it has run for an hour", async () => {
+    await flush(url);
+    const admin = new Redis(url);
+    using _ = { [Symbol.dispose]: () => admin.disconnect() };
+    const machine = await system();
+    let uptime = 0;
+    const clock = { ...machine.clock, now: () => machine.clock.now() + uptime };
+    await using broker = await open(url, { retention: 100, system: { ...machine, clock } });
+    await (await broker.subscribe("t", () => {}, { queue: "invoices" })).drain();
+    const [queues] = await admin.keys("*queues*");
+    await admin.hset(queues, "invoices", Date.now() - 35 * 86_400_000);
+    await broker.publish("swept", messageOf("1"));
+    await until(async () => (await Array.fromAsync(broker.read("swept", {}))).length === 0);
+    assert.equal((await broker.queues()).length, 1);
+    uptime = 3_600_000;
+    await until(async () => (await broker.queues()).length === 0);
   });
 
   test("a server that a backlog has filled is worked off, and takes events again", async () => {

@@ -4,7 +4,12 @@
  * @module
  */
 
-import { DEFAULT_RETENTION, nextRetention, type Role } from "../../../runtime/broker/retention.ts";
+import {
+  DEFAULT_RETENTION,
+  nextRetention,
+  queueGrace,
+  type Role,
+} from "../../../runtime/broker/retention.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
@@ -34,6 +39,7 @@ export interface SweeperOptions {
 export class Sweeper {
   readonly #space: Keyspace;
   readonly #options: SweeperOptions;
+  readonly #mayDeleteQueues: () => boolean;
   readonly #retained = { publisher: new Set<string>(), subscriber: new Set<string>() };
   #timer: Timer | undefined;
   #relieved = -Infinity;
@@ -42,6 +48,7 @@ export class Sweeper {
   constructor(space: Keyspace, options: SweeperOptions) {
     this.#space = space;
     this.#options = options;
+    this.#mayDeleteQueues = queueGrace(options.system.clock);
   }
 
   /** Stores the retention of a topic, once. Never rejects: after a failure, the next use tries again. */
@@ -138,7 +145,8 @@ export class Sweeper {
     ];
     const args = [topic, Math.round(retention || HOUR), QUEUE_TTL, ALONE_TTL, early ? 1 : 0];
     const reply = await this.#space.call("muonSweep", [...keys, ...args]);
-    const [queues, alone, events] = reply as [Uint8Array[], Uint8Array[], number];
+    const [unused, alone, events] = reply as [Uint8Array[], Uint8Array[], number];
+    const queues = this.#mayDeleteQueues() ? unused : [];
     for (const group of [...queues, ...alone]) await this.drop(topic, text(group));
     for (const queue of queues.map(text)) {
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {

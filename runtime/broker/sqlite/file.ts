@@ -10,7 +10,7 @@ import { type SqlDatabase, sqlFailure } from "../../system/database.ts";
 import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import { Changes } from "../changes.ts";
-import { DISK_RETENTION, nextRetention, type Role } from "../retention.ts";
+import { DISK_RETENTION, nextRetention, queueGrace, type Role } from "../retention.ts";
 import { History } from "./history.ts";
 import { Repairs } from "./repairs.ts";
 import { prepareTables, type Sql, statementsOf } from "./schema.ts";
@@ -61,6 +61,7 @@ export class EventsFile implements AsyncDisposable {
   /** Changes by this process and others. */
   readonly changes: Changes;
   readonly #options: EventsFileOptions;
+  readonly #mayDeleteQueues: () => boolean;
   #opening: Promise<OpenFile> | undefined;
   #opened: OpenFile | undefined;
   #database: SqlDatabase | undefined;
@@ -82,6 +83,7 @@ export class EventsFile implements AsyncDisposable {
       );
     }
     this.#options = options;
+    this.#mayDeleteQueues = queueGrace(options.system.clock);
     this.changes = new Changes(options.system.clock, LOOK);
   }
 
@@ -269,7 +271,7 @@ export class EventsFile implements AsyncDisposable {
     const opened = this.#opened!;
     if (!this.isCurrent(opened)) return;
     const { deleting, shrinking } = run ??= {
-      deleting: opened.history.sweep(clock.wall(), log),
+      deleting: opened.history.sweep(clock.wall(), log, this.#mayDeleteQueues()),
       shrinking: shrink(this.#database!),
     };
     let more = false;

@@ -110,12 +110,13 @@ export class History {
   }
 
   /** Deletes expired queues, subscriptions, dead letters and events. Run each step in a transaction of its own. */
-  *sweep(now: number, log: Logger): Generator<void, void> {
+  *sweep(now: number, log: Logger, deletesNamed: boolean): Generator<void, void> {
     const sql = this.#sql;
     const abandoned = sql(
       "DELETE FROM queue WHERE seen<=? AND (name IS NULL OR seen<=?) RETURNING topic, name",
     );
-    for (const { topic, name: queue } of abandoned.all(now - NAMELESS_TTL, now - ABANDONED_TTL)) {
+    const namedUntil = deletesNamed ? now - ABANDONED_TTL : null;
+    for (const { topic, name: queue } of abandoned.all(now - NAMELESS_TTL, namedUntil)) {
       if (queue === null) continue;
       log.warn("queue deleted with the events it had not handled: nobody had subscribed to it for 30 days", {
         topic,

@@ -99,6 +99,22 @@ describe("sqlite broker", () => {
     await slow[Symbol.asyncDispose]();
   });
 
+  test("after a long pause, a process deletes an unused queue only when it has run for an hour", async () => {
+    using at = directory();
+    const clock = fileClock();
+    {
+      await using subscriber = open(at.path, clock);
+      await subscriber.subscribe("t", () => {}, { queue: "invoices" });
+    }
+    clock.jump(35 * DAY);
+    await using publisher = open(at.path, clock);
+    await publisher.publish("t", messageOf("1"));
+    for (const [minutes, left] of [[59, 1], [12, 0]]) {
+      await clock.advance(minutes * 60_000);
+      assert.equal((await publisher.queues()).length, left);
+    }
+  });
+
   test("retention belongs to the topic: its publishers set it, and others can only lengthen it", async () => {
     using at = directory();
     const clock = fileClock();
