@@ -2,8 +2,11 @@
  * Every pair of runtimes, in separate processes: a service on Deno, Bun and Node in turn, called from the runtime that
  * runs this file. Run on all three, that is nine pairs. They find each other through the default registry, in a
  * directory of the test's own.
+ *
+ * A node that stops takes a caller over HTTP for gone if that caller has had no CPU for the node's quiet period.
  */
 // test: very heavy
+// test: alone
 import assert from "node:assert/strict";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

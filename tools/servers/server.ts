@@ -14,6 +14,7 @@
  */
 
 import { type ChildProcess, spawn } from "node:child_process";
+import { randomInt } from "node:crypto";
 import { once } from "node:events";
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { mkdtemp } from "node:fs/promises";
@@ -211,11 +212,25 @@ function hasEnded(child: ChildProcess): boolean {
   return child.exitCode !== null || child.signalCode !== null;
 }
 
+/** Below the ports that systems choose for the port 0, so that no such listener takes one before it is used. */
+const PORTS = { first: 12_000, count: 20_000 };
+/** Each process begins somewhere else, and hands out no port twice. */
+let portsTried = randomInt(PORTS.count);
+
 /** Ports of 127.0.0.1 that no process uses. */
 export async function freePorts(count = 1): Promise<number[]> {
-  const servers = Array.from({ length: count }, () => createServer().listen(0, "127.0.0.1"));
-  await Promise.all(servers.map((server) => once(server, "listening")));
-  const ports = servers.map((server) => (server.address() as { port: number }).port);
-  await Promise.all(servers.map((server) => new Promise((resolve) => server.close(resolve))));
+  const ports: number[] = [];
+  while (ports.length < count) {
+    const port = PORTS.first + portsTried++ % PORTS.count;
+    const server = createServer().listen(port, "127.0.0.1");
+    try {
+      await once(server, "listening");
+    } catch (error) {
+      if (["EADDRINUSE", "EACCES"].includes(Object(error).code)) continue;
+      throw error;
+    }
+    await new Promise((resolve) => server.close(resolve));
+    ports.push(port);
+  }
   return ports;
 }
