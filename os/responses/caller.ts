@@ -11,7 +11,7 @@ import type { Context } from "../../runtime/model/context.ts";
 import { FENCE, type Metadata } from "../../runtime/model/metadata.ts";
 import { tokenIn, tokenScheme } from "../../runtime/model/token_scheme.ts";
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
-import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
+import { destinationOf } from "../../runtime/server/shortcuts.ts";
 import { fromBase64Url, text } from "../../runtime/util/bytes.ts";
 import {
   ATTEMPT_METADATA,
@@ -125,7 +125,7 @@ export class CallerFields {
       if (mounted || isToken) identity.set(field, [sent.get(key), this.#metadata.get(key)]);
       else if (extracted.includes(key)) identity.set(field, this.#valueOf(field));
     }
-    const destination = DESTINATIONS.get(peer);
+    const destination = destinationOf(peer);
     if (destination !== undefined) identity.set("host", [new URL(destination.url).host, destination.host]);
     return identity;
   }

@@ -9,7 +9,7 @@ import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
 import type { HasEdition } from "../model/edition.ts";
 import { openRowsOf, warnOfMisspeltOptions } from "../server/edition_rows.ts";
-import { DESTINATIONS, ORIGINAL_PEER, type WatchedPeer } from "../server/shortcuts.ts";
+import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/shortcuts.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
@@ -169,7 +169,7 @@ export class EdgeCore {
     const isProbe = registration?.subscribes && asked.head.path === "/healthz";
     if (registration?.isDue && !isProbe) asked.waitUntil(this.register());
     this.#visits.set(asked.peer, this.visit(asked.waitUntil, asked.environment));
-    DESTINATIONS.set(asked.peer, { url: asked.request.url, host: asked.head.header("host") });
+    setDestination(asked.peer, { url: asked.request.url, host: asked.head.header("host") });
     return this.#door.answer(asked);
   }
 

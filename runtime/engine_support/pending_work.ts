@@ -5,7 +5,7 @@
  */
 
 import type { Clock, Timer } from "../system/clock.ts";
-import { TimerWheel, WheelTimer } from "../util/timer_wheel.ts";
+import { sharedTimers } from "../util/timer_wheel.ts";
 import { afterSilence, type SilenceOptions } from "./silence.ts";
 
 /** A request that has no response yet. */
@@ -61,26 +61,5 @@ export class PendingWork {
     const failed = [...this.#pending];
     this.#pending.clear();
     for (const work of failed) work.fail(this.#silence);
-  }
-}
-
-/** Returns timers that share one timer of the clock. Most are cancelled at once, and the runtime's timers cost more. */
-function sharedTimers(clock: Clock): Pick<Clock, "after"> {
-  const wheel = new TimerWheel(clock);
-  return {
-    after(ms: number, callback: () => void): Timer {
-      const timer = new CallbackTimer(callback);
-      wheel.set(timer, clock.now() + ms);
-      return { cancel: () => wheel.cancel(timer) };
-    },
-  };
-}
-
-class CallbackTimer extends WheelTimer {
-  readonly fire: () => void;
-
-  constructor(callback: () => void) {
-    super();
-    this.fire = callback;
   }
 }

@@ -44,9 +44,25 @@ export interface WatchedPeer extends Peer {
   readonly [ORIGINAL_PEER]?: Peer;
 }
 
-/** Where the request of each peer behind a middleware was sent: its URL and its header `host`. The metadata has neither. */
-export const DESTINATIONS: WeakMap<Peer, { readonly url: string; readonly host: string | null }> =
-  new WeakMap();
+/** Where a request behind a middleware was sent: its URL and its header `host`. The metadata has neither. */
+export interface Destination {
+  readonly url: string;
+  readonly host: string | null;
+}
+
+const DESTINATION = Symbol("destination");
+
+/** Notes the destination on the peer of one request. In a `WeakMap`, it would survive V8's cheap collections. */
+export function setDestination(peer: Peer, value: Destination): Peer {
+  return Object.defineProperty(peer, DESTINATION, { value, writable: true });
+}
+
+/** Returns what {@link setDestination} has noted. */
+export function destinationOf(
+  peer: Peer & { readonly [DESTINATION]?: Destination },
+): Destination | undefined {
+  return peer[DESTINATION];
+}
 
 /** Returns a service whose shortcuts are installed. */
 export function withShortcuts(handled: Handled, where: Pick<Site, "edge" | "web">): Handled {

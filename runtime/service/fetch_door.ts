@@ -10,7 +10,7 @@ import { isEventSource, withRetry } from "../rest/reconnect.ts";
 import { refuse } from "../rest/rest_server.ts";
 import type { LocalDoor } from "../rest/web.ts";
 import { notFoundLogger } from "../server/not_found.ts";
-import { DESTINATIONS } from "../server/shortcuts.ts";
+import { setDestination } from "../server/shortcuts.ts";
 import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import type { RunInContext } from "../system/platform.ts";
@@ -58,7 +58,7 @@ export class FetchDoor {
     if (this.#options.stopping.aborted) return unavailable(request, "this node stops");
     const peer = { address: this.#addressIn(options) };
     // A middleware of the other server may tell tenants apart by the host, so a cache must know it.
-    DESTINATIONS.set(peer, { url: request.url, host: request.headers.get("host") });
+    setDestination(peer, { url: request.url, host: request.headers.get("host") });
     const { method, url, headers } = request;
     const head: RequestHead = { method, path: pathOfUrl(url), header: (name) => headers.get(name) };
     const protocol = this.#router.http(head);

@@ -28,6 +28,7 @@ import {
   type SiteDoor,
   type SiteDoorOptions,
 } from "../rest/web.ts";
+import { withSharedTimers } from "../util/timer_wheel.ts";
 import { scoped } from "../system/scopes.ts";
 
 import { RequestRecorder } from "../tracing/requests.ts";
@@ -254,6 +255,8 @@ export class Ports {
     }
     const options: SiteDoorOptions = {
       ...this.#doorOptions,
+      // Each request has a deadline, and each body a timeout.
+      clock: withSharedTimers(this.#options.how.system.clock),
       stopping,
       waitUntil: (work) => mesh.waitUntil(work),
     };

@@ -196,3 +196,48 @@ export class TimerWheel {
     return Math.max(turn, this.#earliest.reduce((first, at) => Math.min(first, at)));
   }
 }
+
+/** Returns timers that share one timer of the clock. Most are cancelled at once, and the runtime's timers cost more. */
+export function sharedTimers(clock: Clock): Pick<Clock, "after"> {
+  const wheel = new TimerWheel(clock);
+  return {
+    after(ms: number, callback: () => void): Timer {
+      const timer = new CallbackTimer(callback);
+      wheel.set(timer, clock.now() + ms);
+      return { cancel: () => wheel.cancel(timer) };
+    },
+  };
+}
+
+/** Returns a clock whose plain timers are {@link sharedTimers}. Each still calls back in the async context that has set it. */
+export function withSharedTimers(clock: Clock): Clock {
+  if (clock.virtual) return clock;
+  const shared = sharedTimers(clock);
+  return {
+    now: () => clock.now(),
+    wall: () => clock.wall(),
+    after(ms, callback, options): Timer {
+      if (options !== undefined) return clock.after(ms, callback, options);
+      // A promise keeps the context for less than a snapshot costs.
+      const { promise, resolve } = Promise.withResolvers<void>();
+      let isCancelled = false;
+      void promise.then(() => isCancelled || callback());
+      const timer = shared.after(ms, resolve);
+      return {
+        cancel(): void {
+          isCancelled = true;
+          timer.cancel();
+        },
+      };
+    },
+  };
+}
+
+class CallbackTimer extends WheelTimer {
+  readonly fire: () => void;
+
+  constructor(callback: () => void) {
+    super();
+    this.fire = callback;
+  }
+}

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { below, seeded } from "../system/random.ts";
-import { TimerWheel, WheelTimer } from "./timer_wheel.ts";
+import { TimerWheel, WheelTimer, withSharedTimers } from "./timer_wheel.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 
 class Recorder extends WheelTimer {
@@ -170,4 +171,21 @@ describe("TimerWheel", () => {
     assert.throws(() => new TimerWheel(clock, { tick: 0 }), /tick must be above 0 ms: current value is 0/);
     assert.throws(() => new TimerWheel(clock, { slots: 12 }), /power of two: current value is 12/);
   });
+});
+
+test("shared timers need one timer of the clock, and call back in their own async contexts", async () => {
+  const virtual = new VirtualClock();
+  const asked = [];
+  const after = (ms, callback, options) => (asked.push([ms, options]), virtual.after(ms, callback));
+  const clock = withSharedTimers({ now: () => virtual.now(), wall: () => virtual.wall(), after });
+  const storage = new AsyncLocalStorage();
+  const fired = [];
+  const fire = () => (fired.push(storage.getStore()), timers[2].cancel());
+  const timers = [9.1, 9.2, 9.3, 50].map((ms, n) => storage.run(n, () => clock.after(ms, fire)));
+  timers[3].cancel();
+  clock.after(20, () => {}, { background: false });
+  assert.deepEqual(asked, [[10, undefined], [20, { background: false }]]);
+  await virtual.advance(100);
+  assert.deepEqual(fired, [0, 1]);
+  assert.equal(withSharedTimers(virtual), virtual);
 });

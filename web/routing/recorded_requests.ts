@@ -5,7 +5,7 @@
  */
 
 import { TRACEPARENT } from "../../runtime/model/trace.ts";
-import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
+import { destinationOf } from "../../runtime/server/shortcuts.ts";
 import type { BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { Arrival } from "../../runtime/rest/front_door.ts";
@@ -23,7 +23,7 @@ export function recording<Q extends BareRequest, A extends Arrival, R>(
   return (request, arrival) => {
     // The requests of a connection share their peer, unless the door has made one with a destination for each.
     const { address, identity } = arrival.peer;
-    const peer: Peer = DESTINATIONS.has(arrival.peer) ? arrival.peer : { address, identity };
+    const peer: Peer = destinationOf(arrival.peer) ? arrival.peer : { address, identity };
     return recorder.around(
       request,
       { peer, statusOf },

@@ -14,7 +14,7 @@ import {
   type SiteDoorOptions,
   type Web,
 } from "../../runtime/rest/web.ts";
-import { DESTINATIONS } from "../../runtime/server/shortcuts.ts";
+import { setDestination } from "../../runtime/server/shortcuts.ts";
 import type { BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import type { SiteNeeds } from "../../runtime/system/protocol_router.ts";
@@ -144,7 +144,5 @@ function openDoor(
 
 /** A middleware may tell tenants apart by the host, so a cache must know it. Requests may share a connection's peer. */
 function withDestination({ address, identity }: Peer, { headers }: BareRequest, url: string): Peer {
-  const peer = { address, identity };
-  DESTINATIONS.set(peer, { url, host: headers.get("host") });
-  return peer;
+  return setDestination({ address, identity }, { url, host: headers.get("host") });
 }
