@@ -57,11 +57,11 @@ export function setDestination(peer: Peer, value: Destination): Peer {
   return Object.defineProperty(peer, DESTINATION, { value, writable: true });
 }
 
-/** Returns what {@link setDestination} has noted. */
+/** Returns what {@link setDestination} has noted. A fake context may have no peer. */
 export function destinationOf(
-  peer: Peer & { readonly [DESTINATION]?: Destination },
+  peer: Peer & { readonly [DESTINATION]?: Destination } | undefined,
 ): Destination | undefined {
-  return peer[DESTINATION];
+  return peer?.[DESTINATION];
 }
 
 /** Returns a service whose shortcuts are installed. */
