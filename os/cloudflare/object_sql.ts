@@ -203,7 +203,7 @@ export class ObjectSql {
     const read = (): Changes => {
       const now = this.#clock.wall();
       this.#storage.transactionSync(() => this.#table.expire(now));
-      return this.#table.changes(prefix, { since, now });
+      return this.#table.changes((key) => key.startsWith(prefix), { since, now });
     };
     const first = read();
     if (first.changes?.length !== 0) return first;

@@ -44,9 +44,11 @@ export interface WatchedPeer extends Peer {
   readonly [ORIGINAL_PEER]?: Peer;
 }
 
-/** Where a request behind a middleware was sent: its URL and its header `host`. The metadata has neither. */
+/** Where a request behind a middleware was sent. The metadata does not tell that. */
 export interface Destination {
+  /** Its URL. */
   readonly url: string;
+  /** Its header `host`. */
   readonly host: string | null;
 }
 

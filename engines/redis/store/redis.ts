@@ -20,10 +20,13 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
+  type KvWatchOptions,
 } from "../../../os/store/kv.ts";
 import { Commits } from "./commits.ts";
 import { type Client, type Layout, layoutOf } from "./scripts.ts";
-import { Watches, type WatchSession } from "../../../os/store/watches.ts";
+import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
+import { SharedWatches } from "../../../os/store/shared_watches.ts";
+import { Watches } from "../../../os/store/watches.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
 import { bytesIn, endOfRange, PageSizes } from "../../../os/store/ranges.ts";
 
@@ -64,6 +67,7 @@ export class RedisKv implements Kv {
   readonly #link: RedisLink;
   readonly #layout: Layout;
   readonly #watches: Watches;
+  readonly #shared: SharedWatches;
   /** A script could measure each page, but would slow every list. */
   readonly #pageSizes = new PageSizes();
   readonly #system: System;
@@ -74,6 +78,7 @@ export class RedisKv implements Kv {
     this.#link = link;
     this.#system = system;
     this.#watches = new Watches(system.clock);
+    this.#shared = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
   }
 
   get(key: string, caller: KvOptions = {}): Promise<KvEntry | undefined> {
@@ -106,20 +111,22 @@ export class RedisKv implements Kv {
     return this.#each("", { signal, progressed, read });
   }
 
-  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#shared.follow(prefix, session, options), options);
   }
 
-  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
-    const { signal } = session;
-    using _listening = await this.#link.listen(this.#layout.channel + bucketOf(prefix), session.wake);
+  async #readChanges(feed: BucketFeed): Promise<void> {
+    const { signal } = feed;
+    using _listening = await this.#link.listen(this.#layout.channel + feed.bucket, feed.wake);
     let seen: Seen | undefined;
     for (;;) {
+      feed.beginRead();
       const next = await this.#run((client) => client.muonKvExpire(...this.#layout.keys), { signal });
-      const { now, changes } = await this.#changes(prefix, { seen, signal });
-      seen = now;
-      yield* changes;
-      await session.wait(next < 0 ? LOOK : Math.min(LOOK, next + 1));
+      const read = await this.#changes(feed, seen);
+      if (read === undefined) return;
+      feed.endRead(read.changes);
+      seen = read.now;
+      await feed.wait(next < 0 ? LOOK : Math.min(LOOK, next + 1));
     }
   }
 
@@ -167,11 +174,11 @@ export class RedisKv implements Kv {
     }
   }
 
-  /** Returns the changes since a watch last looked, or all entries if some changes are forgotten. */
+  /** Returns the changes since a feed last looked; `undefined` if some are forgotten. */
   async #changes(
-    prefix: string,
-    { seen, signal }: { readonly seen: Seen | undefined; readonly signal: AbortSignal },
-  ): Promise<{ readonly now: Seen; readonly changes: readonly KvChange[] }> {
+    { signal, wants }: BucketFeed,
+    seen: Seen | undefined,
+  ): Promise<{ readonly now: Seen; readonly changes: readonly KeyChange[] } | undefined> {
     const [head, , changes] = this.#layout.keys;
     const { now, forgotten, names } = await this.#run(async (client) => {
       const [[first, revision, forgotten], names] = await Promise.all([
@@ -188,14 +195,10 @@ export class RedisKv implements Kv {
         names,
       };
     }, { signal });
-    const lost = seen !== undefined &&
-      (seen.connection !== now.connection || seen.first !== 0 && seen.first !== now.first);
-    if (seen === undefined || lost || seen.revision < forgotten) {
-      const entries: KvEntry[] = [];
-      for await (const entry of this.list(prefix, { signal })) entries.push(entry);
-      return { now, changes: [{ type: "sync", entries }] };
-    }
-    const found = names.filter((name) => name.startsWith(prefix)).map(async (key): Promise<KvChange> => {
+    if (seen === undefined) return { now, changes: [] };
+    const lost = seen.connection !== now.connection || seen.first !== 0 && seen.first !== now.first;
+    if (lost || seen.revision < forgotten) return undefined;
+    const found = names.filter(wants).map(async (key): Promise<KeyChange> => {
       const entry = await this.get(key, { signal });
       return entry === undefined ? { type: "delete", key } : { type: "set", entry };
     });

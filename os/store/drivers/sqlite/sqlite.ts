@@ -28,12 +28,15 @@ import {
   type KvListOptions,
   type KvOptions,
   type KvStep,
+  type KvWatchOptions,
   NO_STORE_HERE,
 } from "../../kv.ts";
 import { isViolation, SqliteConstraints } from "./constraints.ts";
 import { ALIVE, KvTable, prepareTables, TABLES } from "./table.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../origin.ts";
-import { Watches, type WatchSession } from "../../watches.ts";
+import type { BucketFeed } from "../../bucket_feed.ts";
+import { SharedWatches } from "../../shared_watches.ts";
+import { Watches } from "../../watches.ts";
 import { fileIn } from "../../../../runtime/system/namespace.ts";
 import { inPages } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
@@ -97,7 +100,7 @@ export class SqliteKv implements Db, WithOrigin {
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
   readonly #watches: Watches;
-  readonly #waiting = new Set<() => void>();
+  readonly #shared: SharedWatches;
   readonly #indexing = new Map<string, Promise<void>>();
   #opening: Promise<OpenFile> | undefined;
   #opened: OpenFile | undefined;
@@ -115,6 +118,7 @@ export class SqliteKv implements Db, WithOrigin {
     this.#path = path;
     this.#system = system;
     this.#watches = new Watches(system.clock);
+    this.#shared = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
     this.#loop = new FairLoop(system.platform);
     const constraints = new SqliteConstraints({
       read: async (work) => {
@@ -275,32 +279,28 @@ export class SqliteKv implements Db, WithOrigin {
     return new Promise((resolve) => this.#system.platform.endOfTurn(resolve));
   }
 
-  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#follow(prefix, session), options);
+  watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#shared.follow(prefix, session, options), options);
   }
 
-  async *#follow(prefix: string, session: WatchSession): AsyncGenerator<KvChange, void> {
+  async #readChanges(feed: BucketFeed): Promise<void> {
     const { clock } = this.#system;
     const file = this.#current() ?? await this.#open();
     const { database, table, writer } = file;
-    session.signal.throwIfAborted();
-    this.#listening ??= database.watch(() => this.#wake());
-    this.#waiting.add(session.wake);
-    try {
-      // Another file has other revisions.
-      for (let since = -1; this.#current() === file;) {
-        const { changes, revision } = this.#read(() => table.changes(prefix, { since, now: clock.wall() }));
-        const expiry = this.#read(() => table.nextExpiry());
-        since = revision;
-        // What changes during the list is reported afterwards.
-        yield* changes ?? [{ type: "sync", entries: await Array.fromAsync(this.list(prefix, session)) }];
-        await session.wait(Math.min(LOOK, expiry - clock.wall()));
-        if (expiry <= clock.wall() && this.#opened === file) {
-          await writer.write(() => table.expire(clock.wall()), { notify: true });
-        }
+    feed.signal.throwIfAborted();
+    this.#listening ??= database.watch(() => this.#shared.wake());
+    // Another file has other revisions.
+    for (let since = this.#read(() => table.revision()); this.#current() === file;) {
+      feed.beginRead();
+      const { changes, revision } = this.#read(() => table.changes(feed.wants, { since, now: clock.wall() }));
+      if (changes === undefined) return;
+      feed.endRead(changes);
+      since = revision;
+      const expiry = this.#read(() => table.nextExpiry());
+      await feed.wait(Math.min(LOOK, expiry - clock.wall()));
+      if (expiry <= clock.wall() && this.#opened === file) {
+        await writer.write(() => table.expire(clock.wall()), { notify: true });
       }
-    } finally {
-      this.#waiting.delete(session.wake);
     }
   }
 
@@ -346,7 +346,7 @@ export class SqliteKv implements Db, WithOrigin {
               }
             },
             committed: () => {
-              this.#wake();
+              this.#shared.wake();
               this.#notify(database);
               if ((this.#logged += LOG.transaction) < LOG.background) return;
               this.#logged = 0;
@@ -388,7 +388,7 @@ export class SqliteKv implements Db, WithOrigin {
   #forget(opened: OpenFile): void {
     this.#listening?.[Symbol.dispose]();
     this.#opened = this.#opening = this.#listening = undefined;
-    this.#wake();
+    this.#shared.wake();
     // Its writer still reports the error.
     this.#system.platform.endOfTurn(() => void close(opened));
   }
@@ -399,10 +399,6 @@ export class SqliteKv implements Db, WithOrigin {
     } catch (error) {
       throw fileError(error, this.#path, { kind: FILE });
     }
-  }
-
-  #wake(): void {
-    for (const done of [...this.#waiting]) done();
   }
 }
 

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { KeyChange } from "../../bucket_feed.ts";
 import {
   createTables,
   missingTables,
@@ -12,14 +13,7 @@ import {
   type SqlStatement,
   writeAtomically,
 } from "../../../../runtime/system/database.ts";
-import {
-  byUtf8,
-  type KvChange,
-  type KvEntry,
-  type KvListOptions,
-  type KvStep,
-  nextRevision,
-} from "../../kv.ts";
+import { byUtf8, type KvEntry, type KvListOptions, type KvStep, nextRevision } from "../../kv.ts";
 import { dropIndexTables } from "../../sqlite_index.ts";
 import { endOfRange } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
@@ -161,22 +155,22 @@ export class KvTable {
     return Number(this.#last.get()?.revision ?? this.#forgotten.get()!.revision);
   }
 
-  /** Returns the changes after a revision, or `undefined` in their place if some are forgotten. */
+  /** Returns the changes of some keys after a revision, or `undefined` in their place if some are forgotten. */
   changes(
-    prefix: string,
+    wants: (key: string) => boolean,
     { since, now }: { readonly since: number; readonly now: number },
-  ): { readonly changes: readonly KvChange[] | undefined; readonly revision: number } {
+  ): { readonly changes: readonly KeyChange[] | undefined; readonly revision: number } {
     const revision = this.revision();
     if (revision === since) return { changes: [], revision };
     if (since < Number(this.#forgotten.get()!.revision) || since < 0 || revision < since) {
       return { changes: undefined, revision };
     }
-    const keys = this.#since.all(since).map(({ key }) => String(key)).filter((key) => key.startsWith(prefix));
+    const keys = this.#since.all(since).map(({ key }) => String(key)).filter(wants);
     return { revision, changes: keys.map((key) => this.changeOf(key, now)) };
   }
 
   /** Returns the change that leads to the present state of a key. */
-  changeOf(key: string, now: number): KvChange {
+  changeOf(key: string, now: number): KeyChange {
     const entry = this.get(key, now);
     return entry === undefined ? { type: "delete", key } : { type: "set", entry };
   }
