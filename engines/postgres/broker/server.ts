@@ -12,6 +12,7 @@ import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresAddress } from "../client/address.ts";
+import { poolSizeOf } from "../client/pool_share.ts";
 import { type Postgres, PostgresLink, type PostgresSession, type RunOptions } from "../client/postgres.ts";
 import { headOf } from "./queue_sql.ts";
 import { CHANNEL, EMPTIED } from "./tables.ts";
@@ -109,8 +110,9 @@ export class Server implements AsyncDisposable {
   /** Does not connect yet. */
   constructor(options: ServerOptions) {
     const { postgres, address, clock, prepare } = this.#options = options;
+    const shared = poolSizeOf(address, 2);
     const link = (connections: number): PostgresLink<Origin> =>
-      new PostgresLink({ postgres, address, clock, connections, prepare });
+      new PostgresLink({ postgres, address, clock, connections, shared, prepare });
     this.members = link(address.max);
     this.publisher = link(1);
     this.#others = link(1);

@@ -39,6 +39,8 @@ export interface PostgresAddress {
   readonly pooled: boolean;
   /** Maximum number of connections for reads. */
   readonly max: number;
+  /** Whether the address has set that number. */
+  readonly hasMax: boolean;
   /** How long it may take to connect, in ms. */
   readonly timeout: number;
 }
@@ -205,6 +207,7 @@ export async function readPostgresAddress(
     target: /only|^standby/.test(target) ? "standby" : /write|primary/.test(target) ? "primary" : "any",
     pooled,
     max: Number(given.max ?? given.connection_limit ?? 3),
+    hasMax: (given.max ?? given.connection_limit) !== undefined,
     timeout: timeout * 1_000,
   };
 }

@@ -1,188 +1,241 @@
 /**
- * A pool of the package `postgres` that makes room for the other pools of its process.
+ * The connections of one login, which the store and the broker of a process share.
  *
- * Reads, writes and `LISTEN` have separate pools, and a role's `CONNECTION LIMIT` counts all of them. So if one pool gets
- * no connection, every pool for that server shrinks to a single connection, on which its statements wait for each other.
+ * Each kind of work, such as reads, writes or searches, is a borrower. A connection belongs to one borrower for as long as it has
+ * statements without a response. So no read waits behind a search or behind the disk, and a borrower with one connection keeps
+ * the order of its statements.
  *
  * @module
  */
 
-import type { Sql } from "postgres";
-import type { Clock } from "../../../runtime/system/clock.ts";
-import { KeptPlans } from "./plans.ts";
-import { PostgresSockets } from "./sockets.ts";
-
-/** The function that the package exports. */
-export type Postgres = (options: object) => Sql;
+import type { Timer } from "../../../runtime/system/clock.ts";
+import { type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
+import { PostgresListener } from "./listener.ts";
 
 /** The error of a login if the server, the database or the role has as many connections as it may. */
 export const TOO_MANY_CONNECTIONS = "53300";
-/** Pause before the package's next attempt to connect, in s. */
-const BACKOFF = 0.2;
-/** How long a pool stays at a single connection at least, in ms. It may grow again when that connection has closed. */
-const SHRUNK = 60_000;
+/** The error of a statement that has not left this process. */
+export const NOT_SENT = "NOT_SENT";
+/** If no connection has become free for this many ms, the pool opens another. */
+const STALL = 250;
+/** How long a pool keeps another size, in ms: after a stall or a failed login, and after it has made room for others. */
+const RESIZED = { briefly: 5_000, forOthers: 60_000 } as const;
 
-/** The open clients of each process. */
-const CLIENTS = new WeakMap<Clock, Set<PostgresClient>>();
-
-/** Options of {@link PostgresClient}. */
-export interface PostgresClientOptions {
-  /** The package. */
-  readonly postgres: Postgres;
-  /** The server, as `host:port`. */
-  readonly server: string;
-  /** The options of the package with which to connect. */
-  readonly settings: Readonly<Record<string, unknown>>;
-  /** Renews the password and the certificates in the settings. Each new connection waits for it. @default {nothing} */
-  readonly reload?: () => Promise<unknown>;
-  /** Maximum number of connections, without that for `LISTEN`. */
-  readonly connections: number;
-  /** Also tells which clients belong to one process. */
-  readonly clock: Clock;
-  /** Called when a connection has closed. */
-  readonly onClose: () => void;
+/** How many connections a pool has, without that for `LISTEN`. */
+export interface PoolSize {
+  /** The most while statements keep ending. */
+  readonly usual: number;
+  /** The most while all its connections are stalled. */
+  readonly most: number;
 }
 
-/** The rows of a statement, with the id that the server has given its connection. */
-export type Result<Row> = Row[] & { readonly state: { readonly pid: number } };
+/** Options of {@link PostgresPool}. */
+export interface PoolOptions {
+  /** Where and as whom its connections log in. */
+  readonly login: Login;
+  /** How many connections it may have. */
+  readonly size: PoolSize;
+  /** Called if the server refuses a connection that the pool cannot do without. */
+  readonly needsRoom: () => void;
+  /** Called when the last borrower has left. */
+  readonly unused: () => void;
+}
 
-/** A pool of the package, whose size is fixed. */
-interface FixedPool {
-  readonly sql: Sql;
-  readonly sockets: PostgresSockets;
+/** A statement that waits for a connection. */
+interface Queued {
+  readonly statement: Statement;
+  readonly resolve: (result: Result<never>) => void;
+  readonly reject: (error: unknown) => void;
+}
+
+/** One kind of work. */
+export interface Borrower {
+  /** The most connections that it has at a time. */
   readonly max: number;
-  readonly created: number;
+  /** Whether a statement may be sent behind another. */
+  pipelines: boolean;
+  /** Called when a connection of the pool is lost, so that the next may lead to another server. */
+  readonly onLoss: () => void;
+  /** The connections that run its statements. Only the pool changes this set. */
+  readonly held: Set<PostgresConnection>;
+  /** Its statements that wait, oldest first. Only the pool changes this set. */
+  readonly queue: Set<Queued>;
 }
 
-/** Connections to one server. */
-export class PostgresClient {
-  readonly #options: PostgresClientOptions;
-  readonly #all: Set<PostgresClient>;
-  /** Pools that were replaced, and finish their statements. */
-  readonly #replaced = new Set<FixedPool>();
-  /** The connections that have completed a statement since the last call of {@link PostgresClient.hasReceived}. */
-  readonly #completed = new Set<number>();
-  readonly #plans = new KeptPlans(async () => (await this.query("DISCARD PLANS", [], false)).state.pid);
-  #pool: FixedPool;
-  #listener: FixedPool | undefined;
+/** Lends connections. */
+export class PostgresPool {
+  readonly options: PoolOptions;
+  readonly listener: PostgresListener;
+  readonly #borrowers = new Set<Borrower>();
+  /** The borrowers with a queue, in the order of their turns. */
+  readonly #waiting = new Set<Borrower>();
+  readonly #open = new Set<PostgresConnection>();
+  /** The last one is lent first, so that the package closes those that are not needed. */
+  #idle: PostgresConnection[] = [];
+  #opening: PostgresConnection | undefined;
+  #resized: { readonly size: number; readonly until: number } | undefined;
+  #stall: Timer | undefined;
+  #loans = 0;
 
-  /** Does not connect yet. */
-  constructor(options: PostgresClientOptions) {
-    this.#options = options;
-    this.#pool = this.#create(options.connections);
-    this.#all = (CLIENTS.get(options.clock) ?? new Set<PostgresClient>()).add(this);
-    CLIENTS.set(options.clock, this.#all);
+  constructor(options: PoolOptions) {
+    const { login, needsRoom } = this.options = options;
+    const connect = (): PostgresConnection =>
+      new PostgresConnection(login, { closed() {}, refused: needsRoom });
+    this.listener = new PostgresListener(connect, login.clock);
   }
 
-  /** The maximum number of connections at the moment. */
-  get max(): number {
-    return this.#pool.max;
+  /** Adds a borrower. */
+  join(borrower: Borrower): void {
+    this.#borrowers.add(borrower);
   }
 
-  /** Sends a statement. */
-  query<Row>(statement: string, parameters: readonly unknown[], prepare: boolean): Promise<Result<Row>> {
-    const sent: Promise<unknown> = this.#pool.sql.unsafe(statement, parameters as never[], { prepare })
-      .execute();
-    const result = sent as Promise<Result<Row>>;
-    result.then(prepare ? this.#usedPlan : this.#succeeded, this.#failed);
-    return result;
-  }
-
-  /** Calls back with each notification, and without one if some may have been missed. */
-  async listen(channel: string, notified: (payload?: string) => void): Promise<void> {
-    if (!this.#all.has(this)) throw new Error("the connection was closed");
-    const listener = this.#listener ??= this.#create(1);
-    try {
-      await listener.sql.listen(channel, notified, () => notified());
-    } catch (error) {
-      // Version 3 of the package would return this error for ever.
-      if (this.#listener === listener) this.#listener = undefined;
-      void close(listener);
-      this.#failed(error);
-      throw error;
-    }
+  /** Runs a statement. */
+  run<Row>(borrower: Borrower, statement: Statement): Promise<Result<Row>> {
+    return new Promise((resolve, reject) => {
+      borrower.queue.add({ statement, resolve, reject });
+      this.#waiting.add(borrower);
+      this.#dispatch();
+    });
   }
 
   /**
-   * Returns whether a connection has received a part of a long response since the last call. Connections that complete
-   * statements do not count, as they would hide another connection that is silent.
+   * Removes a borrower, and fails its statements. It may have found the server silent or read-only, so the other borrowers get
+   * new connections, after their running statements.
    */
-  hasReceived(): boolean {
-    const pools = [this.#pool, ...this.#replaced];
-    const receiving = pools.reduce((count, { sockets }) => count + sockets.countReceiving(), 0);
-    const completing = this.#completed.size;
-    this.#completed.clear();
-    return receiving > completing;
-  }
-
-  /** Closes all connections, and fails their statements. */
-  async close(): Promise<void> {
-    this.#all.delete(this);
-    for (const { sockets } of this.#replaced) sockets.destroy();
-    await Promise.all([close(this.#pool), this.#listener && close(this.#listener)]);
-  }
-
-  /** The result of several statements is a list of results, which has no state. */
-  readonly #succeeded = ({ state }: Partial<Result<unknown>>): void =>
-    void this.#completed.add(state?.pid ?? 0);
-
-  readonly #usedPlan = (result: Result<unknown>): void => {
-    this.#succeeded(result);
-    this.#plans.used(result.state.pid);
-  };
-
-  /** Version 3 of the package fails a statement for which its pool cannot grow. */
-  readonly #failed = (error: unknown): void => {
-    if (Object(error).code !== TOO_MANY_CONNECTIONS) return;
-    this.#resize(1);
-    this.#makeRoom();
-  };
-
-  #create(max: number): FixedPool {
-    const { postgres, settings, reload, clock } = this.#options;
-    const sockets = new PostgresSockets(reload);
-    const sql = postgres({
-      ...settings,
-      ...sockets.option,
-      max,
-      fetch_types: false,
-      onnotice: () => {},
-      onclose: () => this.#closed(sql),
-      // Version 4 of the package repeats a refused login for seconds, and shows that only by this call.
-      backoff: (failures: number): number => {
-        if (failures > 0 && sockets.size === 0) this.#makeRoom();
-        return BACKOFF;
-      },
-    });
-    return { sql, sockets, max, created: clock.now() };
-  }
-
-  #closed(sql: Sql): void {
-    const { clock, connections, onClose } = this.#options;
-    if (sql !== this.#pool.sql) return;
-    this.#completed.clear();
-    if (clock.now() - this.#pool.created >= SHRUNK) this.#resize(connections);
-    onClose();
-  }
-
-  #makeRoom(): void {
-    for (const client of this.#all) {
-      if (client.#options.server === this.#options.server && client.#pool.sockets.size > 1) client.#resize(1);
+  async leave(borrower: Borrower): Promise<void> {
+    this.#borrowers.delete(borrower);
+    this.#reject(borrower, notSent());
+    if (this.#borrowers.size === 0) {
+      this.#stall?.cancel();
+      this.options.unused();
     }
+    const opening = this.#opening;
+    this.#opening = undefined;
+    for (const connection of this.#open) connection.isRetired = true;
+    const closing = [...borrower.held, ...this.#idle].map((connection) => this.#remove(connection));
+    this.#dispatch();
+    await Promise.all([...closing, opening?.close(), this.listener.remove(borrower)]);
   }
 
-  #resize(max: number): void {
-    const old = this.#pool;
-    if (old.max === max || !this.#all.has(this)) return;
-    this.#pool = this.#create(max);
-    this.#replaced.add(old);
-    void old.sql.end().then(() => this.#replaced.delete(old));
-    this.#options.onClose();
+  /** Does with one connection for a while. A role's `CONNECTION LIMIT` also counts those of other pools, and of `LISTEN`. */
+  makeRoom(): void {
+    if (this.#open.size > 1) this.#resize(1, RESIZED.forOthers);
+  }
+
+  get #size(): number {
+    const { login, size } = this.options;
+    if (this.#resized !== undefined && login.clock.now() >= this.#resized.until) this.#resized = undefined;
+    return this.#resized?.size ?? size.usual;
+  }
+
+  /** Whether a borrower waits that could take a further connection. */
+  get #isShort(): boolean {
+    for (const { held, max } of this.#waiting) if (held.size < max) return true;
+    return false;
+  }
+
+  #resize(size: number, ms: number): void {
+    this.#resized = { size, until: this.options.login.clock.now() + ms };
+    this.#dispatch();
+  }
+
+  #dispatch(): void {
+    while (this.#idle.length > 0 && this.#open.size > this.#size) void this.#remove(this.#idle[0]!);
+    if (this.#waiting.size === 0) return;
+    for (const borrower of [...this.#waiting]) this.#serve(borrower);
+    if (this.#opening !== undefined || !this.#isShort) return;
+    if (this.#open.size < this.#size) void this.#connect();
+    else this.#stall ??= this.#growIfStalled();
+  }
+
+  #serve(borrower: Borrower): void {
+    const { held, queue, max } = borrower;
+    const before = held.size;
+    const hasTooMany = held.size + queue.size > max;
+    for (const queued of queue) {
+      if (queued.statement.signal?.aborted) queued.reject(notSent());
+      else if (held.size < max && this.#idle.length > 0) this.#send(borrower, queued, this.#idle.pop()!);
+      // A connection that keeps getting statements never becomes free for the others.
+      else if (borrower.pipelines && hasTooMany && (held.size > before || !this.#isShort)) {
+        this.#send(borrower, queued, [...held].reduce((a, b) => b.running < a.running ? b : a));
+      } else break;
+      queue.delete(queued);
+    }
+    this.#loans += held.size - before;
+    if (queue.size === 0 || held.size > before) this.#waiting.delete(borrower);
+    if (queue.size > 0) this.#waiting.add(borrower);
+  }
+
+  #send({ held }: Borrower, { statement, resolve, reject }: Queued, connection: PostgresConnection): void {
+    held.add(connection);
+    connection.running++;
+    const ended = <T>(settle: (outcome: T) => void) => (outcome: T): void => {
+      settle(outcome);
+      if (--connection.running > 0) return;
+      held.delete(connection);
+      if (connection.isRetired) void this.#remove(connection);
+      else this.#idle.push(connection);
+      this.#dispatch();
+    };
+    (connection.send(statement) as Promise<Result<never>>).then(ended(resolve), ended(reject));
+  }
+
+  #growIfStalled(): Timer {
+    const loans = this.#loans;
+    return this.options.login.clock.after(STALL, () => {
+      this.#stall = undefined;
+      if (this.#loans !== loans || !this.#isShort) return this.#dispatch();
+      this.#resize(Math.min(this.#open.size + 1, this.options.size.most), RESIZED.briefly);
+    });
+  }
+
+  /** The package would keep a statement while it connects, and might send a write long after its caller has given up. */
+  async #connect(): Promise<void> {
+    const refused = (): void => void (this.#open.size === 0 && this.options.needsRoom());
+    const connection: PostgresConnection = this.#opening = new PostgresConnection(this.options.login, {
+      closed: () => this.#lost(connection),
+      refused,
+    });
+    const failure = await connection.open().then((): undefined => undefined, (error) => ({ error }));
+    if (this.#opening !== connection) return;
+    this.#opening = undefined;
+    if (failure === undefined) {
+      this.#open.add(connection);
+      this.#idle.push(connection);
+      return this.#dispatch();
+    }
+    void connection.close();
+    if (this.#open.size > 0) return this.#resize(this.#open.size, RESIZED.briefly);
+    if (Object(failure.error).code === TOO_MANY_CONNECTIONS) refused();
+    for (const borrower of this.#waiting) this.#reject(borrower, failure.error);
+  }
+
+  #lost(connection: PostgresConnection): void {
+    if (!this.#open.has(connection)) return;
+    connection.isRetired = true;
+    for (const { onLoss } of this.#borrowers) onLoss();
+    if (connection.running === 0) void this.#remove(connection);
+  }
+
+  async #remove(connection: PostgresConnection): Promise<void> {
+    if (!this.#open.delete(connection)) return;
+    this.#idle = this.#idle.filter((other) => other !== connection);
+    // The server may be away for long. The borrowers check it first, and then decide what is still wanted.
+    for (const borrower of this.#open.size === 0 ? this.#borrowers : []) {
+      borrower.onLoss();
+      this.#reject(borrower, notSent());
+    }
+    await connection.close();
+  }
+
+  #reject(borrower: Borrower, error: unknown): void {
+    for (const { reject } of borrower.queue) reject(error);
+    borrower.queue.clear();
+    this.#waiting.delete(borrower);
   }
 }
 
-/** The package does not know the sockets that are still connecting. */
-async function close({ sql, sockets }: FixedPool): Promise<void> {
-  await sql.end({ timeout: 0 });
-  sockets.destroy();
+/** Returns the error with the code {@link NOT_SENT}. */
+export function notSent(): Error {
+  return Object.assign(new Error("the connection was closed"), { code: NOT_SENT });
 }

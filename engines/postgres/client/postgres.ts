@@ -13,8 +13,10 @@ import { redact } from "../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
+import type { Postgres } from "./connection.ts";
 import { type Condition, PostgresPolls } from "./polls.ts";
-import { type Postgres, PostgresClient, TOO_MANY_CONNECTIONS } from "./pool.ts";
+import { NOT_SENT, type PoolSize, TOO_MANY_CONNECTIONS } from "./pool.ts";
+import { PoolShare } from "./pool_share.ts";
 
 export type { Postgres };
 
@@ -35,8 +37,16 @@ export interface PostgresSession {
   readonly pooled: boolean;
   /** Whether the server takes no writes. */
   readonly readOnly: boolean;
-  /** Runs a statement. Without parameters, it may be several, which are one transaction. */
-  query<Row>(statement: string, parameters?: readonly unknown[]): Promise<Row[]>;
+  /**
+   * Runs a statement. Without parameters, it may be several, which are one transaction.
+   *
+   * @param how After `signal`, a statement that waits for a connection is no longer sent.
+   */
+  query<Row>(
+    statement: string,
+    parameters?: readonly unknown[],
+    how?: Pick<RunOptions, "signal">,
+  ): Promise<Row[]>;
   /** As `query`, for a statement that is used often, and whose best plan is the same for all parameters. */
   prepared<Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]>;
   /**
@@ -56,6 +66,10 @@ export interface PostgresOptions<State> {
   readonly address: PostgresAddress;
   /** Maximum number of connections. */
   readonly connections: number;
+  /** Links with the same object take their connections from one pool. @default {its connections are its own} */
+  readonly shared?: PoolSize;
+  /** Whether a statement may be sent before the response to another. @default {true} */
+  readonly pipelines?: boolean;
   /** Options of the package that replace those of the address. @default {none} */
   readonly settings?: Readonly<Record<string, unknown>>;
   /** Clock. */
@@ -78,7 +92,7 @@ export interface RunOptions extends TransferOptions {
 
 interface Pool<State> {
   /** Every client that was created for it. */
-  readonly opened: Set<PostgresClient>;
+  readonly opened: Set<PoolShare>;
   /** Its work that has not ended. */
   readonly pending: PendingWork;
   session?: Promise<PostgresSession>;
@@ -187,7 +201,7 @@ export class PostgresLink<State> implements AsyncDisposable {
   /** Tries the servers in order. One that is silent delays the next only briefly. */
   async #connect(pool: Pool<State>): Promise<PostgresSession> {
     const { address: { servers }, clock } = this.#options;
-    const attempts: Promise<{ readonly client: PostgresClient; readonly session: PostgresSession }>[] = [];
+    const attempts: Promise<{ readonly client: PoolShare; readonly session: PostgresSession }>[] = [];
     let found = false;
     for (const server of servers) {
       if (found || this.#pool !== pool) break;
@@ -210,37 +224,37 @@ export class PostgresLink<State> implements AsyncDisposable {
     pool: Pool<State>,
     server: PostgresServer,
     attempt = 0,
-  ): Promise<{ readonly client: PostgresClient; readonly session: PostgresSession }> {
-    const { postgres, address, connections, clock, settings } = this.#options;
+  ): Promise<{ readonly client: PoolShare; readonly session: PostgresSession }> {
+    const { postgres, address, connections, clock, settings, shared: size, pipelines = true } = this.#options;
     const login = server.attempts[attempt]!;
-    const client = new PostgresClient({
+    const client = new PoolShare({
       postgres,
       server: server.text,
       settings: { ...login, pass: login.pass && (() => login.pass), ...settings },
       reload: server.reload,
-      connections,
       clock,
-      // The package keeps a query while it reconnects. That query must be the check, not a write that may time out.
-      onClose: (): unknown => pool.opened.has(client) && (pool.state = undefined),
+    }, {
+      max: connections,
+      size,
+      // What waits for a new connection must be the check, not a write that may time out.
+      onLoss: (): unknown => pool.opened.has(client) && (pool.state = undefined),
     });
     pool.opened.add(client);
     try {
-      const result = await client.query<{ pid: number; only: string }>(
-        "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only",
-        [],
-        false,
-      );
+      const result = await client.query<{ pid: number; only: string }>({
+        sql: "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only",
+        parameters: [],
+        prepare: false,
+      });
       const readOnly = result[0]!.only === "on";
       const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
       if (wanted === (readOnly ? "primary" : "standby")) throw new Error(`${server.text} is not a ${wanted}`);
       // A pooler makes up the process id that it tells a client.
       const pooled = address.pooled || result[0]!.pid !== result.state.pid;
       // PgBouncer loses the response to a statement that is sent behind another on one connection.
-      const inTurn = pooled ? turns(() => client.max) : undefined;
-      const run = (prepare: boolean) => <Row>(statement: string, parameters: readonly unknown[] = []) => {
-        const send = () => client.query<Row>(statement, parameters, prepare);
-        return inTurn?.(send) ?? send();
-      };
+      client.pipelines = pipelines && !pooled;
+      const run = (prepare: boolean): PostgresSession["query"] => (sql, parameters = [], how) =>
+        client.query({ sql, parameters, prepare, signal: how?.signal });
       const listen: PostgresSession["listen"] = (channel, notified) => client.listen(channel, notified);
       const query = run(false);
       const own = new PostgresPolls(clock);
@@ -298,37 +312,21 @@ export class PostgresLink<State> implements AsyncDisposable {
 }
 
 function createPool<State>(clock: Clock): Pool<State> {
-  const opened = new Set<PostgresClient>();
+  const opened = new Set<PoolShare>();
   return {
     opened,
     pending: new PendingWork(clock, () => [...opened].some((client) => client.hasReceived())),
   };
 }
 
-/** Returns a function that runs work in the order of the calls, at most `most` at a time. */
-function turns(most: () => number): <T>(work: () => Promise<T>) => Promise<T> {
-  const waiting: (() => void)[] = [];
-  let running = 0;
-  return async (work) => {
-    if (running < most()) running++;
-    else await new Promise<void>((resolve) => waiting.push(resolve));
-    try {
-      return await work();
-    } finally {
-      if (waiting.length === 0 || running > most()) running--;
-      else waiting.shift()!();
-    }
-  };
-}
-
 /** The server has ended a session while it was idle, so a statement that was on its way has not run. */
 const IDLE_SESSION = "57P05";
 /** Codes that leave the other statements of a pool alone. The last two are `statement_timeout` and `lock_timeout`. */
-const KEEPS_CONNECTIONS: readonly string[] = [TOO_MANY_CONNECTIONS, IDLE_SESSION, "57014", "55P03"];
+const KEEPS_CONNECTIONS: readonly string[] = [TOO_MANY_CONNECTIONS, NOT_SENT, IDLE_SESSION, "57014", "55P03"];
 
 /** Codes after which a write is certainly not committed: no connection, no tables, a replica, a conflict, a timeout. */
 const NOT_PERFORMED =
-  /^(ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03|57014|57P05)$/;
+  /^(NOT_SENT|ECONNREFUSED|CONNECT_TIMEOUT|57P03|53300|42P01|42883|25006|40001|40P01|55P03|57014|57P05)$/;
 
 /** Source: {@link https://www.postgresql.org/docs/current/errcodes-appendix.html | PostgreSQL's error codes}. */
 const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [

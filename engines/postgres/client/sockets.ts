@@ -33,12 +33,6 @@ export class PostgresSockets {
     return globalThis.navigator?.userAgent === "Cloudflare-Workers" ? {} : { socket: (to) => this.#open(to) };
   }
 
-  /** The number of sockets that are open or connecting. */
-  get size(): number {
-    this.#forgetClosed();
-    return this.#received.size;
-  }
-
   /** Returns the number of sockets that have received bytes since the last call. */
   countReceiving(): number {
     this.#forgetClosed();

@@ -14,6 +14,7 @@ import {
 import { type PostgresAddress, readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/place.ts";
 import type { Condition } from "../client/polls.ts";
+import { poolSizeOf } from "../client/pool_share.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
@@ -29,8 +30,10 @@ import {
   type KvMigration,
   type KvOptions,
   type KvStep,
+  type KvWatchOptions,
 } from "../../../os/store/kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
+import type { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { Watches } from "../../../os/store/watches.ts";
 import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
@@ -43,7 +46,8 @@ import {
   prepareTables,
   readOrigin,
 } from "./schema.ts";
-import { countRows, findRows, selectRows } from "./search.ts";
+import { RunningSearches } from "./running_searches.ts";
+import { countRows, findRows, isInOneIndex, selectRows } from "./search.ts";
 import { ALIVE, CANDIDATES, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { PostgresWriter } from "./writer.ts";
@@ -60,6 +64,8 @@ const HAS_KEY = `EXISTS (${SELECT} AND key = $1)`;
 const HAS_RANGE =
   `(SELECT key FROM muon_kv WHERE ${ALIVE} AND key > $1 AND key >= $2 AND key < $3 ORDER BY key LIMIT 1) IS NOT NULL`;
 const HAS_OTHER_ORIGIN = "SELECT revision <> $1::text::bigint FROM muon_kv WHERE key = ''";
+/** A query along one index counts as a read if it needs no more than this many rows. */
+const FEW_ROWS = 1_000;
 
 /** Options of {@link PostgresKv}. */
 export interface PostgresKvOptions {
@@ -70,7 +76,7 @@ export interface PostgresKvOptions {
   /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
   readonly schema?: string | undefined;
   /** Clock and random numbers. */
-  readonly system: Pick<System, "clock" | "random">;
+  readonly system: Pick<System, "clock" | "random" | "entropy">;
   /** Told once of each weakness of the set-up. */
   readonly log: Logger;
 }
@@ -89,13 +95,14 @@ export class PostgresKv implements Db, WithOrigin {
   readonly queryOptions = ["has", "offset"] as const;
   readonly #options: PostgresKvOptions;
   readonly #reader: Link;
-  /** A connection of its own, so that the renewal of a lock does not wait behind a slow search. */
+  /** For the queries that may be slow. It always leaves a connection to the reader and the writer. */
+  readonly #searches: RunningSearches;
   readonly #writer: PostgresWriter;
   /** Builds indexes, which may take minutes. Its connection closes soon afterwards. */
   readonly #builder: Link;
   readonly #unique: SqlUnique;
   readonly #watches: Watches;
-  readonly #changes: PostgresWatches;
+  readonly #changes: SharedWatches;
   readonly #indexing = new Map<string, Promise<void>>();
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexed = new Set<string>();
@@ -106,8 +113,14 @@ export class PostgresKv implements Db, WithOrigin {
   constructor(options: PostgresKvOptions) {
     const { clock } = options.system;
     this.#options = options;
-    this.#reader = this.#link(options.address.max, { dropped: () => this.#changes.wake() });
-    this.#writer = new PostgresWriter(this.#link(1), clock);
+    const shared = poolSizeOf(options.address, 1);
+    this.#reader = this.#link(options.address.max, { shared, dropped: () => this.#changes.wake() });
+    this.#searches = new RunningSearches({
+      ...options,
+      link: this.#link(shared.usual - 1, { shared, pipelines: false }),
+      reader: this.#reader,
+    });
+    this.#writer = new PostgresWriter(this.#link(1, { shared }), clock);
     this.#builder = this.#link(1, { settings: { idle_timeout: 1 } });
     const constraints = new PostgresConstraints(this.#reader, {
       link: this.#builder,
@@ -119,8 +132,7 @@ export class PostgresKv implements Db, WithOrigin {
       commit: (steps, options) => this.#writer.commit(steps, options),
     });
     this.#watches = new Watches(clock, { keepsAlive: true });
-    // Each commit deletes expired entries.
-    this.#changes = new PostgresWatches(this.#reader, clock, (watch) => this.commit([], watch));
+    this.#changes = new PostgresWatches(this, this.#reader, clock).shared;
   }
 
   async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -144,8 +156,8 @@ export class PostgresKv implements Db, WithOrigin {
     });
   }
 
-  watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#changes.follow(prefix, session), options);
+  watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
+    return this.#watches.run((session) => this.#changes.follow(prefix, session, options), options);
   }
 
   async isCreated(options?: KvOptions): Promise<boolean> {
@@ -182,7 +194,10 @@ export class PostgresKv implements Db, WithOrigin {
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     if (this.#scansLists(query)) return await findAmong(this.#candidates(options), query);
-    return (await findRows(this.#searcher(options), query, this.#hasIndex(query.table))).map(entryOf);
+    const hasIndex = this.#hasIndex(query.table);
+    // Readiness checks and writes with unique fields make such queries, and must not wait behind searches.
+    const isRead = isInOneIndex(query, hasIndex) && (query.offset ?? 0) + query.limit <= FEW_ROWS;
+    return (await findRows(this.#searcher(options, isRead), query, hasIndex)).map(entryOf);
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
@@ -214,7 +229,10 @@ export class PostgresKv implements Db, WithOrigin {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
-    await Promise.all([this.#reader, this.#writer, this.#builder].map((part) => part[Symbol.asyncDispose]()));
+    // The reader ends the searches.
+    for (const part of [this.#writer, this.#searches, this.#reader, this.#builder]) {
+      await part[Symbol.asyncDispose]();
+    }
   }
 
   /** Reads rows. A poll first asks `ifFound`, which is false if there are none. */
@@ -238,11 +256,13 @@ export class PostgresKv implements Db, WithOrigin {
     return async (query) => (await selectRows(this.#searcher(options), query, CANDIDATES)).map(entryOf);
   }
 
-  /** Runs each statement of a search by itself, so that none is sent after the caller has given up. */
-  #searcher(options?: KvOptions): Pick<PostgresSession, "query"> {
+  /** Runs each statement of a search by itself, so that none runs after the caller has given up. */
+  #searcher(options?: KvOptions, isRead = false): Pick<PostgresSession, "query"> {
     return {
       query: <Result>(statement: string, parameters?: readonly unknown[]) =>
-        this.#reader.run((session) => session.query<Result>(statement, parameters), options),
+        isRead
+          ? this.#reader.run((session) => session.query<Result>(statement, parameters), options)
+          : this.#searches.query<Result>(statement, parameters, options),
     };
   }
 
@@ -259,7 +279,10 @@ export class PostgresKv implements Db, WithOrigin {
     this.#indexed.add(`${table}/${field}`);
   }
 
-  #link(connections: number, more?: Pick<PostgresOptions<unknown>, "dropped" | "settings">): Link {
+  #link(
+    connections: number,
+    more?: Pick<PostgresOptions<unknown>, "dropped" | "settings" | "shared" | "pipelines">,
+  ): Link {
     const { postgres, address, schema, system: { clock }, log } = this.#options;
     return new PostgresLink({
       ...{ postgres, address, connections, clock, ...more },

@@ -19,6 +19,7 @@ import {
   searchSql,
 } from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
+import { hiddenLimit, walkSql } from "./index_walk.ts";
 import { ALIVE, DIALECT, NARROW_RANGES, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
 
@@ -36,18 +37,34 @@ type HasIndex = (field: string) => boolean;
 /** Returns a statement that reads along one index, up to about `most` rows. Its column `complete` says if that was enough. */
 type Try = (most: number) => { readonly sql: string; readonly parameters: readonly unknown[] };
 
+/** Whether one index has just the rows of a query, in their order. The rows with one value are in the order of their keys. */
+export function isInOneIndex({ where, has = [], order }: DbQuery, hasIndex: HasIndex): boolean {
+  if (has.length > 0 || where.length > 1) return false;
+  return order === undefined
+    ? where.every((condition) => isLookup(condition, hasIndex))
+    : hasIndex(order.field) && where.every(({ field }) => field === order.field);
+}
+
+function isLookup(condition: DbCondition, hasIndex: HasIndex): boolean {
+  return hasIndex(condition.field) && "in" in condition && condition.in.length === 1;
+}
+
 /** Returns the rows of a query. */
 export async function findRows(
   session: Session,
   query: DbQuery,
   hasIndex: HasIndex,
 ): Promise<readonly Row[]> {
-  const { where, order } = query;
+  const { where, order, offset = 0, limit, bytes } = query;
+  if (isInOneIndex(query, hasIndex)) {
+    const { sql, parameters } = walkSql({ ...query, condition: where[0], rows: offset + limit });
+    const page = `SELECT ${COLUMNS} FROM (${sql}) walk LIMIT ${Number(limit)} OFFSET ${Number(offset)}`;
+    return await session.query<Row>(withinBytes(page, bytes), parameters);
+  }
   const tries = conditionTries(query, hasIndex, COLUMNS);
   const isOrdered = order === undefined || hasIndex(order.field);
-  // The index of a field has the rows with one value in the order of their keys.
   const isObvious = order === undefined && tries.length === 1 &&
-    where.some((condition) => hasIndex(condition.field) && "in" in condition && condition.in.length === 1);
+    where.some((condition) => isLookup(condition, hasIndex));
   // The planner takes a condition without an index for rare, and would read and sort the whole table.
   const filtersInOrder = order !== undefined && isOrdered && where.some(({ field }) => field !== order.field);
   if ((tries.length === 0 && !filtersInOrder) || isObvious) return await selectRows(session, query, DIALECT);
@@ -184,11 +201,6 @@ function inOrder({ table, where, has, order, after, offset = 0, limit, bytes }: 
       ) counted LEFT JOIN page ON complete`;
     return { sql, parameters };
   };
-}
-
-/** Returns a limit that the planner cannot read. If it expected fewer rows than that, it would collect or sort them all. */
-function hiddenLimit(rows: number): string {
-  return `LIMIT (SELECT ${Number(rows)})`;
 }
 
 function nested(

@@ -4,9 +4,10 @@
  * @module
  */
 
-import { bucketOf, byUtf8, type KvChange, type KvEntry, LAST } from "../../../os/store/kv.ts";
+import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
+import { type Kv, type KvEntry, LAST } from "../../../os/store/kv.ts";
 import { inPages, PAGE, PAGE_BYTES } from "../../../os/store/ranges.ts";
-import type { WatchSession } from "../../../os/store/watches.ts";
+import { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
@@ -23,6 +24,8 @@ const POLL = 200;
 const SAME_POSITION = 20_000;
 /** Pause before an expired entry is deleted again, because another transaction had locked it, in ms. */
 const LOCKED = 20;
+/** The largest value that is read before it is known to be watched, in bytes. That saves a round trip for most changes. */
+const SMALL_VALUE = 1_024;
 
 /** A row of `muon_kv`. */
 export interface Row {
@@ -45,7 +48,7 @@ interface Head {
 
 type Position = Pick<Head, "version" | "origin" | "position">;
 
-/** A row that a watch has read. It is alive and has no value if the response had no room for the value. */
+/** A row that a watch has read. It is alive and has no value if the value is large, or the response had no room for it. */
 interface Changed extends Row {
   readonly alive: boolean;
 }
@@ -78,94 +81,68 @@ function changesSql({ position }: Format, condition: string): string {
 SELECT head.version, ${ORIGIN} AS origin, ${position} AS position,
   extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
   (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
-    WHERE key >= $2 AND key < $3 AND value IS NOT NULL) AS expiry,
+    WHERE key >= $2 AND key < $3 AND value IS NOT NULL
+      AND expires < statement_timestamp() + interval '${SAME_POSITION} ms') AS expiry,
   kv.key, kv.revision, ${ALIVE} AS alive,
-  CASE WHEN ${ALIVE} AND ${BYTES_BEFORE} < ${PAGE_BYTES} THEN value END AS value
+  CASE WHEN ${ALIVE} AND octet_length(value) <= ${SMALL_VALUE} AND ${BYTES_BEFORE} < ${PAGE_BYTES} THEN value END AS value
 FROM muon_kv_head head LEFT JOIN muon_kv kv ON kv.key >= $2 AND kv.key < $3 AND ${condition}
 ORDER BY kv.revision`;
 }
 
 /** Follows the changes of a store. */
 export class PostgresWatches {
+  /** Runs the watches. */
+  readonly shared: SharedWatches;
+  readonly #store: Pick<Kv, "commit">;
   readonly #link: Link;
   readonly #clock: Clock;
-  readonly #sweep: (session: WatchSession) => Promise<unknown>;
-  readonly #listeners = new Set<(bucket?: string) => void>();
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
   #polling = false;
 
-  /** @param sweep Deletes expired entries. */
-  constructor(link: Link, clock: Clock, sweep: (session: WatchSession) => Promise<unknown>) {
+  constructor(store: Pick<Kv, "get" | "list" | "commit">, link: Link, clock: Clock) {
+    this.shared = new SharedWatches(store, clock, (feed) => this.#readChanges(feed));
+    this.#store = store;
     this.#link = link;
     this.#clock = clock;
-    this.#sweep = sweep;
   }
 
-  /** Wakes the watches of a bucket, or all. */
-  readonly wake = (bucket?: string): void => {
-    for (const listener of this.#listeners) listener(bucket);
-  };
-
-  /** Reports the entries with a prefix, and then their changes. Returns if it may have missed one. */
-  async *follow(prefix: string, watch: WatchSession): AsyncGenerator<KvChange, void> {
-    const own = bucketOf(prefix);
-    let isWoken = false;
-    const listener = (bucket = own): void => {
-      if (own !== "" && bucket !== own) return;
-      isWoken = true;
-      watch.wake();
-    };
-    this.#listeners.add(listener);
-    try {
-      let seen: Head | undefined;
-      let ahead = new Map<string, number>();
-      for (;;) {
-        isWoken = false;
-        const rows = await this.#read(prefix, seen, watch);
-        const head = rows[0];
-        if (head === undefined) return;
-        const news = rows.filter(({ key, revision, alive }) =>
-          key !== null && !(alive && ahead.get(key) === Number(revision))
-        );
-        ahead = new Map();
-        const changes = this.#changesOf(news, ahead, watch);
-        if (seen === undefined) {
-          const entries: KvEntry[] = [];
-          for await (const change of changes) if (change.type === "set") entries.push(change.entry);
-          yield { type: "sync", entries: entries.sort((a, b) => byUtf8(a.key, b.key)) };
-        } else if (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2) return;
-        else yield* changes;
-        const left = (head.expiry ?? Infinity) - head.now;
-        const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
-        seen = head;
-        if (left > 0) {
-          const within = Math.min(SAME_POSITION, left + 1);
-          await this.#untilChange(hasChanged(head, prefix), watch, { within, isWoken: () => isWoken });
-        } else {
-          if (swept) await watch.wait(LOCKED);
-          await this.#sweep(watch);
-        }
+  async #readChanges(feed: BucketFeed): Promise<void> {
+    let seen: Head | undefined;
+    let ahead = new Map<string, number>();
+    for (;;) {
+      feed.beginRead();
+      const rows = await this.#read(feed, seen);
+      const head = rows[0];
+      if (head === undefined) return;
+      if (seen !== undefined && (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2)) return;
+      const news = rows.filter(({ key, revision, alive }) =>
+        key !== null && feed.wants(key) && !(alive && ahead.get(key) === Number(revision))
+      );
+      ahead = new Map();
+      feed.endRead(await Array.fromAsync(this.#changesOf(news, ahead, feed)));
+      const left = (head.expiry ?? Infinity) - head.now;
+      const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
+      seen = head;
+      if (left > 0) await this.#untilChange(feed, head, Math.min(SAME_POSITION, left + 1));
+      else {
+        if (swept) await feed.wait(LOCKED);
+        // Each commit deletes expired entries.
+        await this.#store.commit([], { signal: feed.signal });
       }
-    } finally {
-      this.#listeners.delete(listener);
     }
   }
 
-  /** Waits until a watch is woken, for `within` ms, or until a look finds a change that nobody has announced. */
-  async #untilChange(
-    condition: Condition,
-    watch: WatchSession,
-    { within, isWoken }: { readonly within: number; readonly isWoken: () => boolean },
-  ): Promise<void> {
+  /** Waits until a feed is woken, for `within` ms, or until a look finds a change that nobody has announced. */
+  async #untilChange(feed: BucketFeed, seen: Position, within: number): Promise<void> {
     const due = this.#clock.now() + within;
     for (let mayHaveChanged = false; !mayHaveChanged;) {
       const [untilDue, untilLook] = [due - this.#clock.now(), untilBeat(this.#clock, LOOK)];
-      await watch.wait(Math.min(untilDue, untilLook));
-      if (untilDue <= untilLook || isWoken()) return;
+      await feed.wait(Math.min(untilDue, untilLook));
+      if (untilDue <= untilLook || feed.isWoken) return;
       mayHaveChanged = await this.#link.run(async (session) => {
         await this.#listen(session);
-        return await session.mayHold(...condition);
-      }, { signal: watch.signal });
+        return await session.mayHold(...hasChanged(seen, feed.prefix));
+      }, { signal: feed.signal });
     }
   }
 
@@ -178,8 +155,8 @@ export class PostgresWatches {
   async *#changesOf(
     rows: readonly Changed[],
     ahead: Map<string, number>,
-    { signal }: WatchSession,
-  ): AsyncGenerator<KvChange, void> {
+    { signal }: BucketFeed,
+  ): AsyncGenerator<KeyChange, void> {
     for (let start = 0; start < rows.length; start += PAGE) {
       const some = rows.slice(start, start + PAGE);
       const missing = some.filter(({ alive, value }) => alive && value === null).map(({ key }) => key);
@@ -203,19 +180,12 @@ export class PostgresWatches {
   }
 
   /** Returns no rows if the format has changed. */
-  #read(
-    prefix: string,
-    seen: Head | undefined,
-    { signal }: WatchSession,
-  ): Promise<readonly (Head & Changed)[]> {
+  #read({ prefix, signal }: BucketFeed, seen: Head | undefined): Promise<readonly (Head & Changed)[]> {
     return this.#link.run(async (session, { version }) => {
       if (seen !== undefined && seen.version !== version) return [];
       await this.#listen(session);
       const format = FORMATS[version]!;
-      const sql = changesSql(
-        format,
-        seen === undefined ? "$1::text = '' AND kv.value IS NOT NULL" : format.changed,
-      );
+      const sql = changesSql(format, seen === undefined ? "$1::text = '' AND false" : format.changed);
       // Not prepared: whether the keys or the changes are fewer depends on the prefix.
       const rows = await session.query<Head & Changed>(sql, [seen?.position ?? "", prefix, prefix + LAST]);
       if (rows[0]?.version === version) return rows;
@@ -227,7 +197,7 @@ export class PostgresWatches {
   async #listen(session: PostgresSession): Promise<void> {
     if (session.pooled || session.readOnly) return void (this.#polling || this.#poll());
     if (!this.#listening.has(session)) {
-      const listening = session.listen(CHANNEL, this.wake);
+      const listening = session.listen(CHANNEL, this.shared.wake);
       this.#listening.set(session, listening);
       listening.catch(() => this.#listening.delete(session));
     }
@@ -240,7 +210,7 @@ export class PostgresWatches {
     const clock = this.#clock;
     let seen: Position | undefined;
     let idleUntil = -Infinity;
-    for (; this.#listeners.size > 0; await sleep(clock, untilBeat(clock, POLL), { background: true })) {
+    for (; !this.shared.isIdle; await sleep(clock, untilBeat(clock, POLL), { background: true })) {
       const rows = await this.#link.run(async (session, { version }) => {
         const { position, changed } = FORMATS[version]!;
         const known = seen?.version === version;
@@ -254,8 +224,8 @@ export class PostgresWatches {
         ).then((rows) => rows.filter((row) => row.version === version));
       }).catch((): never[] => []); // The watches report failures.
       if (rows === undefined) continue;
-      if (seen === undefined) this.wake();
-      for (const { bucket } of rows) if (bucket !== null) this.wake(bucket);
+      if (seen === undefined) this.shared.wake();
+      for (const { bucket } of rows) if (bucket !== null) this.shared.wake(bucket);
       seen = rows[0];
       idleUntil = rows[0]?.bucket === null ? clock.now() + SAME_POSITION : -Infinity;
     }

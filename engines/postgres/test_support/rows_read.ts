@@ -13,7 +13,7 @@ import { openStore } from "../../../tests/support/engines.ts";
 import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import { countRows, findRows } from "../store/search.ts";
+import { countRows, findRows, isInOneIndex } from "../store/search.ts";
 import { entryOf } from "../store/watch.ts";
 
 /** The server counts the rows that one process reads in its transaction. */
@@ -38,6 +38,16 @@ export function orderQueries(rows: number) {
     { best: 30, query: { where: { day: days } } },
     { best: 30, query: { where: { day: days }, limit: 20 } },
     { best: 30, query: { where: { day: days }, order: "note", limit: 20 } },
+    ...["created", "-day", undefined].map((order) => ({ best: 20, query: { order, limit: 20 } })),
+    ...["day", "-day"].map((order) => ({
+      best: 20,
+      query: { where: { day: { from: "0" } }, order, limit: 20 },
+    })),
+    { best: 20, query: { where: { status: { in: ["lost", "open"] } }, order: "-status", limit: 20 } },
+    {
+      best: 25,
+      query: { where: { status: { in: ["sent", "paid"] } }, order: "status", limit: 20, offset: 5 },
+    },
     { best: 4_306, query: { where: { status: "paid" }, order: "-created", limit: 20, offset: 4_200 } },
   ];
 }
@@ -81,7 +91,7 @@ export async function checkRowsRead(url: string, rows: number): Promise<number[]
         const read = await readSoFar() - before;
         measured.at(-1)!.push(read);
         assert.ok(
-          read <= 3_200 + 1.1 * best,
+          read <= (isInOneIndex(compiled, hasIndex) ? 100 : 3_200) + 1.1 * best,
           `${JSON.stringify(query)} has read ${read} rows after ${prepare}`,
         );
       }

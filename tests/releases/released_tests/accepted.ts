@@ -15,6 +15,14 @@ const CUT_STREAM =
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
+    file: "engines/postgres/broker/postgres_test.ts",
+    test: "abandoned queues are deleted with their work, and a member of a lost queue goes on where it was",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects that a process which has just started deletes an unused queue. After a long pause of " +
+      "a system, that lost the events of the subscribers that started next.",
+  },
+  {
     file: "runtime/registry/denokv/denokv_test.ts",
     test: "a database that was cut, or damaged inside, over which denokv would abort the process",
     kind: "corrected wrong result",

@@ -17,6 +17,7 @@ import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
 export const MOVED: Moves = {
+  "engines/postgres/client/plans.ts": null,
   "adapters/node/args.ts": "adapters/machine/args.ts",
   "adapters/node/async_context.ts": "adapters/machine/async_context.ts",
   "adapters/node/bare_request.ts": "adapters/net/bare_request.ts",

@@ -1,0 +1,122 @@
+/**
+ * One connection of the package `postgres`. The package's own pool cannot keep kinds of statements apart.
+ *
+ * @module
+ */
+
+import type { Sql } from "postgres";
+import type { Clock } from "../../../runtime/system/clock.ts";
+import { PostgresSockets } from "./sockets.ts";
+
+/** The function that the package exports. */
+export type Postgres = (options: object) => Sql;
+
+/** Pause before the package's next attempt to connect, in s. */
+const BACKOFF = 0.2;
+/**
+ * The number of prepared statements after which the server plans them again. It would keep a plan until the table is next
+ * analyzed, and a plan that was made for a small table scans all rows, however large the table has become.
+ */
+const PLAN_USES = 500;
+
+/** How to reach a server. */
+export interface Login {
+  /** The package. */
+  readonly postgres: Postgres;
+  /** The server, as `host:port`. */
+  readonly server: string;
+  /** The options of the package with which to connect. */
+  readonly settings: Readonly<Record<string, unknown>>;
+  /** Renews the password and the certificates in the settings. Each new connection waits for it. @default {nothing} */
+  readonly reload?: () => Promise<unknown>;
+  /** Also tells which connections belong to one process. */
+  readonly clock: Clock;
+}
+
+/** A statement to run. */
+export interface Statement {
+  /** Its text. */
+  readonly sql: string;
+  /** The values of `$1`, `$2` and so on. */
+  readonly parameters: readonly unknown[];
+  /** Whether the server keeps its plan. */
+  readonly prepare: boolean;
+  /** After this signal, the statement is no longer sent. @default {none} */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The rows of a statement, with the id that the server has given its connection. */
+export type Result<Row> = Row[] & { readonly state: { readonly pid: number } };
+
+/** Connects with its first statement. */
+export class PostgresConnection {
+  /** The number of statements without a response. The pool counts them. */
+  running = 0;
+  /** Whether it must close once those have ended. */
+  isRetired = false;
+  readonly #sql: Sql;
+  readonly #sockets: PostgresSockets;
+  #planUses = 0;
+  /** Whether a statement has ended since the last call of {@link PostgresConnection.hasReceived}. */
+  #hasCompleted = false;
+
+  /** @param events `refused`: a login has failed, and the package will repeat it. */
+  constructor(
+    { postgres, settings, reload }: Login,
+    { closed, refused }: Readonly<Record<"closed" | "refused", () => void>>,
+  ) {
+    this.#sockets = new PostgresSockets(reload);
+    this.#sql = postgres({
+      ...settings,
+      ...this.#sockets.option,
+      max: 1,
+      fetch_types: false,
+      onnotice: () => {},
+      onclose: closed,
+      // Version 4 of the package repeats a refused login for seconds, and shows that only by this call.
+      backoff: (failures: number): number => {
+        if (failures > 0) refused();
+        return BACKOFF;
+      },
+    });
+  }
+
+  /** Connects. */
+  async open(): Promise<void> {
+    await this.send({ sql: "SELECT", parameters: [], prepare: false });
+  }
+
+  /** Sends a statement, behind those that are running. */
+  send({ sql, parameters, prepare }: Statement): Promise<Result<unknown>> {
+    if (prepare && ++this.#planUses % PLAN_USES === 0) {
+      this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
+    }
+    const query = this.#sql.unsafe(sql, parameters as never[], { prepare }).execute();
+    query.then(this.#completed, this.#completed);
+    return query as Promise<unknown> as Promise<Result<unknown>>;
+  }
+
+  /** Calls back with each notification, and without one if some may have been missed. */
+  listen(channel: string, notified: (payload?: string) => void): Promise<unknown> {
+    return this.#sql.listen(channel, notified, () => notified());
+  }
+
+  /**
+   * Returns whether a part of a long response has arrived since the last call. Whole responses do not count, as they would
+   * hide another connection that is silent.
+   */
+  hasReceived(): boolean {
+    const isReceiving = this.#sockets.countReceiving() > 0 && !this.#hasCompleted;
+    this.#hasCompleted = false;
+    return isReceiving;
+  }
+
+  /** Closes the connection, and fails its statements. */
+  async close(): Promise<void> {
+    await this.#sql.end({ timeout: 0 });
+    // The package does not know the sockets that are still connecting.
+    this.#sockets.destroy();
+  }
+
+  readonly #completed = (): void => void (this.#hasCompleted = true);
+}
