@@ -18,6 +18,7 @@ import "./test/without_runner.ts";
 /** All programs, by the name that tests use. */
 export const PROGRAMS = {
   ...SERVERS,
+  cargo: { program: "cargo", hint: "Rust, from rustup.rs" },
   chromium: { program: "chromium", debian: "chromium" },
   curl: { program: "curl", debian: "curl" },
   fish: { program: "fish", debian: "fish" },
@@ -111,6 +112,7 @@ function missingFor(name: ProgramName): ProgramName[] {
   if (findProgram(name) !== undefined) return [];
   const { source }: Program = PROGRAMS[name];
   if (source === undefined) return [name];
+  if ("crate" in source) return missingFor("cargo");
   return missingFor("go" in source ? "go" : "conda" in source ? "micromamba" : "maven");
 }
 

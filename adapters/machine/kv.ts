@@ -7,8 +7,9 @@
 // deno-lint-ignore-file no-process-global -- importKv needs the global.
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { DenoKvStore } from "../../runtime/system/kv_store.ts";
+import { type DenoKvStore, isRemoteKv } from "../../runtime/system/kv_store.ts";
 import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
+import { type KvFetcher, kvFetcher } from "./kv_fetcher.ts";
 
 // Not a static import: in a bundled program, that would load the module at startup, needed or not.
 const { deserialize, serialize } = process.getBuiltinModule("node:v8");
@@ -19,6 +20,7 @@ export interface KvPackage {
   openKv(path: string, options: {
     encodeV8(value: unknown): Uint8Array;
     decodeV8(value: Uint8Array): unknown;
+    readonly fetcher?: KvFetcher["fetch"];
   }): Promise<DenoKvStore>;
 }
 
@@ -60,7 +62,18 @@ export async function openNpmKv(
     );
   }
   // Bun has its own serialisation format, which the package accepts only if it is passed in. muon stores only bytes.
-  return await openKv(address, { encodeV8: serialize, decodeV8: (value) => deserialize(value) });
+  const codec = { encodeV8: serialize, decodeV8: (value: Uint8Array): unknown => deserialize(value) };
+  if (!isRemoteKv(address)) return await openKv(address, codec);
+  const fetcher = kvFetcher(address);
+  const kv = await openKv(address, { ...codec, fetcher: fetcher.fetch }).catch((error) => {
+    fetcher.close();
+    throw error;
+  });
+  const close = (): void => {
+    kv.close();
+    fetcher.close();
+  };
+  return new Proxy(kv, { get: (_, name): unknown => name === "close" ? close : Reflect.get(kv, name) });
 }
 
 /**

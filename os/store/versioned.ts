@@ -7,10 +7,11 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
-import { untilAborted } from "../../runtime/util/async.ts";
+import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
 import { concat, text, utf8 } from "../../runtime/util/bytes.ts";
 import { cannot, refused } from "./abilities.ts";
 import {
+  bucketOf,
   byUtf8,
   type Kv,
   type KvAbilities,
@@ -71,6 +72,15 @@ export interface Backend extends AsyncDisposable, Pick<Kv, "format" | "migrate" 
   changes(prefix: string, signal: AbortSignal): AsyncIterable<string | undefined>;
 }
 
+/** The key of the method of a {@link RangedBackend}. A program's own backend may have a member of any name. */
+export const RANGE: unique symbol = Symbol("range");
+
+/** A backend that can read a part of a bucket. */
+export interface RangedBackend extends Backend {
+  /** Reads the entries of a range within one bucket, and maybe others, in the order of their keys. It ignores `limit`. */
+  [RANGE](prefix: string, options: KvListOptions): AsyncIterable<Versioned>;
+}
+
 /** An entry, which may have expired. It keeps its revision when its life is extended, but not its version. */
 interface Stored extends KvEntry {
   readonly version: number;
@@ -91,7 +101,7 @@ export class VersionedKv implements Kv {
   readonly format: Kv["format"];
   readonly migrate: Kv["migrate"];
   readonly isCreated: Kv["isCreated"];
-  readonly #backend: Backend;
+  readonly #backend: Backend & Partial<RangedBackend>;
   readonly #clock: Clock;
   readonly #watches: Watches;
   /** Prefixes for which a sweep is scheduled. */
@@ -135,14 +145,21 @@ export class VersionedKv implements Kv {
     }
   }
 
-  async *list(
-    prefix: string,
-    { after = "", signal, progressed, routine }: KvListOptions = {},
-  ): AsyncGenerator<KvEntry, void> {
+  async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     if (this.can.list === false) throw cannot(this.name, "list");
+    const { after = "", signal, progressed, routine } = options;
+    const { before, limit = Infinity } = this.can.ranges ? options : {} as KvListOptions;
     const now = this.#clock.wall();
-    const all = await untilAborted(this.#scan(prefix, { progressed, routine }), signal);
-    yield* all.filter(({ key, expires }) => expires > now && byUtf8(key, after) > 0).map(entryOf);
+    const all = RANGE in this.#backend && bucketOf(prefix) !== ""
+      ? this.#range(prefix, options)
+      : await untilAborted(this.#scan(prefix, { progressed, routine }), signal);
+    let left = limit;
+    for await (const stored of all) {
+      if (before !== undefined && byUtf8(stored.key, before) >= 0) return;
+      if (stored.expires <= now || byUtf8(stored.key, after) <= 0) continue;
+      yield entryOf(stored);
+      if (--left === 0) return;
+    }
   }
 
   async *dump({ signal, progressed }: KvOptions = {}): AsyncGenerator<KvDumped, void> {
@@ -188,6 +205,13 @@ export class VersionedKv implements Kv {
   async #scan(prefix: string, options?: KvOptions): Promise<Stored[]> {
     const found = (await this.#backend.scan(prefix, options)).filter(({ key }) => key.startsWith(prefix));
     return found.flatMap((one) => decode(one) ?? []).sort((a, b) => byUtf8(a.key, b.key));
+  }
+
+  async *#range(prefix: string, options: KvListOptions): AsyncGenerator<Stored, void> {
+    const found = this.#backend[RANGE]!(prefix, options);
+    for await (const one of options.signal === undefined ? found : iterateUntil(found, options.signal)) {
+      if (one.key.startsWith(prefix)) yield decode(one)!;
+    }
   }
 
   #sweepLater(prefix: string): void {
@@ -280,6 +304,11 @@ function decode({ key, data, version }: Versioned): Stored | undefined {
     ? {}
     : JSON.parse(text(data.subarray(1, start)));
   return { key, value: data.subarray(start), revision, version, expires };
+}
+
+/** Returns when stored bytes expire, in ms since the epoch; `Infinity`: never. */
+export function expiryOf(data: Uint8Array): number {
+  return decode({ key: "", data, version: 0 })!.expires;
 }
 
 /** Adds a revision to stored bytes, unless they have one. It then counts instead of the backend's version. */

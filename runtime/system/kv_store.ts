@@ -44,12 +44,18 @@ export interface FullDenoKv extends DenoKvStore {
   /** Returns the entries with a prefix, or the entries from `start` to just before `end`. */
   list(
     selector: { readonly prefix: DenoKvKey } | Readonly<Record<"start" | "end", DenoKvKey>>,
+    options?: Readonly<Record<"limit" | "batchSize", number>>,
   ): AsyncIterable<DenoKvEntry>;
 }
 
 /** Whether a store is a {@link FullDenoKv}. A program's own platform may open one that is not. */
 export function isFullDenoKv(kv: DenoKvStore): kv is FullDenoKv {
   return "getMany" in kv;
+}
+
+/** Whether an address is that of a server. */
+export function isRemoteKv(address: string = ""): boolean {
+  return /^https?:\/\//.test(address);
 }
 
 /** A transaction of the store. */

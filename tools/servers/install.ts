@@ -24,6 +24,7 @@ export function installed(name: ProgramName): string {
   const { program, source }: Program = PROGRAMS[name];
   if (source === undefined || findProgram(name) !== undefined) return pathOf(name);
   if ("go" in source) return buildGo(source.go, source.main);
+  if ("crate" in source) return join(fromCrate(source.crate), "bin", program);
   return "conda" in source ? join(fromConda(source.conda), "bin", program) : fromMaven(source.maven);
 }
 
@@ -69,6 +70,13 @@ export function fromMaven(artifacts: readonly string[]): string {
       "dependency:copy-dependencies",
       `-DoutputDirectory=${folder}`,
     ]);
+  });
+}
+
+/** Builds a crate, such as `denokv@0.14.0`, without optimizations, which would take much longer. Returns its prefix. */
+function fromCrate(spec: string): string {
+  return cached(`crate-${spec}`, (folder) => {
+    run(pathOf("cargo"), ["install", "--quiet", "--locked", "--debug", "--root", folder, spec]);
   });
 }
 

@@ -25,11 +25,13 @@ export interface Program {
   /**
    * Where it is installed from if it is missing; only long tests use such a program. `conda`: a package of conda-forge.
    * `maven`: artifacts, and the program's path is the folder of their jars. `go`: the arguments of `buildGo`.
+   * `crate`: a crate of crates.io.
    *
    * @default {it is not installed for a test}
    */
   readonly source?:
     | { readonly conda: string }
+    | { readonly crate: string }
     | { readonly maven: readonly string[] }
     | { readonly go: string; readonly main?: string };
   /** What it takes besides those packages, for people. @default {nothing} */

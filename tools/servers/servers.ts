@@ -12,6 +12,7 @@ import process from "node:process";
 import { cassandra } from "./cassandra.ts";
 import { kafka } from "./kafka.ts";
 import { MARIADB, MYSQL } from "./mysql.ts";
+import { DENOKV } from "./denokv.ts";
 import { MEMCACHED } from "./memcached.ts";
 import { natsWebSocket } from "./nats_websocket.ts";
 import { nsqd, nsqlookupd } from "./nsq.ts";
@@ -124,6 +125,7 @@ export const SERVERS = {
   mysql: MYSQL,
   rabbitmq: rabbitMq(),
   dns: DNS,
+  denokv: DENOKV,
   memcached: MEMCACHED,
   kubernetes: KUBERNETES,
   zipkin: ZIPKIN,

@@ -7,7 +7,7 @@
 
 import { sleep, type Timer } from "../../system/clock.ts";
 import { isError, messageOf, MuonError, type Status } from "../../model/errors.ts";
-import type { DenoKvStore } from "../../system/kv_store.ts";
+import { type DenoKvStore, isRemoteKv } from "../../system/kv_store.ts";
 import type { System } from "../../system/platform.ts";
 import type { Logger } from "../../system/log.ts";
 import { backoff } from "../../model/policy.ts";
@@ -69,12 +69,17 @@ export class KvAccess {
    * @throws {MuonError} `unavailable` if a retry may help, `failed_precondition` if somebody has to fix the store.
    */
   async run<T>(what: string, work: (kv: DenoKvStore) => Promise<T>): Promise<T> {
-    const { system: { clock, random }, timeout, log } = this.#options;
+    const { system: { clock, random }, address, timeout, log } = this.#options;
     const began = clock.now();
     for (let attempt = 1;; attempt++) {
       const left = began + timeout - clock.now();
       try {
-        return await this.#within(left, this.#openWhole().then(work));
+        const working = this.#openWhole().then(work);
+        const opened = this.#opened;
+        return await this.#within(left, working, () => {
+          // The client would stay on a connection that a firewall has dropped.
+          if (isRemoteKv(address) && this.#opened === opened) void this.#closeStore();
+        });
       } catch (error) {
         const wait = backoff(LOCKED, attempt, random.next());
         if (!isLocked(error) || wait >= began + timeout - clock.now()) throw this.#explain(what, error);
@@ -159,11 +164,12 @@ export class KvAccess {
     return this.#opened;
   }
 
-  async #within<T>(ms: number, work: Promise<T>): Promise<T> {
+  async #within<T>(ms: number, work: Promise<T>, onTimeout?: () => void): Promise<T> {
     const { promise, reject } = Promise.withResolvers<never>();
     const timer = this.#options.system.clock.after(Math.max(0, ms), () => {
       const why = "another process may hold it locked, or it cannot be reached";
       reject(this.#error("unavailable", `has not answered within ${this.#options.timeout} ms: ${why}`));
+      onTimeout?.();
     });
     try {
       return await Promise.race([work, promise]);

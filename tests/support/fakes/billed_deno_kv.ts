@@ -67,13 +67,13 @@ export class BilledDenoKv implements FullDenoKv {
     return keys.map((key) => this.#entryOf(key));
   }
 
-  async *list(selector: Parameters<FullDenoKv["list"]>[0]): AsyncGenerator<DenoKvEntry> {
+  async *list(...[selector, options]: Parameters<FullDenoKv["list"]>): AsyncGenerator<DenoKvEntry> {
     await this.before("read");
     const isSelected = (name: string): boolean =>
       "prefix" in selector
         ? name.startsWith(nameOf(selector.prefix))
         : byUtf8(nameOf(selector.start), name) <= 0 && byUtf8(name, nameOf(selector.end)) < 0;
-    const names = [...this.#entries.keys()].filter(isSelected).sort(byUtf8);
+    const names = [...this.#entries.keys()].filter(isSelected).sort(byUtf8).slice(0, options?.limit);
     this.#bill.reads += Math.max(1, names.length);
     yield* names.map((name) => this.#entries.get(name)!);
   }
@@ -112,7 +112,7 @@ export class BilledDenoKv implements FullDenoKv {
     for (const { key, value, expireIn } of mutations) {
       if (value === undefined) this.#entries.delete(nameOf(key));
       else this.#entries.set(nameOf(key), { key, value, versionstamp });
-      if (expireIn === undefined) continue;
+      if (expireIn === undefined || expireIn >= 2 ** 31) continue;
       this.clock.after(expireIn, () => {
         if (this.#entryOf(key).versionstamp === versionstamp) this.#entries.delete(nameOf(key));
       });

@@ -28,10 +28,16 @@ export interface BreakableLink {
   kill(): void;
 }
 
-/** Starts a proxy for the server at a port of this host. `rewrite` may change what the server sends, in place. */
+/**
+ * Starts a proxy for the server at a port of this host.
+ *
+ * @param rewrite May change what the server sends, in place.
+ * @param roundTrip How far away the server seems, in ms.
+ */
 export async function breakableLink(
   port: number,
   rewrite?: (data: Buffer, proxyPort: number) => void,
+  roundTrip = 0,
 ): Promise<BreakableLink> {
   const sockets = new Set<Socket>();
   let held: (() => void)[] | undefined;
@@ -39,6 +45,8 @@ export async function breakableLink(
   let forgotten: ReadonlySet<Socket> | undefined;
   const wasted = new Set<Socket>();
   const pass = (from: Socket, work: () => void): void =>
+    roundTrip === 0 ? deliver(from, work) : void setTimeout(deliver, roundTrip / 2, from, work);
+  const deliver = (from: Socket, work: () => void): void =>
     held === undefined || forgotten?.has(from) === false ? work() : void held.push(work);
   const server = createServer((client) => {
     const upstream = connect(port, "127.0.0.1");

@@ -4,20 +4,21 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { isLocked } from "../../../../runtime/registry/denokv/access.ts";
 import {
   type DenoKvEntry,
   type DenoKvKey,
-  type DenoKvStore,
   type ExpiringDenoKvAtomic,
+  type FullDenoKv,
   isFullDenoKv,
 } from "../../../../runtime/system/kv_store.ts";
 import { nameIn } from "../../../../runtime/system/namespace.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
 import { concat, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
-import { bucketOf } from "../../kv.ts";
-import type { Versioned } from "../../versioned.ts";
+import { bucketOf, byUtf8, type KvListOptions } from "../../kv.ts";
+import { PAGE_BYTES } from "../../ranges.ts";
+import { expiryOf, type Versioned } from "../../versioned.ts";
+import type { KvConnection } from "./connection.ts";
 import { decodeHead, encodeHead, type Head } from "./head.ts";
 import { MAX_KEY, tooLarge, VERSION } from "./limits.ts";
 
@@ -25,6 +26,12 @@ import { MAX_KEY, tooLarge, VERSION } from "./limits.ts";
 const KEYS_BESIDE_HEAD = 9;
 /** How long a receipt is kept, and how long it is sure to be there although the server's clock is ahead, in ms. */
 const RECEIPT = { kept: 86_400_000, trusted: 43_200_000 };
+/** The server deletes an entry this many ms after its expiry, because its clock may be ahead. */
+const EXPIRY_MARGIN = 3_600_000;
+/** How many entries the first request of a list reads, and the most that a request can read. Each entry may be billed. */
+const PAGE = { first: 128, most: 500 };
+/** How long a request for many entries may take, in ms. Shorter requests notice a dead connection sooner. */
+const TRANSFER = 60_000;
 
 /** The head and the versions of some keys. They are all current for as long as the head has `versionstamp`. */
 export interface Snapshot {
@@ -36,47 +43,31 @@ export interface Snapshot {
   readonly versions: ReadonlyMap<string, number>;
 }
 
-/** The entries of one namespace. The database is opened when it is first needed. */
+/** The entries of one namespace. */
 export class Database {
-  readonly #connect: () => Promise<DenoKvStore>;
+  readonly #connection: Pick<KvConnection, "use">;
   readonly #root: string;
   readonly #head: DenoKvKey;
   /** The key under which this writer leaves the id of its last commit. */
   readonly #receipt: DenoKvKey;
   readonly #system: Pick<System, "clock" | "entropy">;
-  #opening: Promise<DenoKvStore> | undefined;
-  #isClosed = false;
 
   constructor(
-    connect: () => Promise<DenoKvStore>,
+    connection: Pick<KvConnection, "use">,
     namespace: string | undefined,
     system: Pick<System, "clock" | "entropy">,
   ) {
     this.#system = system;
-    this.#connect = connect;
+    this.#connection = connection;
     this.#root = nameIn(namespace, "muon.kv");
     this.#head = [nameIn(namespace, "muon.kv.head")];
     this.#receipt = [nameIn(namespace, "muon.kv.receipt"), toHex(this.#newId())];
   }
 
-  /** Whether {@link Database.open} was called, and has not failed. */
-  get isOpened(): boolean {
-    return this.#opening !== undefined;
-  }
-
-  /** Opens the database, which creates its file. */
-  open(): Promise<DenoKvStore> {
-    if (this.#isClosed) return Promise.reject(unavailable(new Error("the store is closed")));
-    return this.#opening ??= this.#connect().catch((error) => {
-      this.#opening = undefined;
-      throw error;
-    });
-  }
-
   /** Reads an entry. */
   async read(key: string): Promise<Versioned> {
     try {
-      return versionedOf(await this.#use((kv) => kv.get(this.#keyOf(key))));
+      return versionedOf(await this.#connection.use((kv) => kv.get(this.#keyOf(key))));
     } catch (error) {
       throw this.sizeOfKey(key) > MAX_KEY ? tooLarge(error) : error;
     }
@@ -84,15 +75,25 @@ export class Database {
 
   /** Reads the head. */
   async readHead(): Promise<Head> {
-    return decodeHead(versionedOf(await this.#use((kv) => kv.get(this.#head))));
+    return decodeHead(versionedOf(await this.#connection.use((kv) => kv.get(this.#head))));
   }
 
-  /** Reads the entries with a prefix, and maybe others. */
-  scan(prefix: string): Promise<Versioned[]> {
-    return this.#use(async (kv) => {
-      const lists = this.#lists(kv, prefix).map((list) => Array.fromAsync(list, versionedOf));
-      return (await Promise.all(lists)).flat();
-    });
+  /**
+   * Reads the entries of a range, and maybe others, when they are asked for. Those of one bucket are in the order of their keys.
+   * `limit` is only the size of the first request, because entries may have expired.
+   */
+  async *range(prefix: string, options: KvListOptions = {}): AsyncGenerator<Versioned, void> {
+    const bucket = bucketOf(prefix);
+    const bounds = rangeOf(prefix);
+    const isFull = await this.#connection.use((kv) => Promise.resolve(isFullDenoKv(kv)));
+    if (bounds === undefined || !isFull) {
+      yield* this.#all({ prefix: bucket === "" ? [this.#root] : [this.#root, bucket] }, options);
+    } else if (bucket !== "") yield* this.#pages([this.#root, bucket], bounds, options);
+    else {
+      // A prefix without a slash may also be the beginning of a bucket's name.
+      yield* this.#pages([this.#root, ""], bounds, options);
+      yield* this.#all({ start: [this.#root, bounds.start], end: [this.#root, bounds.end] }, options);
+    }
   }
 
   /**
@@ -124,7 +125,7 @@ export class Database {
    * have replaced the head and the entries by then, so only the receipt tells that from a conflict.
    */
   commit({ versionstamp }: Snapshot, head: Head, entries: Iterable<Versioned>): Promise<boolean> {
-    return this.#use(async (kv) => {
+    return this.#connection.use(async (kv) => {
       const { clock } = this.#system;
       const [id, began] = [this.#newId(), clock.wall()];
       const atomic: ExpiringDenoKvAtomic = kv.atomic!().check({ key: this.#head, versionstamp });
@@ -132,7 +133,7 @@ export class Database {
       atomic.set(this.#head, valueOf(head.version, encodeHead(head)));
       for (const { key, data, version } of entries) {
         if (data === undefined) atomic.delete(this.#keyOf(key));
-        else atomic.set(this.#keyOf(key), valueOf(version, data));
+        else atomic.set(this.#keyOf(key), valueOf(version, data), expiring(expiryOf(data) - began));
       }
       try {
         if ((await atomic.commit()).ok) return true;
@@ -151,12 +152,6 @@ export class Database {
     return this.#keyOf(key).reduce((size, part) => size + utf8(part.replaceAll("\0", "\0\0")).length + 2, 0);
   }
 
-  /** Closes the database. Later requests fail. */
-  async close(): Promise<void> {
-    this.#isClosed = true;
-    await this.#opening?.then((kv) => kv.close(), () => {});
-  }
-
   #newId(): Uint8Array {
     return this.#system.entropy.fill(new Uint8Array(8));
   }
@@ -168,43 +163,62 @@ export class Database {
   /** Returns the head, and then entries that are at least as new. */
   #readWithHead(keys: readonly string[]): Promise<DenoKvEntry[]> {
     const stored = keys.map((key) => this.#keyOf(key));
-    return this.#use(async (kv) =>
+    return this.#connection.use(async (kv) =>
       isFullDenoKv(kv)
         ? await kv.getMany([this.#head, ...stored])
         : [await kv.get(this.#head), ...await Promise.all(stored.map((key) => kv.get(key)))]
     );
   }
 
-  #lists(kv: DenoKvStore, prefix: string): AsyncIterable<DenoKvEntry>[] {
-    const bucket = bucketOf(prefix);
-    const range = rangeOf(prefix);
-    if (range === undefined || !isFullDenoKv(kv)) {
-      return [kv.list({ prefix: bucket === "" ? [this.#root] : [this.#root, bucket] })];
+  async *#all(selector: Selector, { progressed }: KvListOptions): AsyncGenerator<Versioned, void> {
+    let entries: AsyncIterator<DenoKvEntry> | undefined;
+    for (;;) {
+      const next = await this.#connection.use(
+        (kv) => (entries ??= (kv as FullDenoKv).list(selector)[Symbol.asyncIterator]()).next(),
+        TRANSFER,
+      );
+      if (next.done) return;
+      progressed?.();
+      yield versionedOf(next.value);
     }
-    // A prefix without a slash may also be the beginning of a bucket's name.
-    const parents = bucket === "" ? [[this.#root, ""], [this.#root]] : [[this.#root, bucket]];
-    return parents.map((parent) => kv.list({ start: [...parent, range.start], end: [...parent, range.end] }));
   }
 
-  async #use<T>(request: (kv: DenoKvStore) => Promise<T>): Promise<T> {
-    const kv = await this.open();
-    try {
-      return await request(kv);
-    } catch (error) {
-      throw unavailable(error);
+  async *#pages(
+    parent: DenoKvKey,
+    bounds: Bounds,
+    { after = "", before = "", limit = Infinity, progressed }: KvListOptions,
+  ): AsyncGenerator<Versioned, void> {
+    let start = [bounds.start, rangeOf(after)?.start ?? ""].sort(byUtf8)[1]!;
+    const end = [bounds.end, rangeOf(before)?.end ?? bounds.end].sort(byUtf8)[0]!;
+    // A range includes its start. The key after a longest key would be too long.
+    let last: string | undefined;
+    for (let size = Math.min(PAGE.first, limit + 1); byUtf8(start, end) < 0;) {
+      const selector = { start: [...parent, start], end: [...parent, end] };
+      const page = await this.#connection.use(
+        (kv) =>
+          Array.fromAsync((kv as FullDenoKv).list(selector, { limit: size, batchSize: size }), versionedOf),
+        TRANSFER,
+      );
+      progressed?.();
+      yield* page.filter(({ key }) => key !== last);
+      if (page.length < size) return;
+      start = last = page.at(-1)!.key;
+      const bytes = page.reduce((sum, { data }) => sum + data!.length, 1);
+      size = Math.min(PAGE.most, Math.ceil(PAGE_BYTES * page.length / bytes));
     }
   }
 }
 
-/** Returns the error for a request that has failed. */
-export function unavailable(cause: unknown): MuonError {
-  return cause instanceof MuonError
-    ? cause
-    : new MuonError("unavailable", `Deno KV: ${messageOf(cause)}`, { id: "muon.kv", cause });
+type Selector = Parameters<FullDenoKv["list"]>[0];
+type Bounds = Readonly<Record<"start" | "end", string>>;
+
+/** Returns the options of a write whose entry has some ms left. */
+function expiring(ttl: number): { readonly expireIn: number } | undefined {
+  return ttl === Infinity ? undefined : { expireIn: Math.ceil(Math.max(0, ttl)) + EXPIRY_MARGIN };
 }
 
 /** Returns a range that has all strings with a prefix; `undefined`: the range has no bounds. */
-function rangeOf(prefix: string): Record<"start" | "end", string> | undefined {
+function rangeOf(prefix: string): Bounds | undefined {
   // The bounds must be short enough for keys, and their last character must have a successor in UTF-8.
   const start = /^[^\ud7ff\p{Surrogate}\u{10ffff}]{1,400}/u.exec(prefix)?.[0];
   if (start === undefined) return undefined;

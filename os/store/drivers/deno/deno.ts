@@ -8,15 +8,17 @@ import { backoff } from "../../../../runtime/model/policy.ts";
 import { definePlugin } from "../../../../runtime/plugin/plugin.ts";
 import { isLocked, LOCKED } from "../../../../runtime/registry/denokv/access.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
-import type { DenoKvStore } from "../../../../runtime/system/kv_store.ts";
+import { type DenoKvStore, isRemoteKv } from "../../../../runtime/system/kv_store.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
-import { type Backend, HEADER, VersionedKv } from "../../versioned.ts";
+import { HEADER, RANGE, type RangedBackend, type Versioned, VersionedKv } from "../../versioned.ts";
 import { Absences } from "./absences.ts";
+import { KvConnection } from "./connection.ts";
 import { Database } from "./database.ts";
 import { GroupCommit } from "./group_commit.ts";
 import { HeadPoll } from "./head_poll.ts";
 import { MAX_VALUE, VERSION } from "./limits.ts";
+import { WriterQueue } from "./writer_queue.ts";
 
 /** How long the store tries to open a file that another process has locked, in ms. */
 const OPENING = 5_000;
@@ -35,26 +37,46 @@ async function openWhenFree(system: System, address: string | undefined): Promis
   }
 }
 
-function backendOf(database: Database, system: System, log: Logger): Backend {
+function backendOf(
+  connection: KvConnection,
+  { namespace, system, log }: {
+    readonly namespace: string | undefined;
+    readonly system: System;
+    readonly log: Logger;
+  },
+): RangedBackend {
+  const database = new Database(connection, namespace, system);
+  const queue = new WriterQueue(connection, namespace, system);
   const poll = new HeadPoll(database, system.clock, log);
-  const commits = new GroupCommit({ database, system, log, committed: (head) => poll.committed(head) });
-  const keys = new Absences(poll, async (key) => [await database.read(key)]);
-  const prefixes = new Absences(poll, (prefix) => database.scan(prefix));
+  const commits = new GroupCommit({
+    database,
+    queue,
+    system,
+    log,
+    committed: (head) => poll.committed(head),
+  });
+  const keys = new Absences(poll, async function* (key): AsyncGenerator<Versioned, void> {
+    yield await database.read(key);
+  });
+  const prefixes = new Absences(poll, (prefix, options) => database.range(prefix, options));
+  const range: RangedBackend[typeof RANGE] = (prefix, options) =>
+    options.routine && !options.after ? prefixes.look(prefix, options) : database.range(prefix, options);
   return {
     name: "deno",
-    can: { steps: 100, durable: true, minTtl: 1, maxValue: MAX_VALUE - VERSION - HEADER },
+    can: { steps: 100, durable: true, minTtl: 1, maxValue: MAX_VALUE - VERSION - HEADER, ranges: true },
     // The plugin opens a database at once, unless its file is missing.
-    isCreated: () => Promise.resolve(database.isOpened),
+    isCreated: () => Promise.resolve(connection.isCreated),
     async read(key, options) {
       if (!options?.routine) return await database.read(key);
-      return (await keys.look(key))[0] ?? { key, data: undefined, version: 0 };
+      return (await Array.fromAsync(keys.look(key, options)))[0] ?? { key, data: undefined, version: 0 };
     },
-    scan: (prefix, options) => options?.routine ? prefixes.look(prefix) : database.scan(prefix),
+    scan: (prefix, options = {}) => Array.fromAsync(range(prefix, options)),
+    [RANGE]: range,
     swap: (steps, options) => commits.write(steps, options?.signal),
     changes: (prefix, signal) => poll.changes(prefix, signal),
     async [Symbol.asyncDispose]() {
       await commits.close();
-      await database.close();
+      await connection.close();
     },
   };
 }
@@ -72,11 +94,12 @@ export default definePlugin({
       }
       return kv;
     };
-    const database = new Database(connect, namespace, system);
-    const isFile = address !== undefined && !/^(https?:\/\/|:memory:$)/.test(address);
+    const isRemote = isRemoteKv(address);
+    const connection = new KvConnection({ connect, isRemote, clock });
+    const isFile = address !== undefined && !isRemote && address !== ":memory:";
     const isMissing = isFile && platform.files !== undefined &&
       await platform.files.stat(address) === undefined;
-    if (!isMissing) await database.open();
-    return new VersionedKv(backendOf(database, system, log), clock);
+    if (!isMissing) await connection.open();
+    return new VersionedKv(backendOf(connection, { namespace, system, log }), clock);
   },
 });

@@ -11,9 +11,11 @@ import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
 import { nextRevision } from "../../kv.ts";
 import type { Swap, Versioned } from "../../versioned.ts";
-import { type Database, type Snapshot, unavailable } from "./database.ts";
+import { unavailable } from "./connection.ts";
+import type { Database, Snapshot } from "./database.ts";
 import { advanceHead, type Head } from "./head.ts";
 import { firstGroup, NEARLY_FULL, sizeOf, tooLarge, type WriteSize } from "./limits.ts";
+import type { WriterQueue } from "./writer_queue.ts";
 
 /** Backoff after another process has committed first, in ms. */
 const CONFLICT = { backoff: 5, maxBackoff: 100 };
@@ -24,6 +26,8 @@ const MANY_CONFLICTS = 20;
 export interface GroupCommitOptions {
   /** Where the commits go. */
   readonly database: Database;
+  /** Orders this process among the other writers. */
+  readonly queue: WriterQueue;
   /** The time for versions, and the jitter of the backoff. */
   readonly system: Pick<System, "clock" | "random">;
   /** Logs each conflict. */
@@ -70,11 +74,15 @@ export class GroupCommit {
   }
 
   async #run(): Promise<void> {
-    const { log, system: { clock, random } } = this.#options;
+    const { queue, log, system: { clock, random } } = this.#options;
     let conflicts = 0;
     while (this.#waiting.size > 0) {
+      await queue.turn();
       conflicts = await this.#attempt() === "conflict" ? conflicts + 1 : 0;
-      if (conflicts === 0) continue;
+      if (conflicts === 0) {
+        await queue.leave();
+        continue;
+      }
       const delay = Math.ceil(backoff(CONFLICT, conflicts, random.next()));
       const level = conflicts === MANY_CONFLICTS ? "warn" : "debug";
       log[level]("another process has written to Deno KV first; the commit is tried again", {

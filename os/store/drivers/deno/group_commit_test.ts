@@ -175,7 +175,10 @@ test("neither equal bytes of another process nor an earlier commit are taken for
 
 const NO_RECEIPT: Record<string, (setting: Awaited<ReturnType<typeof world>>) => unknown> = {
   "cannot be read": ({ once }) => once("read", () => Promise.reject(new Error("reset"))),
-  "has expired": ({ clock }) => sleep(clock, 25 * HOUR),
+  "has expired while the machine slept": async ({ database, clock }) => {
+    clock.jump(25 * HOUR);
+    for await (const { key } of database.list({ prefix: ["muon.kv.receipt"] })) await database.delete(key);
+  },
 };
 for (const [name, hide] of Object.entries(NO_RECEIPT)) {
   test(`a repeated commit whose receipt ${name} is unavailable, and is not sent again`, async () => {
@@ -258,10 +261,10 @@ test("a file that stays locked is tried slowly, with one warning, until the stor
   database.before = (request) => request === "commit" && Promise.reject(new Error("database is locked"));
   const failed = assert.rejects(kv.commit([{ key: "b/a", value }]), /the store is closed/);
   const { reads } = await database.billOf(() => clock.advance(2_000));
-  // Each attempt reads the head and the receipt.
-  const attempts = reads / 2;
+  const attempts = database.logged.length;
   assert.ok(attempts < 60, `${attempts} attempts`);
-  assert.equal(database.logged.length, attempts);
+  // Each attempt reads the head and the receipt, and the later ones also the tickets.
+  assert.ok(reads >= 2 * attempts && reads <= 3 * attempts, `${reads} reads`);
   assert.equal(database.logged.filter((line) => line.startsWith("warn")).length, 1);
   await Promise.all([kv[Symbol.asyncDispose](), clock.advance(100), failed]);
 });

@@ -22,8 +22,8 @@ export class HeadPoll {
   readonly #database: Pick<Database, "readHead">;
   readonly #clock: Clock;
   readonly #log: Logger;
-  /** The prefix of each running watch. */
-  readonly #watches = new Map<WatchSession, string>();
+  /** The prefix of each running watch, and the version up to which it knows the changes. */
+  readonly #watches = new Map<WatchSession, { readonly prefix: string; seen: number }>();
   #head: Head | undefined;
   /** When `#head` arrived, on the steady clock. */
   #headAt = -Infinity;
@@ -42,16 +42,17 @@ export class HeadPoll {
   /** As `Backend.changes`. A failed poll does not interrupt it, because the next head tells what was missed. */
   async *changes(prefix: string, signal: AbortSignal): AsyncGenerator<string | undefined, void> {
     const session = new WatchSession(this.#clock, signal);
-    this.#watches.set(session, prefix);
+    const watch = { prefix, seen: 0 };
+    this.#watches.set(session, watch);
     this.#activeAt = this.#clock.now();
     try {
       await this.#read();
-      let seen = this.#head!.version;
+      watch.seen = this.#head!.version;
       yield undefined;
       for (;;) {
         await session.wait(WAIT);
-        const keys = changedKeys(this.#head!, prefix, seen);
-        seen = this.#head!.version;
+        const keys = changedKeys(this.#head!, prefix, watch.seen);
+        watch.seen = this.#head!.version;
         if (keys?.length === 0) continue;
         this.#activeAt = this.#clock.now();
         this.#schedule();
@@ -81,7 +82,10 @@ export class HeadPoll {
   #announce(head: Head): void {
     this.#head = head;
     this.#headAt = this.#clock.now();
-    for (const session of this.#watches.keys()) session.wake();
+    for (const [session, watch] of this.#watches) {
+      if (changedKeys(head, watch.prefix, watch.seen)?.length === 0) watch.seen = head.version;
+      else session.wake();
+    }
   }
 
   async #read(): Promise<void> {
@@ -111,7 +115,7 @@ export class HeadPoll {
   #pause(): number {
     if (this.#isFailing) return PAUSE.longest;
     // A process that is slow to see a free lock loses its place in the queue.
-    if (this.#watches.values().some((prefix) => prefix.startsWith(LOCKS))) return PAUSE.shortest;
+    if (this.#watches.values().some(({ prefix }) => prefix.startsWith(LOCKS))) return PAUSE.shortest;
     const quiet = this.#clock.now() - this.#activeAt;
     return Math.min(PAUSE.longest, Math.max(PAUSE.shortest, Math.floor(quiet / 4)));
   }
