@@ -363,6 +363,28 @@ and the server, as in a network, then on loopback, where the CPU is the limit.`,
     },
     {
       text:
+        `A system at two sizes. A page has 100 entries, from a \`denokv\` server that is 60 ms away, and is compared with the bare
+client. The watches are for other keys of the written bucket, and are compared with ten watches. The nodes have PostgreSQL as
+their store and broker, and all work at once.`,
+      head: "a page of Deno KV, ms",
+      rows: rows("growth_page", "time", {
+        "4,000 entries": ["muon: 4000", "limit: 4000"],
+        "40,000 entries": ["muon: 40000", "limit: 40000"],
+      }),
+    },
+    {
+      head: "PostgreSQL's CPU for a write, ms",
+      rows: rows("growth_watches", "server", {
+        "1,000 watches": ["muon: 1000", "muon: 10"],
+        "10,000 watches": ["muon: 10000", "muon: 10"],
+      }),
+    },
+    {
+      head: "connections to PostgreSQL",
+      rows: rows("growth_connections", "most", { "2 nodes": ["muon: 2"], "20 nodes": ["muon: 20"] }),
+    },
+    {
+      text:
         `An outbox in a local PostgreSQL publishes 10,000 orders with keys, on two topics, until they are stored by the broker, or
 handled by a subscriber. It is compared with 100 concurrent calls of \`publish\`.`,
       head: "events a second",
