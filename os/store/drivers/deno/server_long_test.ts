@@ -100,13 +100,16 @@ test("under 50 restarts, three processes lose no increment, and double none", LO
       await one.do("count", id).then(() => confirmed[at].push(id), () => sleep(50));
     }
   });
+  using file = new DatabaseSync(join(server.setup.folder, "kv.db"), { readOnly: true, timeout: 10_000 });
+  const stored = file.prepare(
+    "SELECT max(version) AS version FROM kv WHERE instr(k, CAST('values/count' AS BLOB))",
+  );
   for (let restart = 0; restart < 50; restart++) {
-    const before = confirmed.flat().length;
-    await until(() => confirmed.flat().length > before);
-    await sleep(restart * 37 % 400);
-    await server.kill();
-    // The responses that are still on their way are lost, too.
+    for (const { version } = stored.get(); stored.get().version === version;) await sleep(1);
+    // Every other restart comes while the response to that commit is on its way.
+    if (restart % 2 === 1) await sleep(restart * 37 % 400);
     for (const { link } of clients) link.cut();
+    await server.kill();
     await server.restart();
   }
   isOver = true;
@@ -117,6 +120,7 @@ test("under 50 restarts, three processes lose no increment, and double none", LO
   }
   const counted = await clients[0].do("get", "count");
   console.log(`${next} tried, ${confirmed.map(({ length }) => length)} confirmed, ${counted.length} counted`);
+  assert.ok(counted.length > confirmed.flat().length, "some responses were lost");
   assert.equal(new Set(counted).size, counted.length);
   assert.ok(new Set(confirmed.flat()).isSubsetOf(new Set(counted)));
 });
