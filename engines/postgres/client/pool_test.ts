@@ -88,6 +88,23 @@ test("a stalled pool opens a further connection for a while, unless the address 
   }
 });
 
+test("a borrower with a long queue lets the others have the next free connection", async () => {
+  const { share, after } = world();
+  const how = { size: { usual: 1, most: 1 }, pipelines: false };
+  const [first, second] = [share(1, how), share(1, how)];
+  const results = await after(10, ...[first, first, first, second, second].map((one) => one.run(1)));
+  assert.deepEqual(results.map(({ at }) => at), [1, 3, 5, 2, 4]);
+});
+
+test("a pool is forgotten with its last borrower, so the next one logs in with its own settings", async () => {
+  const { share } = world();
+  for (const pass of [() => "secret", () => "secret"]) {
+    const only = share(1, { settings: { pass } });
+    assert.equal((await only.run(0)).connection.options.pass, pass);
+    await only.close();
+  }
+});
+
 test("only equal logins share a connection", async () => {
   const { share, after } = world();
   const connectionOf = async (settings) => (await after(1, share(1, { settings }).run(1)))[0].connection;
