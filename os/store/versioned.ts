@@ -148,7 +148,7 @@ export class VersionedKv implements Kv {
   async *list(prefix: string, options: KvListOptions = {}): AsyncGenerator<KvEntry, void> {
     if (this.can.list === false) throw cannot(this.name, "list");
     const { after = "", signal, progressed, routine } = options;
-    const { before, limit = Infinity } = this.can.ranges ? options : {} as KvListOptions;
+    const { before, limit = Infinity } = RANGE in this.#backend ? options : {} as KvListOptions;
     const now = this.#clock.wall();
     const all = RANGE in this.#backend && bucketOf(prefix) !== ""
       ? this.#range(prefix, options)

@@ -63,7 +63,7 @@ function backendOf(
     options.routine && !options.after ? prefixes.look(prefix, options) : database.range(prefix, options);
   return {
     name: "deno",
-    can: { steps: 100, durable: true, minTtl: 1, maxValue: MAX_VALUE - VERSION - HEADER, ranges: true },
+    can: { steps: 100, durable: true, minTtl: 1, maxValue: MAX_VALUE - VERSION - HEADER },
     // The plugin opens a database at once, unless its file is missing.
     isCreated: () => Promise.resolve(connection.isCreated),
     async read(key, options) {
