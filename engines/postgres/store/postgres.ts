@@ -95,7 +95,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly queryOptions = ["has", "offset"] as const;
   readonly #options: PostgresKvOptions;
   readonly #reader: Link;
-  /** For the queries that may be slow. It always leaves a connection to the reader and the writer. */
+  /** For the queries that may be slow. If they stall the default pool, it opens a further connection. */
   readonly #searches: RunningSearches;
   readonly #writer: PostgresWriter;
   /** Builds indexes, which may take minutes. Its connection closes soon afterwards. */
@@ -117,7 +117,7 @@ export class PostgresKv implements Db, WithOrigin {
     this.#reader = this.#link(options.address.max, { shared, dropped: () => this.#changes.wake() });
     this.#searches = new RunningSearches({
       ...options,
-      link: this.#link(shared.usual - 1, { shared, pipelines: false }),
+      link: this.#link(options.address.max, { shared, pipelines: false }),
       reader: this.#reader,
     });
     this.#writer = new PostgresWriter(this.#link(1, { shared }), clock);

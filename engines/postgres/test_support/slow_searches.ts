@@ -23,7 +23,7 @@ const RUNNING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSle
 
 /** Declares the tests for one version of the package. */
 export function testSlowSearches(load: () => Postgres): void {
-  for (const [way, atOnce] of [["directly", 2], ["with max=1", 1], ["behind PgBouncer", 2]] as const) {
+  for (const [way, atOnce] of [["directly", 3], ["with max=1", 1], ["behind PgBouncer", 3]] as const) {
     test(`slow searches delay nothing else, and end with their callers, ${way}`, {
       skip: without("postgres", "pgbouncer"),
     }, async () => {
