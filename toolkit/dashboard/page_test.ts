@@ -59,6 +59,8 @@ describe("the page of muon web", { skip }, () => {
   /** Waits until the page has a text. */
   const shows = (text: string) =>
     page.waitForFunction((wanted) => document.querySelector("main")?.innerText.includes(wanted), {}, text);
+  /** A click could miss the button, because the tables above it gain and lose rows at any moment. */
+  const press = async (selector: string) => await (await page.waitForSelector(selector))!.press("Enter");
   const open = (path: string) => page.evaluate((hash) => void (location.hash = hash), path);
 
   test("shows who calls whom, and where a failure began", async () => {
@@ -152,8 +154,7 @@ describe("the page of muon web", { skip }, () => {
       /Oldest\s+order\.placed\s+mailer\s+1\s+\d/i.test(document.body.innerText)
     );
     await shows("there is no template for 9 items");
-    const button = await page.waitForSelector("td button");
-    await button!.click();
+    await press("td button");
     await shows("None. Events that no handler can process appear here.");
     await shows("there is no template for 9 items");
   });
@@ -177,7 +178,7 @@ describe("the page of muon web", { skip }, () => {
     const deliverAgain = async (topic: string) => {
       const [response] = await Promise.all([
         page.waitForResponse((response) => response.url().endsWith("/-/redrive")),
-        page.locator(`xpath///tr[contains(., "cannot file ${topic}")]//button`).click(),
+        press(`xpath///tr[contains(., "cannot file ${topic}")]//button`),
       ]);
       assert.ok(response.ok());
       await until(() => handled.includes(topic));
@@ -198,11 +199,11 @@ describe("the page of muon web", { skip }, () => {
       await trials.publish("trial.ended", { user }, { id: `trial-${user}`, delay: 14.5 * 86_400_000 });
     }
     await open("#/events");
-    await page.locator(".later header button").click();
+    await press(".later header button");
     await shows("in 14 d");
     await page.type(".later [name=id]", "trial-bob\n");
     await page.waitForFunction(() => document.querySelectorAll(".later tbody tr").length === 1);
-    await page.locator(".later tbody button").click();
+    await press(".later tbody button");
     await shows("On its way");
     await until(() => handled.length > 0);
     assert.deepEqual(handled, [{ user: "bob" }]);
