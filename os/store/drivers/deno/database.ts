@@ -18,6 +18,7 @@ import { concat, toHex, utf8 } from "../../../../runtime/util/bytes.ts";
 import { bucketOf, byUtf8, type KvListOptions } from "../../kv.ts";
 import { PAGE_BYTES } from "../../ranges.ts";
 import { expiryOf, type Versioned } from "../../versioned.ts";
+import type { LoggedHead } from "./change_log.ts";
 import type { KvConnection } from "./connection.ts";
 import { decodeHead, encodeHead, type Head } from "./head.ts";
 import { MAX_KEY, tooLarge, VERSION } from "./limits.ts";
@@ -28,6 +29,8 @@ const KEYS_BESIDE_HEAD = 9;
 const RECEIPT = { kept: 86_400_000, trusted: 43_200_000 };
 /** The server deletes an entry this many ms after its expiry, because its clock may be ahead. */
 const EXPIRY_MARGIN = 3_600_000;
+/** How long a page of the log is kept, in ms. */
+const LOG_TTL = 3_600_000;
 /** How many entries the first request of a list reads, and the most that a request can read. Each entry may be billed. */
 const PAGE = { first: 128, most: 500 };
 /** How long a request for many entries may take, in ms. Shorter requests notice a dead connection sooner. */
@@ -48,6 +51,7 @@ export class Database {
   readonly #connection: Pick<KvConnection, "use">;
   readonly #root: string;
   readonly #head: DenoKvKey;
+  readonly #log: string;
   /** The key under which this writer leaves the id of its last commit. */
   readonly #receipt: DenoKvKey;
   readonly #system: Pick<System, "clock" | "entropy">;
@@ -61,6 +65,7 @@ export class Database {
     this.#connection = connection;
     this.#root = nameIn(namespace, "muon.kv");
     this.#head = [nameIn(namespace, "muon.kv.head")];
+    this.#log = nameIn(namespace, "muon.kv.log");
     this.#receipt = [nameIn(namespace, "muon.kv.receipt"), toHex(this.#newId())];
   }
 
@@ -76,6 +81,19 @@ export class Database {
   /** Reads the head. */
   async readHead(): Promise<Head> {
     return decodeHead(versionedOf(await this.#connection.use((kv) => kv.get(this.#head))));
+  }
+
+  /** Reads the pages of the log after a version, up to that of a head, with one request. */
+  readLog(after: number, { version }: Head, most: number): Promise<Versioned[]> {
+    const selector = { start: this.#pageKey(after + 1), end: this.#pageKey(version + 1) };
+    const limit = Math.min(most, PAGE.most);
+    return this.#connection.use(
+      async (kv) =>
+        isFullDenoKv(kv)
+          ? await Array.fromAsync(kv.list(selector, { limit, batchSize: limit }), versionedOf)
+          : [],
+      TRANSFER,
+    );
   }
 
   /**
@@ -124,13 +142,16 @@ export class Database {
    * If a response is lost, the client repeats the commit unseen, and the repeat fails its check. Other processes may
    * have replaced the head and the entries by then, so only the receipt tells that from a conflict.
    */
-  commit({ versionstamp }: Snapshot, head: Head, entries: Iterable<Versioned>): Promise<boolean> {
+  commit({ versionstamp }: Snapshot, head: LoggedHead, entries: Iterable<Versioned>): Promise<boolean> {
     return this.#connection.use(async (kv) => {
       const { clock } = this.#system;
       const [id, began] = [this.#newId(), clock.wall()];
       const atomic: ExpiringDenoKvAtomic = kv.atomic!().check({ key: this.#head, versionstamp });
       atomic.set(this.#receipt, id, { expireIn: RECEIPT.kept });
       atomic.set(this.#head, valueOf(head.version, encodeHead(head)));
+      if (head.page !== undefined) {
+        atomic.set(this.#pageKey(head.version), valueOf(head.version, head.page), { expireIn: LOG_TTL });
+      }
       for (const { key, data, version } of entries) {
         if (data === undefined) atomic.delete(this.#keyOf(key));
         else atomic.set(this.#keyOf(key), valueOf(version, data), expiring(expiryOf(data) - began));
@@ -154,6 +175,10 @@ export class Database {
 
   #newId(): Uint8Array {
     return this.#system.entropy.fill(new Uint8Array(8));
+  }
+
+  #pageKey(version: number): DenoKvKey {
+    return [this.#log, String(version).padStart(16, "0")];
   }
 
   #keyOf(key: string): readonly string[] {

@@ -11,10 +11,11 @@ import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
 import { nextRevision } from "../../kv.ts";
 import type { Swap, Versioned } from "../../versioned.ts";
+import { withLog } from "./change_log.ts";
 import { unavailable } from "./connection.ts";
 import type { Database, Snapshot } from "./database.ts";
 import { advanceHead, type Head } from "./head.ts";
-import { firstGroup, NEARLY_FULL, sizeOf, tooLarge, type WriteSize } from "./limits.ts";
+import { firstGroup, NEARLY_FULL, roomBeside, sizeOf, tooLarge, type WriteSize } from "./limits.ts";
 import type { WriterQueue } from "./writer_queue.ts";
 
 /** Backoff after another process has committed first, in ms. */
@@ -144,7 +145,8 @@ export class GroupCommit {
     const head: Head = group.some(({ size }) => size.bytes > NEARLY_FULL)
       ? { version, since: version, keys: [], buckets: [] }
       : advanceHead(snapshot.head, changed.keys(), version);
-    if (!await database.commit(snapshot, head, changed.values())) return undefined;
+    const logged = withLog(snapshot.head, head, { changed: changed.keys(), room: roomBeside(group) });
+    if (!await database.commit(snapshot, logged, changed.values())) return undefined;
     committed(head);
     return results;
   }

@@ -75,7 +75,7 @@ for (const [name, change] of Object.entries({ written: value, deleted: null })) 
 }
 
 const LARGE_GROUPS: Record<string, KvStep[]> = {
-  mutations: times(1_996, (n) => ({ key: `b/${n}`, value })),
+  mutations: times(1_994, (n) => ({ key: `b/${n}`, value })),
   "bytes of keys": times(60, (n) => ({ key: `b/${n}`.padEnd(2_034, "k"), value })),
   "bytes of keys and values": times(
     999,

@@ -26,6 +26,8 @@ export interface Head {
   readonly keys: readonly Change[];
   /** The buckets of the changes for which `keys` has no room, newest first. */
   readonly buckets: readonly Change[];
+  /** The version of the log's last page. @default {unknown} */
+  readonly logged?: number | undefined;
 }
 
 /** Returns the head in an entry. */
@@ -35,8 +37,8 @@ export function decodeHead({ version, data }: Pick<Versioned, "version" | "data"
 }
 
 /** Returns the bytes that follow the version. */
-export function encodeHead({ since, keys, buckets }: Head): Uint8Array {
-  return utf8(JSON.stringify({ since, keys, buckets }));
+export function encodeHead({ since, keys, buckets, logged }: Head): Uint8Array {
+  return utf8(JSON.stringify({ since, keys, buckets, logged }));
 }
 
 /** Returns the head after a commit that changes some keys, and whose last write has `version`. */

@@ -9,6 +9,7 @@ import { type Clock, sleep, type Timer } from "../../../../runtime/system/clock.
 import type { Logger } from "../../../../runtime/system/log.ts";
 import { LOCKS } from "../../fence.ts";
 import { WatchSession } from "../../watches.ts";
+import { loggedKeys } from "./change_log.ts";
 import type { Database } from "./database.ts";
 import { changedKeys, type Head } from "./head.ts";
 
@@ -16,14 +17,18 @@ import { changedKeys, type Head } from "./head.ts";
 const PAUSE = { shortest: 250, longest: 2_000 };
 /** A wait of a session needs a limit, in ms. Nothing is read when the limit is reached. */
 const WAIT = 3_600_000;
+/** So many watches read their keys again for less than the log would cost. */
+const FEW_WATCHES = 10;
 
 /** Tells watches which of their keys have changed. */
 export class HeadPoll {
-  readonly #database: Pick<Database, "readHead">;
+  readonly #database: Pick<Database, "readHead" | "readLog">;
   readonly #clock: Clock;
   readonly #log: Logger;
   /** The prefix of each running watch, and the version up to which it knows the changes. */
   readonly #watches = new Map<WatchSession, { readonly prefix: string; seen: number }>();
+  /** The running reads of the log, by their ranges of versions. */
+  readonly #logReads = new Map<string, Promise<readonly string[] | undefined>>();
   #head: Head | undefined;
   /** When `#head` arrived, on the steady clock. */
   #headAt = -Infinity;
@@ -33,7 +38,7 @@ export class HeadPoll {
   #timer: Timer | undefined;
   #isFailing = false;
 
-  constructor(database: Pick<Database, "readHead">, clock: Clock, log: Logger) {
+  constructor(database: Pick<Database, "readHead" | "readLog">, clock: Clock, log: Logger) {
     this.#database = database;
     this.#clock = clock;
     this.#log = log;
@@ -51,9 +56,11 @@ export class HeadPoll {
       yield undefined;
       for (;;) {
         await session.wait(WAIT);
-        const keys = changedKeys(this.#head!, prefix, watch.seen);
-        watch.seen = this.#head!.version;
-        if (keys?.length === 0) continue;
+        const [head, seen] = [this.#head!, watch.seen];
+        const keys = changedKeys(head, prefix, seen);
+        watch.seen = head.version;
+        const candidates = keys ?? await this.#loggedKeys(head, seen);
+        if (candidates?.every((key) => !key.startsWith(prefix))) continue;
         this.#activeAt = this.#clock.now();
         this.#schedule();
         yield* keys ?? [undefined];
@@ -77,6 +84,19 @@ export class HeadPoll {
   /** Takes a head that this process has written, so that its watches need not wait for the poll. */
   committed(head: Head): void {
     if (head.version > (this.#head?.version ?? 0)) this.#announce(head);
+  }
+
+  /** As {@link loggedKeys}, with one read for all watches that ask the same. */
+  async #loggedKeys(head: Head, seen: number): Promise<readonly string[] | undefined> {
+    // The version goes back if the database is restored from a backup.
+    if (this.#watches.size <= FEW_WATCHES || seen > head.version) return undefined;
+    const range = `${seen} ${head.version}`;
+    const reading = this.#logReads.get(range) ?? this.#database.readLog(seen, head, this.#watches.size)
+      // After a failure, the watches read their keys, and report what is wrong.
+      .then((pages) => loggedKeys(pages, head, seen), (): undefined => undefined)
+      .finally(() => this.#logReads.delete(range));
+    this.#logReads.set(range, reading);
+    return await reading;
   }
 
   #announce(head: Head): void {

@@ -16,8 +16,8 @@ export const MAX_VALUE = 65_536;
 export const MAX_KEY = 2_048;
 /** The manual allows 90 KiB of keys, but Deno refuses more than 80 KiB. */
 const MAX_TOTAL = { keyBytes: 80 * 1_024, bytes: 800 * 1_024 };
-/** What the writes of a shared commit may add up to. The rest is left for the head, the receipt and the encoding. */
-const MAX_SHARED = { steps: 998, keyBytes: 72 * 1_024, bytes: 750 * 1_024 };
+/** What the writes of a shared commit may add up to. The rest is left for the head, the log, the receipt and the encoding. */
+const MAX_SHARED = { steps: 997, keyBytes: 72 * 1_024, bytes: 750 * 1_024 };
 
 /** Above this number of bytes, a write may leave no room for both the receipt and the changes in the head. */
 export const NEARLY_FULL: number = MAX_TOTAL.bytes - 2 * 1_024;
@@ -59,6 +59,14 @@ export function firstGroup<T extends { readonly size: WriteSize }>(writes: Itera
     group.push(write);
   }
   return group;
+}
+
+/** Returns how many bytes the commit of some writes has left for a page of the log. */
+export function roomBeside(writes: readonly { readonly size: WriteSize }[]): number {
+  return Math.min(
+    MAX_VALUE - VERSION,
+    writes.reduce((room, { size }) => room - size.bytes, MAX_SHARED.bytes),
+  );
 }
 
 /** Returns the error for a failed request that was beyond a limit. No retry can help. */
