@@ -9,6 +9,8 @@ import { machineClock } from "./clock.ts";
 
 /** Longer than Bun keeps an idle connection, in ms. */
 const BUN_IDLE = 360_000;
+/** A little less than the silence after which the store opens a further client, in ms. */
+const SUSPICIOUS = 4_000;
 
 /** Bun has only one pool. Until when each address goes without it, on the steady clock. */
 const UNPOOLED = new Map<string, number>();
@@ -28,6 +30,7 @@ export function kvFetcher(address: string): KvFetcher {
   };
   const client = deno?.createHttpClient?.({});
   const waiting = new Set<AbortController>();
+  const avoidPool = (): unknown => UNPOOLED.set(address, machineClock.now() + BUN_IDLE);
   let isClosed = false;
   return {
     async fetch(url, init): Promise<Response> {
@@ -35,6 +38,7 @@ export function kvFetcher(address: string): KvFetcher {
       if (isClosed) throw new Error("the client is closed");
       const request = new AbortController();
       const pooling = machineClock.now() < (UNPOOLED.get(address) ?? 0) && { keepalive: false };
+      const timer = machineClock.after(SUSPICIOUS, avoidPool);
       waiting.add(request);
       try {
         return await fetch(
@@ -42,12 +46,13 @@ export function kvFetcher(address: string): KvFetcher {
           { ...init, ...client && { client }, ...pooling, signal: request.signal } as RequestInit,
         );
       } finally {
+        timer.cancel();
         waiting.delete(request);
       }
     },
     close(): void {
       isClosed = true;
-      if (waiting.size > 0) UNPOOLED.set(address, machineClock.now() + BUN_IDLE);
+      if (waiting.size > 0) avoidPool();
       for (const request of waiting) request.abort();
       client?.close();
     },

@@ -22,12 +22,21 @@ export interface KvConnectionOptions {
   readonly clock: Clock;
 }
 
+/** The cause of the error of a request without a response. */
+export class Silence extends Error {}
+
+/** A client, which stays open after it was replaced until its requests have ended. */
+interface Client {
+  readonly opening: Promise<DenoKvStore>;
+  requests: number;
+}
+
 /** Opens the database when it is first needed, and a remote one again after a request has got no response. */
 export class KvConnection {
   readonly #options: KvConnectionOptions;
-  /** Fails each request that has no response yet. */
-  readonly #pending = new Set<(error: unknown) => void>();
-  #opening: Promise<DenoKvStore> | undefined;
+  readonly #clients = new Set<Client>();
+  /** The client for new requests. */
+  #current: Client | undefined;
   #isClosed = false;
 
   constructor(options: KvConnectionOptions) {
@@ -36,17 +45,12 @@ export class KvConnection {
 
   /** Whether the database is remote, or {@link KvConnection.open} has created its file. */
   get isCreated(): boolean {
-    return this.#options.isRemote || this.#opening !== undefined;
+    return this.#options.isRemote || this.#current !== undefined;
   }
 
   /** Opens the database, which creates its file. */
-  open(): Promise<DenoKvStore> {
-    if (this.#isClosed) return Promise.reject(unavailable(new Error("the store is closed")));
-    if (this.#opening !== undefined) return this.#opening;
-    const { connect, isRemote } = this.#options;
-    const opening = this.#opening = isRemote ? this.#within(connect(), SILENCE) : connect();
-    opening.catch(() => this.#opening === opening && (this.#opening = undefined));
-    return opening;
+  async open(): Promise<void> {
+    await this.#client().opening;
   }
 
   /**
@@ -55,46 +59,57 @@ export class KvConnection {
    * @throws {MuonError} `unavailable`, if it fails or takes longer than `timeout` ms.
    */
   async use<T>(request: (kv: DenoKvStore) => Promise<T>, timeout: number = SILENCE): Promise<T> {
-    const kv = await this.open().catch((error) => {
-      throw this.#options.isRemote ? unavailable(error) : error;
+    const { clock, isRemote } = this.#options;
+    const client = this.#client();
+    const kv = await client.opening.catch((error) => {
+      throw isRemote ? unavailable(error) : error;
     });
+    const timer = isRemote ? clock.after(SILENCE, () => this.#replace(client)) : undefined;
+    client.requests++;
     try {
       return await this.#within(request(kv), timeout);
     } catch (error) {
       throw unavailable(error);
+    } finally {
+      timer?.cancel();
+      if (--client.requests === 0 && client !== this.#current) void this.#closeClient(client);
     }
   }
 
   /** Closes the database. Later requests fail. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    await this.#closeClient();
+    await Promise.all(Array.from(this.#clients, (client) => this.#closeClient(client)));
   }
 
-  async #within<T>(response: Promise<T>, timeout: number): Promise<T> {
-    const { clock, isRemote } = this.#options;
-    const { promise: failed, reject } = Promise.withResolvers<never>();
-    const timer = clock.after(timeout, () => {
-      const error = unavailable(
-        new Error(`no response within ${timeout} ms. If this was a write, it may still happen`),
-      );
-      if (!isRemote) return reject(error);
-      for (const fail of this.#pending) fail(error);
-      void this.#closeClient();
+  #client(): Client {
+    if (this.#isClosed) throw unavailable(new Error("the store is closed"));
+    if (this.#current !== undefined) return this.#current;
+    const { connect, isRemote } = this.#options;
+    const client = this.#current = {
+      opening: isRemote ? this.#within(connect(), SILENCE) : connect(),
+      requests: 0,
+    };
+    this.#clients.add(client);
+    client.opening.catch(() => this.#closeClient(client));
+    return client;
+  }
+
+  #within<T>(response: Promise<T>, timeout: number): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const message = `no response within ${timeout} ms. If this was a write, it may still happen`;
+      const timer = this.#options.clock.after(timeout, () => reject(unavailable(new Silence(message))));
+      response.then(resolve, reject).finally(() => timer.cancel());
     });
-    this.#pending.add(reject);
-    try {
-      return await Promise.race([response, failed]);
-    } finally {
-      this.#pending.delete(reject);
-      timer.cancel();
-    }
   }
 
-  async #closeClient(): Promise<void> {
-    const opening = this.#opening;
-    this.#opening = undefined;
-    await opening?.then((kv) => kv.close(), () => {});
+  #replace(client: Client): void {
+    if (this.#current === client) this.#current = undefined;
+  }
+
+  async #closeClient(client: Client): Promise<void> {
+    this.#replace(client);
+    if (this.#clients.delete(client)) await client.opening.then((kv) => kv.close(), () => {});
   }
 }
 

@@ -22,6 +22,7 @@ import type { LoggedHead } from "./change_log.ts";
 import type { KvConnection } from "./connection.ts";
 import { decodeHead, encodeHead, type Head } from "./head.ts";
 import { MAX_KEY, tooLarge, VERSION } from "./limits.ts";
+import { OpenList, OpenLists } from "./open_lists.ts";
 
 /** `getMany` takes ten keys, and the head is among them. */
 const KEYS_BESIDE_HEAD = 9;
@@ -33,7 +34,7 @@ const EXPIRY_MARGIN = 3_600_000;
 const LOG_TTL = 3_600_000;
 /** How many entries the first request of a list reads, and the most that a request can read. Each entry may be billed. */
 const PAGE = { first: 128, most: 500 };
-/** How long a request for many entries may take, in ms. Shorter requests notice a dead connection sooner. */
+/** How long a request for many entries may take, in ms. */
 const TRANSFER = 60_000;
 
 /** The head and the versions of some keys. They are all current for as long as the head has `versionstamp`. */
@@ -52,6 +53,7 @@ export class Database {
   readonly #root: string;
   readonly #head: DenoKvKey;
   readonly #log: string;
+  readonly #lists = new OpenLists();
   /** The key under which this writer leaves the id of its last commit. */
   readonly #receipt: DenoKvKey;
   readonly #system: Pick<System, "clock" | "entropy">;
@@ -114,11 +116,17 @@ export class Database {
     }
   }
 
+  /** Whether a running list needs a key in the snapshot before that key is written. */
+  isListing(key: string): boolean {
+    return this.#lists.all().some((list) => list.needs(key));
+  }
+
   /**
    * Reads the head and the versions of some keys. All requests leave at once: with a second round trip between the head
    * and the commit, a process that writes without a pause would always commit first.
    */
   async snapshot(keys: readonly string[]): Promise<Snapshot> {
+    const lists = this.#lists.all();
     const requests: Promise<DenoKvEntry[]>[] = [];
     for (let at = 0; at === 0 || at < keys.length; at += KEYS_BESIDE_HEAD) {
       requests.push(this.#readWithHead(keys.slice(at, at + KEYS_BESIDE_HEAD)));
@@ -127,11 +135,12 @@ export class Database {
     // If a commit came between two requests, the check of the older head fails.
     const oldest = responses.map(([head]) => head!)
       .reduce((one, other) => versionedOf(one).version < versionedOf(other).version ? one : other);
-    const entries = responses.flatMap((response) => response.slice(1));
+    const entries = responses.flatMap((response) => response.slice(1)).map(versionedOf);
+    for (const list of lists) list.keep(entries);
     return {
       head: decodeHead(versionedOf(oldest)),
       versionstamp: oldest.versionstamp,
-      versions: new Map(keys.map((key, at) => [key, versionedOf(entries[at]!).version])),
+      versions: new Map(keys.map((key, at) => [key, entries[at]!.version])),
     };
   }
 
@@ -215,8 +224,8 @@ export class Database {
   ): AsyncGenerator<Versioned, void> {
     let start = [bounds.start, rangeOf(after)?.start ?? ""].sort(byUtf8)[1]!;
     const end = [bounds.end, rangeOf(before)?.end ?? bounds.end].sort(byUtf8)[0]!;
-    // A range includes its start. The key after a longest key would be too long.
-    let last: string | undefined;
+    using stack = new DisposableStack();
+    let rest: OpenList | undefined;
     for (let size = Math.min(PAGE.first, limit + 1); byUtf8(start, end) < 0;) {
       const selector = { start: [...parent, start], end: [...parent, end] };
       const page = await this.#connection.use(
@@ -225,9 +234,13 @@ export class Database {
         TRANSFER,
       );
       progressed?.();
-      yield* page.filter(({ key }) => key !== last);
-      if (page.length < size) return;
-      start = last = page.at(-1)!.key;
+      const last = page[size - 1]?.key;
+      const entries = rest?.restore(page, last) ?? page;
+      if (last === undefined) return yield* entries;
+      if (rest === undefined) stack.use(this.#lists.add(rest = new OpenList(last, end)));
+      yield* entries;
+      // A range includes its start. The key after a longest key would be too long.
+      start = last;
       const bytes = page.reduce((sum, { data }) => sum + data!.length, 1);
       size = Math.min(PAGE.most, Math.ceil(PAGE_BYTES * page.length / bytes));
     }

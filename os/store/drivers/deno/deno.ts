@@ -11,9 +11,10 @@ import { sleep } from "../../../../runtime/system/clock.ts";
 import { type DenoKvStore, isRemoteKv } from "../../../../runtime/system/kv_store.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
+import type { KvChange, KvWatchOptions } from "../../kv.ts";
 import { HEADER, RANGE, type RangedBackend, type Versioned, VersionedKv } from "../../versioned.ts";
 import { Absences } from "./absences.ts";
-import { KvConnection } from "./connection.ts";
+import { KvConnection, Silence } from "./connection.ts";
 import { Database } from "./database.ts";
 import { GroupCommit } from "./group_commit.ts";
 import { HeadPoll } from "./head_poll.ts";
@@ -34,6 +35,19 @@ async function openWhenFree(system: System, address: string | undefined): Promis
       if (!isLocked(error) || clock.now() >= deadline) throw error;
     }
     await sleep(clock, backoff(LOCKED, attempt, random.next()));
+  }
+}
+
+/** A watch waits for a silent server also before its first report. */
+class PatientKv extends VersionedKv {
+  override async *watch(prefix: string, options?: KvWatchOptions): AsyncGenerator<KvChange, void> {
+    for (;;) {
+      try {
+        return yield* super.watch(prefix, options);
+      } catch (error) {
+        if (!((error as Error).cause instanceof Silence)) throw error;
+      }
+    }
   }
 }
 
@@ -100,6 +114,6 @@ export default definePlugin({
     const isMissing = isFile && platform.files !== undefined &&
       await platform.files.stat(address) === undefined;
     if (!isMissing) await connection.open();
-    return new VersionedKv(backendOf(connection, { namespace, system, log }), clock);
+    return new PatientKv(backendOf(connection, { namespace, system, log }), clock);
   },
 });

@@ -99,13 +99,16 @@ export class GroupCommit {
   async #attempt(): Promise<"settled" | "conflict"> {
     let group = firstGroup(this.#waiting);
     try {
-      const keys = new Set(group.flatMap(({ conditions }) => conditions.map(({ key }) => key)));
+      const keys = new Set(group.flatMap((write) => this.#keysToRead(write)));
       const snapshot = await this.#options.database.snapshot([...keys]);
       this.#dropAborted();
       // Writes that have arrived during the read can join, unless they depend on a key that was not read.
       group = firstGroup(this.#waiting).filter(({ conditions }) =>
         conditions.every(({ key }) => keys.has(key))
       );
+      // A write that waits only for the sake of a list keeps its place.
+      const unread = group.findIndex((write) => this.#keysToRead(write).some((key) => !keys.has(key)));
+      if (unread >= 0) group.length = unread;
       const results = await this.#commit(group, snapshot);
       if (results === undefined) {
         if (this.#isClosing) throw new Error("the store is closed");
@@ -119,6 +122,13 @@ export class GroupCommit {
     }
     for (const write of group) this.#waiting.delete(write);
     return "settled";
+  }
+
+  #keysToRead({ steps }: Write): string[] {
+    const { database } = this.#options;
+    return steps.filter(({ key, version }) => version !== undefined || database.isListing(key)).map((
+      { key },
+    ) => key);
   }
 
   /** Returns the versions of the writes whose conditions hold, or `undefined` after a conflict. */

@@ -59,6 +59,44 @@ test("a page of 100 entries costs one request, and two among expired entries", a
   }
 });
 
+test("a list does not see the seeded writes of its own loop, and costs later writes nothing", async () => {
+  const database = new BilledDenoKv();
+  const kv = await database.openStore();
+  const random = seeded(1);
+  await Promise.all(Array.from({ length: 700 }, (_, n) => kv.commit([{ key: `b/${1_000 + 2 * n}`, value }])));
+  const [before, listed] = [await Array.fromAsync(kv.list("b/")), []];
+  const write = (value) => kv.commit([{ key: `b/${1_000 + below(random, 1_500)}`, value }]);
+  for await (const entry of kv.list("b/")) {
+    listed.push(entry);
+    await Promise.all([write(Uint8Array.of(2)), write(null)]);
+  }
+  assert.deepEqual(listed, before);
+  for await (const _ of kv.list("b/")) break;
+  assert.equal((await database.billOf(() => kv.commit([{ key: "b/last", value }]))).reads, 1);
+});
+
+test("a running list keeps the order of the writes to a key", async () => {
+  const database = new BilledDenoKv();
+  const kv = await database.openStore();
+  await Promise.all(Array.from({ length: 200 }, (_, n) => kv.commit([{ key: `b/${n}`, value }])));
+  for await (const _ of kv.list("b/")) {
+    const writes = [];
+    // They arrive while another commit reads the head.
+    database.before = () => {
+      database.before = () => {};
+      writes.push(
+        kv.commit([{ key: "b/unread", value }, { key: "c/a", value }]),
+        kv.commit([{ key: "c/a", value: null }]),
+      );
+      return database.clock.nextTurn();
+    };
+    await kv.commit([{ key: "c/b", value }]);
+    await Promise.all(writes);
+    assert.equal(await kv.get("c/a"), undefined);
+    break;
+  }
+});
+
 test("seeded ranges have the keys that a filter finds", async () => {
   const kv = await new BilledDenoKv().openStore();
   const random = seeded(1);
@@ -111,7 +149,7 @@ function overLink() {
     return { ...clientOf(database, travel), close: () => link.closed++ };
   }
   const { clock } = database;
-  return { clock, link, system: { ...createVirtualSystem({ clock }), platform: { openDenoKv } } };
+  return { clock, database, link, system: { ...createVirtualSystem({ clock }), platform: { openDenoKv } } };
 }
 
 test("a store replaces a silent client, also one that is silent while it opens", async () => {
@@ -120,7 +158,7 @@ test("a store replaces a silent client, also one that is silent while it opens",
   for (const round of [1, 2]) {
     link.isDown = true;
     for (let attempt = 0; attempt < round; attempt++) {
-      const requests = [kv.get("b/a"), kv.commit([{ key: "b/lost", value }]), Array.fromAsync(kv.list("b/"))];
+      const requests = [kv.get("b/a"), kv.commit([{ key: "b/lost", value }])];
       await Promise.all([
         ...requests.map((one) => assert.rejects(one, { status: "unavailable" })),
         clock.advance(5_000),
@@ -130,6 +168,41 @@ test("a store replaces a silent client, also one that is silent while it opens",
     assert.ok(await kv.commit([{ key: "b/a", value }]));
     assert.deepEqual([link.opened, link.closed, await kv.get("b/lost")], [round + 1, round, undefined]);
   }
+});
+
+test("a watch that begins during a silence waits, and a silent list makes way for a new client", async () => {
+  const { clock, link, system } = overLink();
+  const kv = await plugin.create({ address: "https://kv.test", system, log: SILENT });
+  link.isDown = true;
+  const first = kv.watch("b/").next();
+  await clock.advance(6_000);
+  link.isDown = false;
+  assert.equal((await Promise.all([first, clock.advance(5_000)]))[0].value.type, "sync");
+  await kv[Symbol.asyncDispose]();
+
+  const lister = await plugin.create({ address: "https://kv.test", system, log: SILENT });
+  link.isDown = true;
+  const failed = assert.rejects(Array.fromAsync(lister.list("b/")), /no response/);
+  await clock.advance(5_000);
+  link.isDown = false;
+  assert.equal(await lister.get("b/a"), undefined);
+  await lister[Symbol.asyncDispose]();
+  assert.equal(link.closed, link.opened);
+  await Promise.all([failed, clock.advance(55_000)]);
+});
+
+test("a slow request fails alone", async () => {
+  const { clock, database, link, system } = overLink();
+  const kv = await plugin.create({ address: "https://kv.test", system, log: SILENT });
+  database.before = () => sleep(clock, 6_000);
+  const slow = assert.rejects(kv.get("b/slow"), /no response/);
+  await clock.advance(4_900);
+  database.before = () => sleep(clock, 400);
+  const healthy = Promise.all([kv.get("b/a"), kv.commit([{ key: "b/a", value }])]);
+  await Promise.all([slow, clock.advance(200)]);
+  assert.equal(link.closed, 0);
+  await Promise.all([healthy, clock.advance(1_000)]);
+  assert.equal(link.closed, 1);
 });
 
 test("a database in memory is never opened again", async () => {
