@@ -11,6 +11,7 @@
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
 import { PostgresListener } from "./listener.ts";
+import { ROOM, type Room, sizeWithin } from "./server_room.ts";
 
 /** The error of a login if the server, the database or the role has as many connections as it may. */
 export const TOO_MANY_CONNECTIONS = "53300";
@@ -18,14 +19,16 @@ export const TOO_MANY_CONNECTIONS = "53300";
 export const NOT_SENT = "NOT_SENT";
 /** If no connection has become free for this many ms, the pool opens another. */
 const STALL = 250;
-/** How long a pool keeps another size, in ms: after a stall or a failed login, and after it has made room for others. */
+/** How often a busy pool asks whether the server has room, in ms. */
+const ASK_EVERY = 2_000;
+/** How long a pool keeps another size, in ms: as a rule, and after it has made room for others. */
 const RESIZED = { briefly: 5_000, forOthers: 60_000 } as const;
 
 /** How many connections a pool has, without that for `LISTEN`. */
 export interface PoolSize {
-  /** The most while statements keep ending. */
+  /** The most on a crowded server, while statements keep ending. */
   readonly usual: number;
-  /** The most while all its connections are stalled. */
+  /** The most while the server has room, or all its connections are stalled. */
   readonly most: number;
 }
 
@@ -52,6 +55,8 @@ interface Queued {
 export interface Borrower {
   /** The most connections that it has at a time. */
   readonly max: number;
+  /** Whether its statements may run for long, so that it must leave a connection to the others. @default {false} */
+  readonly isSlow?: boolean | undefined;
   /** Whether a statement may be sent behind another. */
   pipelines: boolean;
   /** Called when a connection of the pool is lost, so that the next may lead to another server. */
@@ -73,7 +78,16 @@ export class PostgresPool {
   /** The last one is lent first, so that the package closes those that are not needed. */
   #idle: PostgresConnection[] = [];
   #opening: PostgresConnection | undefined;
-  #resized: { readonly size: number; readonly until: number } | undefined;
+  #resized: { readonly size: number; readonly end: Timer } | undefined;
+  readonly #roomCheck: Borrower = {
+    max: 1,
+    pipelines: false,
+    onLoss() {},
+    held: new Set(),
+    queue: new Set(),
+  };
+  /** When the pool may next ask for room, on the steady clock. */
+  #askAt = -Infinity;
   #stall: Timer | undefined;
   #loans = 0;
 
@@ -107,25 +121,34 @@ export class PostgresPool {
     this.#reject(borrower, notSent());
     if (this.#borrowers.size === 0) {
       this.#stall?.cancel();
+      this.#resized?.end.cancel();
+      this.#reject(this.#roomCheck, notSent());
       this.options.unused();
     }
     const opening = this.#opening;
     this.#opening = undefined;
     for (const connection of this.#open) connection.isRetired = true;
-    const closing = [...borrower.held, ...this.#idle].map((connection) => this.#remove(connection));
+    const closing = [...borrower.held, ...this.#roomCheck.held, ...this.#idle].map((connection) =>
+      this.#remove(connection)
+    );
     this.#dispatch();
     await Promise.all([...closing, opening?.close(), this.listener.remove(borrower)]);
   }
 
   /** Does with one connection for a while. A role's `CONNECTION LIMIT` also counts those of other pools, and of `LISTEN`. */
   makeRoom(): void {
-    if (this.#open.size > 1) this.#resize(1, RESIZED.forOthers);
+    if (this.#open.size > 1) this.#limit(1, RESIZED.forOthers);
   }
 
   get #size(): number {
-    const { login, size } = this.options;
-    if (this.#resized !== undefined && login.clock.now() >= this.#resized.until) this.#resized = undefined;
-    return this.#resized?.size ?? size.usual;
+    return this.#resized?.size ?? this.options.size.usual;
+  }
+
+  /** The number of connections that slow borrowers have. */
+  get #slow(): number {
+    let count = 0;
+    for (const { isSlow, held } of this.#borrowers) if (isSlow) count += held.size;
+    return count;
   }
 
   /** Whether a borrower waits that could take a further connection. */
@@ -134,18 +157,51 @@ export class PostgresPool {
     return false;
   }
 
+  /** Whether a borrower may take a connection that is free. */
+  readonly #mayTake = ({ held, max, isSlow }: Borrower): boolean =>
+    held.size < max && (!isSlow || this.#slow < Math.max(1, this.#open.size - 1));
+
   #resize(size: number, ms: number): void {
-    this.#resized = { size, until: this.options.login.clock.now() + ms };
+    this.#resized?.end.cancel();
+    const end = this.options.login.clock.after(ms, () => {
+      this.#resized = undefined;
+      this.#dispatch();
+    });
+    this.#resized = { size, end };
     this.#dispatch();
   }
 
+  /** Resizes the pool because the server has refused a connection. */
+  #limit(size: number, ms: number): void {
+    this.#askAt = this.options.login.clock.now() + ms;
+    this.#resize(size, ms);
+  }
+
   #dispatch(): void {
-    while (this.#idle.length > 0 && this.#open.size > this.#size) void this.#remove(this.#idle[0]!);
+    while (this.#idle.length > 0 && this.#open.size > this.#size && this.#open.size > this.#slow + 1) {
+      void this.#remove(this.#idle[0]!);
+    }
     if (this.#waiting.size === 0) return;
     for (const borrower of [...this.#waiting]) this.#serve(borrower);
-    if (this.#opening !== undefined || !this.#isShort) return;
-    if (this.#open.size < this.#size) void this.#connect();
-    else this.#stall ??= this.#growIfStalled();
+    if (this.#opening !== undefined) return;
+    const isShort = this.#isShort;
+    if (isShort && this.#open.size < this.#size) return void this.#connect();
+    if (isShort) this.#stall ??= this.#growIfStalled();
+    const { login: { clock }, size: { usual, most } } = this.options;
+    const isBusy = isShort || this.#open.size - this.#idle.length > usual;
+    if (isBusy && usual < most && clock.now() >= this.#askAt) void this.#askForRoom();
+  }
+
+  async #askForRoom(): Promise<void> {
+    const { login: { clock }, size: { usual } } = this.options;
+    this.#askAt = Infinity;
+    // Without an answer, the pool keeps its size. The borrowers report what is wrong with the server.
+    const room = await this.run<Room>(this.#roomCheck, ROOM).catch((): undefined => undefined);
+    // The server has refused a connection meanwhile.
+    if (this.#askAt !== Infinity) return;
+    const size = room && sizeWithin(room, { open: this.#open.size, usual });
+    this.#askAt = clock.now() + (size !== undefined && size > this.#size ? 0 : ASK_EVERY);
+    if (size !== undefined) this.#resize(size, RESIZED.briefly);
   }
 
   #serve(borrower: Borrower): void {
@@ -154,9 +210,13 @@ export class PostgresPool {
     const hasTooMany = held.size + queue.size > max;
     for (const queued of queue) {
       if (queued.statement.signal?.aborted) queued.reject(notSent());
-      else if (held.size < max && this.#idle.length > 0) this.#send(borrower, queued, this.#idle.pop()!);
-      // A connection that keeps getting statements never becomes free for the others.
-      else if (borrower.pipelines && hasTooMany && (held.size > before || !this.#isShort)) {
+      else if (this.#idle.length > 0 && this.#mayTake(borrower)) {
+        this.#send(borrower, queued, this.#idle.pop()!);
+      } // A connection that keeps getting statements never becomes free for the others.
+      else if (
+        borrower.pipelines && hasTooMany &&
+        (held.size > before || held.size > 0 && !this.#waiting.values().some(this.#mayTake))
+      ) {
         this.#send(borrower, queued, [...held].reduce((a, b) => b.running < a.running ? b : a));
       } else break;
       queue.delete(queued);
@@ -205,7 +265,7 @@ export class PostgresPool {
       return this.#dispatch();
     }
     void connection.close();
-    if (this.#open.size > 0) return this.#resize(this.#open.size, RESIZED.briefly);
+    if (this.#open.size > 0) return this.#limit(this.#open.size, RESIZED.briefly);
     if (Object(failure.error).code === TOO_MANY_CONNECTIONS) refused();
     for (const borrower of this.#waiting) this.#reject(borrower, failure.error);
   }

@@ -25,7 +25,7 @@ export function poolSizeOf({ max, hasMax }: PostgresAddress, beside: number): Po
 }
 
 /** Options of {@link PoolShare}. */
-export interface PoolShareOptions extends Pick<Borrower, "max" | "onLoss"> {
+export interface PoolShareOptions extends Pick<Borrower, "max" | "isSlow" | "onLoss"> {
   /** Shares with the same object and the same login have the same pool. @default {a pool of `max` connections for it alone} */
   readonly size?: PoolSize | undefined;
 }
@@ -33,6 +33,7 @@ export interface PoolShareOptions extends Pick<Borrower, "max" | "onLoss"> {
 /** What one kind of work has of a pool. */
 export class PoolShare implements Borrower {
   readonly max: number;
+  readonly isSlow: boolean | undefined;
   pipelines = false;
   readonly onLoss: () => void;
   readonly held: Borrower["held"] = new Set();
@@ -40,8 +41,9 @@ export class PoolShare implements Borrower {
   #pool: PostgresPool | undefined;
 
   /** Does not connect yet. */
-  constructor(login: Login, { max, onLoss, size = { usual: max, most: max } }: PoolShareOptions) {
+  constructor(login: Login, { max, isSlow, onLoss, size = { usual: max, most: max } }: PoolShareOptions) {
     this.max = max;
+    this.isSlow = isSlow;
     this.onLoss = onLoss;
     this.#pool = poolOf(login, size);
     this.#pool.join(this);

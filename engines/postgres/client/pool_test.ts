@@ -5,13 +5,14 @@ import { test } from "node:test";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { PoolShare, poolSizeOf } from "./pool_share.ts";
+import { ROOM } from "./server_room.ts";
 
 const DEFAULT = poolSizeOf({ max: 3, hasMax: false }, 1);
 
 /** A package whose statements take as many ms as their first parameter says. `server.limit` is the role's limit. */
 function world() {
   const clock = new VirtualClock();
-  const server = { limit: Infinity, open: new Set(), losses: 0 };
+  const server = { limit: Infinity, open: new Set(), losses: 0, used: 1, pid: 1 };
   function postgres(options) {
     const connection = { options, sent: [], channels: [] };
     const ended = Promise.withResolvers();
@@ -21,6 +22,7 @@ function world() {
     let last = Promise.resolve(login);
     const unsafe = (sql, [ms] = []) => ({
       execute() {
+        if (sql === ROOM.sql) return last.then(() => Object.assign([{ ...server }], { state: { pid: 1 } }));
         connection.sent.push(sql);
         last = last.then(() => ms && sleep(clock, ms)).then(() => ({ connection, at: clock.now() - began }));
         return Promise.race([last, ended.promise]);
@@ -34,10 +36,11 @@ function world() {
     };
   }
   const began = clock.now();
-  function share(max, { size = DEFAULT, settings = {}, pipelines = true } = {}) {
+  function share(max, { size = DEFAULT, settings = {}, pipelines = true, isSlow = false } = {}) {
     const own = new PoolShare({ postgres, server: "db", settings, clock }, {
       max,
       size,
+      isSlow,
       onLoss: () => server.losses++,
     });
     return Object.assign(own, {
@@ -65,6 +68,44 @@ test("busy borrowers take turns on three connections, and one with a single conn
   });
   await after(1_200, ...work);
   assert.equal(server.open.size, 3);
+});
+
+test("a busy pool grows while the server has room, and shrinks when the server is crowded or the work ends", async () => {
+  const { clock, server, share, after } = world();
+  let isBusy = true;
+  const work = Array.from({ length: 6 }, async () => {
+    const borrower = share(1);
+    while (isBusy) await borrower.run(50);
+  });
+  for (
+    const [used, pid, size] of [[0.6, 1, 3], [0.4, 1, 7], [0.6, 1, 7], [0.8, 1, 3], [0, "pooled", 4], [
+      0,
+      1,
+      7,
+    ]]
+  ) {
+    Object.assign(server, { used, pid });
+    await clock.advance(7_000);
+    assert.equal(server.open.size, size, `at ${used}`);
+  }
+  isBusy = false;
+  await after(5_100, ...work);
+  assert.equal(server.open.size, 3);
+});
+
+test("slow borrowers leave the last connection to the others, also while the pool shrinks", async () => {
+  for (const limit of [2, 3, 4]) {
+    const { clock, server, share, after } = world();
+    server.limit = limit;
+    const writes = share(1);
+    for (const searches of [share(3, { isSlow: true }), share(3, { isSlow: true })]) {
+      for (let n = 0; n < 4; n++) void searches.run(60_000);
+    }
+    await clock.advance(1_000);
+    server.limit = 0;
+    await clock.advance(19_000);
+    assert.equal((await after(1, writes.run(1)))[0].at, 20_001);
+  }
 });
 
 test("a statement waits behind another only if its own borrower has no connection left", async () => {

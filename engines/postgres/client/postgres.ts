@@ -68,8 +68,8 @@ export interface PostgresOptions<State> {
   readonly connections: number;
   /** Links with the same object take their connections from one pool. @default {its connections are its own} */
   readonly shared?: PoolSize;
-  /** Whether a statement may be sent before the response to another. @default {true} */
-  readonly pipelines?: boolean;
+  /** Whether its statements must leave a connection of the pool to the other links. @default {false} */
+  readonly isSlow?: boolean;
   /** Options of the package that replace those of the address. @default {none} */
   readonly settings?: Readonly<Record<string, unknown>>;
   /** Clock. */
@@ -225,7 +225,7 @@ export class PostgresLink<State> implements AsyncDisposable {
     server: PostgresServer,
     attempt = 0,
   ): Promise<{ readonly client: PoolShare; readonly session: PostgresSession }> {
-    const { postgres, address, connections, clock, settings, shared: size, pipelines = true } = this.#options;
+    const { postgres, address, connections, clock, settings, shared: size, isSlow } = this.#options;
     const login = server.attempts[attempt]!;
     const client = new PoolShare({
       postgres,
@@ -236,6 +236,7 @@ export class PostgresLink<State> implements AsyncDisposable {
     }, {
       max: connections,
       size,
+      isSlow,
       // What waits for a new connection must be the check, not a write that may time out.
       onLoss: (): unknown => pool.opened.has(client) && (pool.state = undefined),
     });
@@ -252,7 +253,7 @@ export class PostgresLink<State> implements AsyncDisposable {
       // A pooler makes up the process id that it tells a client.
       const pooled = address.pooled || result[0]!.pid !== result.state.pid;
       // PgBouncer loses the response to a statement that is sent behind another on one connection.
-      client.pipelines = pipelines && !pooled;
+      client.pipelines = !pooled;
       const run = (prepare: boolean): PostgresSession["query"] => (sql, parameters = [], how) =>
         client.query({ sql, parameters, prepare, signal: how?.signal });
       const listen: PostgresSession["listen"] = (channel, notified) => client.listen(channel, notified);

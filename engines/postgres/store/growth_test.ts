@@ -10,6 +10,7 @@ import { without } from "../../../tools/programs.ts";
 import { psql } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { readPostgresAddress } from "../client/address.ts";
+import { ROOM } from "../client/server_room.ts";
 import { busyNode } from "../test_support/growth.ts";
 import { testSlowSearches } from "../test_support/slow_searches.ts";
 import { PostgresKv } from "./postgres.ts";
@@ -39,6 +40,21 @@ describe("a grown system", { skip }, () => {
       assert.equal((await next[n]).value.entry.value.length, size);
       assert.ok(statements > 0 && statements < 20, `${statements} statements`);
     }
+  });
+
+  test("an ordinary role sees how much of each limit on connections is in use", async () => {
+    await psql(server, "CREATE ROLE guest LOGIN PASSWORD 'guest'");
+    await psql(server, "CREATE DATABASE guests");
+    await using stack = new AsyncDisposableStack();
+    const open = (options) => stack.adopt(postgres(server.url, options), (sql) => sql.end());
+    const guest = open({ user: "guest", pass: "guest", database: "guests" });
+    const used = async () => (await guest.unsafe(ROOM.sql))[0].used;
+    for (let n = 0; n < 9; n++) await open({})`SELECT`;
+    assert.ok(await used() >= 0.1 && await used() < 0.25);
+    await psql(server, "ALTER DATABASE guests CONNECTION LIMIT 4");
+    assert.equal(await used(), 0.25);
+    await psql(server, "ALTER ROLE guest CONNECTION LIMIT 2");
+    assert.equal(await used(), 0.5);
   });
 
   test("twenty processes with store and broker work within the default number of connections", async () => {

@@ -95,7 +95,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly queryOptions = ["has", "offset"] as const;
   readonly #options: PostgresKvOptions;
   readonly #reader: Link;
-  /** For the queries that may be slow. If they stall the default pool, it opens a further connection. */
+  /** For the queries that may be slow. */
   readonly #searches: RunningSearches;
   readonly #writer: PostgresWriter;
   /** Builds indexes, which may take minutes. Its connection closes soon afterwards. */
@@ -117,7 +117,7 @@ export class PostgresKv implements Db, WithOrigin {
     this.#reader = this.#link(options.address.max, { shared, dropped: () => this.#changes.wake() });
     this.#searches = new RunningSearches({
       ...options,
-      link: this.#link(options.address.max, { shared, pipelines: false }),
+      link: this.#link(options.address.max, { shared, isSlow: true }),
       reader: this.#reader,
     });
     this.#writer = new PostgresWriter(this.#link(1, { shared }), clock);
@@ -281,7 +281,7 @@ export class PostgresKv implements Db, WithOrigin {
 
   #link(
     connections: number,
-    more?: Pick<PostgresOptions<unknown>, "dropped" | "settings" | "shared" | "pipelines">,
+    more?: Pick<PostgresOptions<unknown>, "dropped" | "settings" | "shared" | "isSlow">,
   ): Link {
     const { postgres, address, schema, system: { clock }, log } = this.#options;
     return new PostgresLink({

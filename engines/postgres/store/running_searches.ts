@@ -17,6 +17,10 @@ import type { Link } from "./schema.ts";
 
 /** The time between two attempts to end a statement, and how long closing waits for an attempt, in ms. */
 const CANCELING = 500;
+/** How long the server gets to begin the statement behind one that was ended, in ms. */
+const NEXT_STATEMENT = 10;
+/** The error of a statement that was ended. */
+const QUERY_CANCELED = "57014";
 const CANCEL = `SELECT pg_cancel_backend(pid) FROM pg_stat_activity
   WHERE state = 'active' AND backend_type = 'client backend' AND $1::text::jsonb ? split_part(query, ' ', 1)`;
 
@@ -49,10 +53,19 @@ export class RunningSearches implements AsyncDisposable {
     const { link, system: { entropy } } = this.#options;
     const comment = `/*muon:${toHex(entropy.fill(new Uint8Array(8)))}*/`;
     try {
-      return await link.run((session) => {
+      return await link.run(async (session) => {
+        const send = (): Promise<Row[]> => session.query<Row>(`${comment} ${statement}`, parameters, options);
         this.#running.add(comment);
-        return session.query<Row>(`${comment} ${statement}`, parameters, options)
-          .finally(() => this.#running.delete(comment));
+        try {
+          return await send();
+        } catch (error) {
+          // If a statement ends by itself just before the server's signal, that signal hits the next statement.
+          const mayBeMistaken = this.#canceling !== undefined && !this.#abandoned.has(comment);
+          if (mayBeMistaken && Object(error).code === QUERY_CANCELED) return await send();
+          throw error;
+        } finally {
+          this.#running.delete(comment);
+        }
       }, options);
     } catch (error) {
       if (this.#running.has(comment)) {
@@ -70,22 +83,24 @@ export class RunningSearches implements AsyncDisposable {
     await link[Symbol.asyncDispose]();
     if (running.length === 0) return;
     using deadline = deadlineIn(clock, CANCELING);
-    await this.#cancel(running, deadline.signal);
+    while (await this.#cancel(running, deadline.signal)) await sleep(clock, NEXT_STATEMENT);
   }
 
   /** A statement may not have reached the server at the first attempt. */
   async #cancelAbandoned(): Promise<void> {
     while (this.#abandoned.size > 0) {
-      await this.#cancel([...this.#abandoned]);
-      await sleep(this.#options.system.clock, CANCELING, { background: true });
+      const pause = await this.#cancel([...this.#abandoned]) ? NEXT_STATEMENT : CANCELING;
+      await sleep(this.#options.system.clock, pause, { background: true });
       for (const comment of this.#abandoned) if (!this.#running.has(comment)) this.#abandoned.delete(comment);
     }
     this.#canceling = undefined;
   }
 
-  async #cancel(comments: readonly string[], signal?: AbortSignal): Promise<void> {
+  /** Returns whether the server was running one of the statements. */
+  async #cancel(comments: readonly string[], signal?: AbortSignal): Promise<boolean> {
     const { reader, log } = this.#options;
-    await reader.run((session) => session.query(CANCEL, [JSON.stringify(comments)]), { signal })
+    const ended = await reader.run((session) => session.query(CANCEL, [JSON.stringify(comments)]), { signal })
       .catch((error) => log.debug("a search that nobody waits for could not be ended", { error }));
+    return Boolean(ended?.length);
   }
 }

@@ -19,11 +19,18 @@ import { PostgresKv } from "../store/postgres.ts";
 
 const SLOW_DOWN = `CREATE OR REPLACE FUNCTION muon_kv_rank(value bytea, field text) RETURNS float8
   LANGUAGE plpgsql IMMUTABLE AS $$ BEGIN PERFORM pg_sleep(600); RETURN 0; END $$`;
+const LIMITED_ROLE =
+  "CREATE ROLE app LOGIN PASSWORD 'app' CONNECTION LIMIT 3; GRANT CREATE ON SCHEMA public TO app";
 const RUNNING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'";
 
 /** Declares the tests for one version of the package. */
 export function testSlowSearches(load: () => Postgres): void {
-  for (const [way, atOnce] of [["directly", 3], ["with max=1", 1], ["behind PgBouncer", 3]] as const) {
+  for (
+    const [way, atOnce] of [["directly", 3], ["with max=1", 1], ["behind PgBouncer", 3], [
+      "at a role's limit",
+      2,
+    ]] as const
+  ) {
     test(`slow searches delay nothing else, and end with their callers, ${way}`, {
       skip: without("postgres", "pgbouncer"),
     }, async () => {
@@ -31,9 +38,14 @@ export function testSlowSearches(load: () => Postgres): void {
       await using pooler = way === "behind PgBouncer"
         ? await startServer("postgres", poolerOf(server))
         : undefined;
+      const url = new URL((pooler ?? server).url);
+      if (way === "at a role's limit") {
+        await psql(server, LIMITED_ROLE);
+        url.username = url.password = "app";
+      }
       const machine = await system();
       const address = await readPostgresAddress(
-        (pooler ?? server).url + (atOnce === 1 ? "?max=1" : ""),
+        url.href + (atOnce === 1 ? "?max=1" : ""),
         machine,
       );
       await using kv = new PostgresKv({ postgres: load(), address, system: machine, log: SILENT });
