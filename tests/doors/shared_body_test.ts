@@ -189,6 +189,18 @@ test("a handler at the name of a method gets the body that a middleware has read
   assert.equal(await (await post("/shop/add", LARGE)).text(), LARGE);
 });
 
+test("a middleware gets the runtime's own error for a body that was cut off", async () => {
+  const app = new Hono().use((c, next) => c.req.text().then(next, (error) => c.text(error.message)));
+  const body = new ReadableStream({ pull: (controller) => controller.error(new Error("reset")) });
+  const request = new Request("http://localhost/users", {
+    method: "POST",
+    headers: JSON_TYPE,
+    body,
+    duplex: "half",
+  });
+  assert.equal(await (await siteOf(app).fetch(request)).text(), "reset");
+});
+
 test("a request is cloned only if a middleware takes it", async () => {
   const { fetch } = siteOf(new Hono().use(takeSteps));
   for (const [steps, expected] of [["text", 0], ["text look", 0], ["look raw", 1]]) {

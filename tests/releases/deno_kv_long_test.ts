@@ -17,6 +17,8 @@ for (const old of recentReleases()) {
   }, async () => {
     const url = `deno:${join(old.folder, "watched.db")}`;
     await using released = await old.openStore(url);
+    // A release first checks the file with another SQLite library, which crashes a process that has the file open.
+    await released.kv.get("b/");
     await using mesh = await connect({ ...inMemory(), log: SILENT, settings: { kv: url } });
     const both = [released.kv, await mesh.use(stores).of("").open()];
     const watches = both.map((kv) => kv.watch("b/")[Symbol.asyncIterator]());
