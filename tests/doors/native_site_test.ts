@@ -296,7 +296,14 @@ nativeTest("a gateway that must check the certificates of clients does not start
 nativeTest("a handler's tunnel fails with 500, and leaves no socket open", async () => {
   const handlers = [() => ({ status: 101, headers: {}, body: null, tunnel: (input) => input })];
   await using door = await publicDoor([Shop], { web: nativeWeb({ handlers }) });
-  await assert.rejects(socketAt(door, "/tunnel"), /500/);
+  // The client of WebSockets does not tell the status on Bun 1.4.
+  const headers = {
+    connection: "upgrade",
+    upgrade: "websocket",
+    "sec-websocket-version": "13",
+    "sec-websocket-key": btoa("x".repeat(16)),
+  };
+  assert.equal((await door.send("GET /tunnel", { headers })).status, 500);
 });
 
 test("limits that the server can follow pass, and wrong options do not", async () => {
