@@ -52,6 +52,8 @@ export type Result<Row> = Row[] & { readonly state: { readonly pid: number } };
 export class PostgresConnection {
   /** The number of statements without a response. The pool counts them. */
   running = 0;
+  /** When the pool has last given it a statement, on the steady clock. */
+  sentAt = 0;
   /** Whether it must close once those have ended. */
   isRetired = false;
   readonly #sql: Sql;

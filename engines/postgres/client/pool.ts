@@ -151,6 +151,14 @@ export class PostgresPool {
     return count;
   }
 
+  /** The number of connections that may not become free soon. */
+  get #blocked(): number {
+    const stalled = this.options.login.clock.now() - STALL;
+    return [...this.#borrowers].flatMap(({ isSlow, held }) =>
+      [...held].filter(({ sentAt }) => isSlow || sentAt <= stalled)
+    ).length;
+  }
+
   /** Whether a borrower waits that could take a further connection. */
   get #isShort(): boolean {
     for (const { held, max } of this.#waiting) if (held.size < max) return true;
@@ -178,7 +186,7 @@ export class PostgresPool {
   }
 
   #dispatch(): void {
-    while (this.#idle.length > 0 && this.#open.size > this.#size && this.#open.size > this.#slow + 1) {
+    while (this.#idle.length > 0 && this.#open.size > this.#size && this.#open.size > this.#blocked + 1) {
       void this.#remove(this.#idle[0]!);
     }
     if (this.#waiting.size === 0) return;
@@ -229,6 +237,7 @@ export class PostgresPool {
   #send({ held }: Borrower, { statement, resolve, reject }: Queued, connection: PostgresConnection): void {
     held.add(connection);
     connection.running++;
+    connection.sentAt = this.options.login.clock.now();
     const ended = <T>(settle: (outcome: T) => void) => (outcome: T): void => {
       settle(outcome);
       if (--connection.running > 0) return;

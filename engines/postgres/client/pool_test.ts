@@ -129,6 +129,15 @@ test("a stalled pool opens a further connection for a while, unless the address 
   }
 });
 
+test("a pool keeps the further connection for as long as the others are stalled", async () => {
+  const { share, after } = world();
+  const [locked, reads] = [share(3), share(1)];
+  void [1, 2, 3].map(() => locked.run(60_000));
+  await after(0);
+  await after(10_000, reads.run(1));
+  assert.equal((await after(1_000, reads.run(1)))[0].at, 10_001);
+});
+
 test("a borrower with a long queue lets the others have the next free connection", async () => {
   const { share, after } = world();
   const how = { size: { usual: 1, most: 1 }, pipelines: false };
