@@ -21,7 +21,11 @@ import { open, postgresHarness } from "../test_support/brokers.ts";
 const { skip, url } = await serverOrSkip("postgres");
 const suite = { name: "postgres", skip, create: (settings) => postgresHarness(url, settings) };
 
-testBrokerBacklog(suite, 100_000);
+// On a busy machine, the usual short lease of tests would end, and events would rightly be delivered twice.
+testBrokerBacklog(
+  { ...suite, create: (settings) => postgresHarness(url, { ...settings, lease: 30_000 }) },
+  100_000,
+);
 testBrokerOutages(suite);
 
 const withoutPooler = without("postgres", "pgbouncer");

@@ -54,15 +54,15 @@ export async function empty(url: string): Promise<void> {
 /** Creates three brokers of a database, which `clear` empties first. */
 export async function postgresHarness(
   url: string,
-  { attempts }: BrokerSettings,
+  { attempts, lease = LEASE }: BrokerSettings & { readonly lease?: number },
   clear = (): Promise<void> => empty(url),
 ): Promise<BrokerHarness> {
   await clear();
   const retry = { attempts, backoff: 40, maxBackoff: 200 };
   const [here, there, other] = await Promise.all([
     open(url, { retry, maxMessage: 50_000 }),
-    open(url, { retry }),
-    open(url, { retry }),
+    open(url, { retry, lease }),
+    open(url, { retry, lease }),
   ]);
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
