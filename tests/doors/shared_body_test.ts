@@ -201,6 +201,13 @@ test("a middleware gets the runtime's own error for a body that was cut off", as
   assert.equal(await (await siteOf(app).fetch(request)).text(), "reset");
 });
 
+test("after a guard's response, the body can still be read, also through a clone", async () => {
+  let request;
+  const { post } = siteOf(new Hono().use((c, _) => (request = c.req, c.text("no", 403))));
+  await post("/users", ADMIN);
+  assert.deepEqual([await request.raw.clone().text(), await request.text()], [ADMIN, ADMIN]);
+});
+
 test("a request is cloned only if a middleware takes it", async () => {
   const { fetch } = siteOf(new Hono().use(takeSteps));
   for (const [steps, expected] of [["text", 0], ["text look", 0], ["look raw", 1]]) {

@@ -97,7 +97,9 @@ export class SharedBody {
   close(isAnswered: boolean): void {
     this.#isClosed = true;
     this.#dropClone();
-    if (isAnswered && !this.#request.bodyUsed) this.#request.body?.cancel().catch(() => {});
+    // Deno closes the connection after a request whose stream nobody has asked for.
+    const unread = this.#request.bodyUsed ? null : this.#request.body;
+    if (isAnswered) unread?.cancel().catch(() => {});
   }
 
   #handOut(): Request {
