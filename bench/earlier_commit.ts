@@ -10,6 +10,11 @@ import { addMovedEntries, hasCommit, unpack } from "../tools/releases.ts";
 import { ROOT } from "../tools/runtimes.ts";
 import type { Question, Variant } from "./question.ts";
 
+/** What the benchmarks share with the tests, and an earlier commit may lack. */
+const HELPERS = ["engines/postgres/test_support/growth.ts", "tools/servers/denokv.ts"];
+/** Starts the server of an engine, which an earlier commit may not know. It runs no muon. */
+const ENGINE_SERVER = "writers/server.ts";
+
 /** A temporary tree with the sources of a commit, and with the benchmarks and packages of the checkout. */
 export class EarlierCommit implements Disposable {
   readonly #commit: string;
@@ -28,6 +33,7 @@ export class EarlierCommit implements Disposable {
       recursive: true,
       filter: (path) => basename(path) !== "node_modules",
     });
+    for (const path of HELPERS) cpSync(join(ROOT, path), join(this.#root, path));
     for (const path of ["node_modules", "bench/documents/node_modules", "bench/peers/node_modules"]) {
       symlinkSync(join(ROOT, path), join(this.#root, path), "junction");
     }
@@ -40,7 +46,7 @@ export class EarlierCommit implements Disposable {
       ...variant,
       name: `${variant.name} at ${this.#commit}`,
       kind: "earlier",
-      server: variant.server && { ...variant.server, root },
+      server: variant.server && { ...variant.server, ...variant.server.script !== ENGINE_SERVER && { root } },
       load: { ...variant.load, root },
     }));
     return { ...question, variants: [...earlier, ...question.variants], baseline: { kind: "earlier" } };
