@@ -28,6 +28,7 @@ import { LONGEST_LEASE } from "../../../os/outbox/outbox_store.ts";
 import { outboxTables } from "../../../os/outbox/sql/tables.ts";
 import { freeLease, takeLease } from "./leases.ts";
 import { PostgresConnection } from "./query.ts";
+import { ensureTables, locate } from "./tables.ts";
 
 const inPostgres: Transact = async (caller, work) => {
   const outbox = caller.use(postgresEvents);
@@ -441,6 +442,23 @@ describe("an outbox in PostgreSQL", { skip: without("postgres") }, () => {
         }
         await assert.rejects(impatient({ key: "ada" }), /lock timeout/);
       });
+    });
+
+    test("a process that finds the tables missing does not lock them if another was faster", async () => {
+      await pool`DROP TABLE IF EXISTS muon_outbox, muon_handled`;
+      await pool.begin((writer) =>
+        pool.begin(async (late) => {
+          await late`SET LOCAL lock_timeout = 50`;
+          const on = new PostgresConnection(async (text, values) => {
+            if (text.startsWith("DO ")) {
+              await pool.unsafe(outboxTables("postgres").join(";"));
+              await writer`LOCK muon_outbox IN ROW EXCLUSIVE MODE`;
+            }
+            return late.unsafe(text, values);
+          });
+          assert.ok((await ensureTables(on, await locate(on, SILENT), () => {})).indexed);
+        })
+      );
     });
 
     test("tables of an earlier release get their indexes", async () => {

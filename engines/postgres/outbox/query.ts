@@ -22,7 +22,7 @@ export const LOCKS = {
 export type Place = Readonly<Record<"muon_outbox" | "muon_handled", string>>;
 
 /** A table in a statement. Statements have no other text of this form, as all values are parameters. */
-const TABLE = /(?<=\b(?:FROM|INTO|UPDATE|ON|EXISTS) )muon_(?:outbox|handled)\b/g;
+const TABLE = /(?<=\b(?:FROM|INTO|UPDATE|ON|TABLE) )muon_(?:outbox|handled)\b/g;
 
 /** Returns the name of a table with its schema. */
 export function qualified(place: Place, table: keyof Place): string {

@@ -121,9 +121,15 @@ export async function ensureTables(
   if (!mayCreate) throw mayNotCreate("postgres", missing, location.muon_outbox);
   await on.in(location).block([
     `PERFORM pg_advisory_xact_lock(${LOCKS.tables}, ${before.lock})`,
-    ...outboxTables("postgres", missing),
+    ...missing.map(creationOf),
   ]);
   return (await survey(on, location)).tables;
+}
+
+/** Skips the indexes if another process was faster. Even with `IF NOT EXISTS`, they would wait for writers, and block others. */
+function creationOf(table: string): string {
+  const statements = outboxTables("postgres", [table]).join("; ").replace("TABLE IF NOT EXISTS", "TABLE");
+  return `BEGIN ${statements}; EXCEPTION WHEN duplicate_table THEN NULL; END`;
 }
 
 /**
