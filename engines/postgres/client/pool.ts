@@ -11,7 +11,8 @@
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
 import { PostgresListener } from "./listener.ts";
-import { ROOM, type Room, sizeWithin } from "./server_room.ts";
+import { type PoolSize, PoolSizing } from "./pool_sizing.ts";
+import { ROOM } from "./server_room.ts";
 
 /** The error of a login if the server, the database or the role has as many connections as it may. */
 export const TOO_MANY_CONNECTIONS = "53300";
@@ -19,18 +20,6 @@ export const TOO_MANY_CONNECTIONS = "53300";
 export const NOT_SENT = "NOT_SENT";
 /** If no connection has become free for this many ms, the pool opens another. */
 const STALL = 250;
-/** How often a busy pool asks whether the server has room, in ms. */
-const ASK_EVERY = 2_000;
-/** How long a pool keeps another size, in ms: as a rule, and after it has made room for others. */
-const RESIZED = { briefly: 5_000, forOthers: 60_000 } as const;
-
-/** How many connections a pool has, without that for `LISTEN`. */
-export interface PoolSize {
-  /** The most on a crowded server, while statements keep ending. */
-  readonly usual: number;
-  /** The most while the server has room, or all its connections are stalled. */
-  readonly most: number;
-}
 
 /** Options of {@link PostgresPool}. */
 export interface PoolOptions {
@@ -78,7 +67,7 @@ export class PostgresPool {
   /** The last one is lent first, so that the package closes those that are not needed. */
   #idle: PostgresConnection[] = [];
   #opening: PostgresConnection | undefined;
-  #resized: { readonly size: number; readonly end: Timer } | undefined;
+  readonly #sizing: PoolSizing;
   readonly #roomCheck: Borrower = {
     max: 1,
     pipelines: false,
@@ -86,8 +75,6 @@ export class PostgresPool {
     held: new Set(),
     queue: new Set(),
   };
-  /** When the pool may next ask for room, on the steady clock. */
-  #askAt = -Infinity;
   #stall: Timer | undefined;
   #loans = 0;
 
@@ -96,6 +83,12 @@ export class PostgresPool {
     const connect = (): PostgresConnection =>
       new PostgresConnection(login, { closed() {}, refused: needsRoom });
     this.listener = new PostgresListener(connect, login.clock);
+    this.#sizing = new PoolSizing(options.size, {
+      clock: login.clock,
+      open: this.#open,
+      askForRoom: () => this.run(this.#roomCheck, ROOM),
+      resized: () => this.#dispatch(),
+    });
   }
 
   /** Adds a borrower. */
@@ -121,7 +114,7 @@ export class PostgresPool {
     this.#reject(borrower, notSent());
     if (this.#borrowers.size === 0) {
       this.#stall?.cancel();
-      this.#resized?.end.cancel();
+      this.#sizing.close();
       this.#reject(this.#roomCheck, notSent());
       this.options.unused();
     }
@@ -137,11 +130,7 @@ export class PostgresPool {
 
   /** Does with one connection for a while. A role's `CONNECTION LIMIT` also counts those of other pools, and of `LISTEN`. */
   makeRoom(): void {
-    if (this.#open.size > 1) this.#limit(1, RESIZED.forOthers);
-  }
-
-  get #size(): number {
-    return this.#resized?.size ?? this.options.size.usual;
+    if (this.#open.size > 1) this.#sizing.limit(1, "forOthers");
   }
 
   /** The number of connections that slow borrowers have. */
@@ -169,47 +158,18 @@ export class PostgresPool {
   readonly #mayTake = ({ held, max, isSlow }: Borrower): boolean =>
     held.size < max && (!isSlow || this.#slow < Math.max(1, this.#open.size - 1));
 
-  #resize(size: number, ms: number): void {
-    this.#resized?.end.cancel();
-    const end = this.options.login.clock.after(ms, () => {
-      this.#resized = undefined;
-      this.#dispatch();
-    });
-    this.#resized = { size, end };
-    this.#dispatch();
-  }
-
-  /** Resizes the pool because the server has refused a connection. */
-  #limit(size: number, ms: number): void {
-    this.#askAt = this.options.login.clock.now() + ms;
-    this.#resize(size, ms);
-  }
-
   #dispatch(): void {
-    while (this.#idle.length > 0 && this.#open.size > this.#size && this.#open.size > this.#blocked + 1) {
+    const { size } = this.#sizing;
+    while (this.#idle.length > 0 && this.#open.size > size && this.#open.size > this.#blocked + 1) {
       void this.#remove(this.#idle[0]!);
     }
     if (this.#waiting.size === 0) return;
     for (const borrower of [...this.#waiting]) this.#serve(borrower);
     if (this.#opening !== undefined) return;
     const isShort = this.#isShort;
-    if (isShort && this.#open.size < this.#size) return void this.#connect();
+    if (isShort && this.#open.size < size) return void this.#connect();
     if (isShort) this.#stall ??= this.#growIfStalled();
-    const { login: { clock }, size: { usual, most } } = this.options;
-    const isBusy = isShort || this.#open.size - this.#idle.length > usual;
-    if (isBusy && usual < most && clock.now() >= this.#askAt) void this.#askForRoom();
-  }
-
-  async #askForRoom(): Promise<void> {
-    const { login: { clock }, size: { usual } } = this.options;
-    this.#askAt = Infinity;
-    // Without an answer, the pool keeps its size. The borrowers report what is wrong with the server.
-    const room = await this.run<Room>(this.#roomCheck, ROOM).catch((): undefined => undefined);
-    // The server has refused a connection meanwhile.
-    if (this.#askAt !== Infinity) return;
-    const size = room && sizeWithin(room, { open: this.#open.size, usual });
-    this.#askAt = clock.now() + (size !== undefined && size > this.#size ? 0 : ASK_EVERY);
-    if (size !== undefined) this.#resize(size, RESIZED.briefly);
+    if (isShort || this.#open.size - this.#idle.length > this.options.size.usual) this.#sizing.busy();
   }
 
   #serve(borrower: Borrower): void {
@@ -254,7 +214,7 @@ export class PostgresPool {
     return this.options.login.clock.after(STALL, () => {
       this.#stall = undefined;
       if (this.#loans !== loans || !this.#isShort) return this.#dispatch();
-      this.#resize(Math.min(this.#open.size + 1, this.options.size.most), RESIZED.briefly);
+      this.#sizing.stalled();
     });
   }
 
@@ -274,7 +234,7 @@ export class PostgresPool {
       return this.#dispatch();
     }
     void connection.close();
-    if (this.#open.size > 0) return this.#limit(this.#open.size, RESIZED.briefly);
+    if (this.#open.size > 0) return this.#sizing.limit(this.#open.size, "briefly");
     if (Object(failure.error).code === TOO_MANY_CONNECTIONS) refused();
     for (const borrower of this.#waiting) this.#reject(borrower, failure.error);
   }

@@ -7,7 +7,8 @@
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { PostgresAddress } from "./address.ts";
 import type { Login, Result, Statement } from "./connection.ts";
-import { type Borrower, notSent, type PoolSize, PostgresPool, TOO_MANY_CONNECTIONS } from "./pool.ts";
+import { type Borrower, notSent, PostgresPool, TOO_MANY_CONNECTIONS } from "./pool.ts";
+import type { PoolSize } from "./pool_sizing.ts";
 
 /** With the connection for `LISTEN`, 24 processes fit into the 97 connections that a server has for ordinary roles. */
 const DEFAULT_SIZE: PoolSize = { usual: 3, most: Infinity };

@@ -15,7 +15,8 @@ import { untilAborted } from "../../../runtime/util/async.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
 import type { Postgres } from "./connection.ts";
 import { type Condition, PostgresPolls } from "./polls.ts";
-import { NOT_SENT, type PoolSize, TOO_MANY_CONNECTIONS } from "./pool.ts";
+import { NOT_SENT, TOO_MANY_CONNECTIONS } from "./pool.ts";
+import type { PoolSize } from "./pool_sizing.ts";
 import { PoolShare } from "./pool_share.ts";
 
 export type { Postgres };
