@@ -118,14 +118,15 @@ export function invalidDates(value: unknown): Path[] {
 }
 
 /**
- * Checks what a read would return at the places of {@link invalidDates}. A schema that coerces makes 1970 of `null`.
+ * Checks what a read would return at the places of {@link invalidDates}. A schema that coerces makes 1970 of `null`. Any
+ * other date is a fallback that the program has chosen.
  *
- * @throws {MuonError} `invalid_argument`, if that is a valid date.
+ * @throws {MuonError} `invalid_argument`, if that is 1970.
  */
 export function checkInvalidDates(paths: readonly Path[], read: unknown, key: string): void {
   for (const path of paths) {
     const part = partAt(read, path);
-    if (!(part instanceof Date) || Number.isNaN(part.getTime())) continue;
+    if (!(part instanceof Date) || part.getTime() !== 0) continue;
     const problem = `${path.join(".") || "it"} is an invalid Date, which would read back as ${part.toJSON()}`;
     throw new MuonError("invalid_argument", `Cannot store the value of ${key}: ${problem}`, {
       id: "muon.kv",

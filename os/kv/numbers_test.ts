@@ -42,7 +42,7 @@ for (const declare of [kv, table]) {
     assert.deepEqual(await quotas.get("1"), { used: 1, limit: Infinity });
   });
 
-  test(`${declare.name}: an invalid Date is refused only if it would read back as a valid date`, async () => {
+  test(`${declare.name}: an invalid Date is refused only if it would read back as 1970`, async () => {
     await using mesh = await connect(inMemory());
     const date = z.coerce.date();
     const plans = mesh.use(
@@ -57,6 +57,9 @@ for (const declare of [kv, table]) {
       await assert.rejects(plans.update("1", () => bad), refusal);
     }
     assert.deepEqual(await plans.get("1"), { paid: [new Date(0), new Date(1)], ends: null, note: null });
+    const withFallback = mesh.use(declare("trials", z.object({ ends: z.preprocess((ms) => ms ?? 5, date) })));
+    await withFallback.set("1", { ends: invalid });
+    assert.deepEqual(await withFallback.get("1"), { ends: new Date(5) });
   });
 
   test(`${declare.name}: the error for a bigint names its field`, async () => {
