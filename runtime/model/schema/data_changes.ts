@@ -9,6 +9,7 @@
 import type { WorkflowDescription } from "../workflow.ts";
 import { isDescribed } from "./breaking_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
+import { dueRewrites } from "./due_rewrites.ts";
 import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
 
 /** The parts of a response of `Debug.Describe` that are about stored data. */
@@ -143,6 +144,8 @@ function compareBuckets(
     }
     const reasons = shortest(schemas.map((to) => misfits("value", value, to)));
     report({ kind, name }, reasons, { breaking, warnings });
+    const due = shortest(schemas.map((to) => dueRewrites(value, to, readers[0]!.kind)));
+    for (const warning of due) warnings.push(`${kind} ${name}: ${warning}`);
     if (reasons.length === 0 && schemas.every((from) => misfits("value", from, value).length > 0)) {
       warnings.push(
         `${kind} ${name}: old nodes may not read what the new version writes, during the deploy or after a rollback`,
@@ -208,7 +211,7 @@ function report(
   }
 }
 
-function shortest(lists: readonly (readonly Difference[])[]): readonly Difference[] {
+function shortest<T>(lists: readonly (readonly T[])[]): readonly T[] {
   return lists.reduce((best, list) => list.length < best.length ? list : best);
 }
 

@@ -78,8 +78,13 @@ export class Comparison {
   }
 
   /** Returns why a value of `from` may not fit `to`; an empty list if every value fits. */
-  run(): readonly Difference[] {
-    return this.#compare(this.#from, this.#to);
+  run(from: unknown = this.#from, to: unknown = this.#to): readonly Difference[] {
+    return this.#compare(from, to);
+  }
+
+  /** Returns the members of a union within one of the two schemas, or else that part itself. */
+  membersOf(part: unknown, side: "from" | "to"): readonly JsonSchemaObject[] {
+    return this.#members(part, side === "from" ? this.#from : this.#to);
   }
 
   #compare(sent: unknown, taken: unknown): readonly Difference[] {
@@ -181,8 +186,10 @@ export class Comparison {
     }
     const { additional } = sent;
     if (additional === false) return differences;
-    if (Object.keys(additional).length === 0 && !(this.#stored && sent.keepsOthers)) return differences;
-    for (const [name, schema] of Object.entries(taken.properties)) {
+    const isLoose = Object.keys(additional).length === 0;
+    if (isLoose && !(this.#stored && sent.keepsOthers)) return differences;
+    // An object is loose so that a later version can add fields.
+    for (const [name, schema] of isLoose ? [] : Object.entries(taken.properties)) {
       if (Object.hasOwn(sent.properties, name) || differences.some(({ path }) => path === name)) continue;
       differences.push(...below(name, this.#compare(additional, schema)));
     }
@@ -298,7 +305,8 @@ function both(a: JsonSchemaObject, b: JsonSchemaObject): JsonSchemaObject {
   return merged;
 }
 
-function propertiesOf(schema: JsonSchemaObject): Properties {
+/** Returns the fields of an object's schema. */
+export function propertiesOf(schema: JsonSchemaObject): Properties {
   const required = new Set(list(schema.required) as string[]);
   const properties = isObject(schema.properties) ? schema.properties : {};
   const additional = schema.additionalProperties === false
@@ -316,7 +324,7 @@ function propertiesOf(schema: JsonSchemaObject): Properties {
 }
 
 /** Whether two objects have different tags: a field whose literal values have nothing in common. */
-function hasOtherTag(a: JsonSchemaObject, b: JsonSchemaObject): boolean {
+export function hasOtherTag(a: JsonSchemaObject, b: JsonSchemaObject): boolean {
   const { properties } = propertiesOf(b);
   return Object.entries(propertiesOf(a).properties).some(([name, schema]) => {
     const other = Object.hasOwn(properties, name) ? properties[name] : undefined;
@@ -397,7 +405,7 @@ function includes(schema: JsonSchemaObject, literal: unknown): boolean {
 }
 
 /** The type of a schema's values; `undefined`: any type. Integers count as numbers. */
-function kindOf(schema: JsonSchemaObject): string | undefined {
+export function kindOf(schema: JsonSchemaObject): string | undefined {
   if (schema.type === "integer") return "number";
   if (typeof schema.type === "string") return schema.type;
   if (isObject(schema.not) && Object.keys(schema.not).length === 0) return "never";
