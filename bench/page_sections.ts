@@ -342,7 +342,19 @@ validates each value, and keeps revisions for watches and conditional writes.`,
         ...rows("writers_postgres", "cpu", {
           "postgres: set, twelve writers": ["muon: on loopback", "limit: on loopback"],
         }),
+        ...["sqlite", "postgres", "redis"].flatMap((engine) =>
+          rows(`transactions_${engine}`, "cpu", {
+            [`${engine}: a transaction of two rows, 8 at a time`]: ["muon", "limit"],
+          })
+        ),
       ],
+    },
+    {
+      text: "`rewrite` with a function, compared with writing the same rows anew, 100 at a time.",
+      head: "time for a row, µs",
+      rows: ["sqlite", "postgres"].flatMap((engine) =>
+        rows(`transactions_rewrite_${engine}`, "time", { [engine]: ["muon", "limit"] })
+      ),
     },
     {
       text:

@@ -275,7 +275,7 @@ function fitsIndex(value: unknown): boolean {
 }
 
 /** Returns all that a value shows of itself, as a text. Instances, such as a `URL`, show their JSON and their text. */
-function viewOf(value: unknown): string {
+export function viewOf(value: unknown): string {
   try {
     return String(JSON.stringify(value, (_, part) => {
       if (typeof part === "bigint") return `${part}n`;

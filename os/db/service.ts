@@ -13,6 +13,7 @@ import { definePlugin } from "../../runtime/plugin/plugin.ts";
 import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import type { Entry } from "../kv/bucket.ts";
+import { isConflict } from "../kv/bucket_writes.ts";
 import { LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { isKey, isName, listOf } from "../store/names.ts";
@@ -126,9 +127,7 @@ export const dbService: DbMethods = {
     const table = tableOf(input, ctx);
     return await table.set(keyOf(input), input.value ?? null, { ...writeOptionsOf(input), revision: 0 })
       .catch((error) => {
-        throw TableCore.isConflict(error)
-          ? new MuonError("already_exists", error.detail, { id: "muon.db" })
-          : error;
+        throw isConflict(error) ? new MuonError("already_exists", error.detail, { id: "muon.db" }) : error;
       });
   },
   async update(input, ctx) {
@@ -138,7 +137,7 @@ export const dbService: DbMethods = {
       const options = { revision, ...writeOptionsOf(input) };
       return await tableOf(input, ctx).set(key, input.value ?? null, options).catch(
         (error): typeof CONFLICT => {
-          if (input.revision === undefined && TableCore.isConflict(error)) return CONFLICT;
+          if (input.revision === undefined && isConflict(error)) return CONFLICT;
           throw error;
         },
       );

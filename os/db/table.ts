@@ -15,12 +15,13 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import {
   type Bucket,
   BucketCore,
-  type BucketOptions,
   checkSchema,
   type Entry,
   type ScanOptions,
   type WriteOptions,
 } from "../kv/bucket.ts";
+import type { BucketOptions } from "../kv/bucket_writes.ts";
+import type { Draft } from "../kv/draft.ts";
 import type { Recent } from "../recent.ts";
 import { LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
@@ -169,14 +170,14 @@ export class TableCore extends BucketCore {
   readonly #shared: SharedTable;
   readonly #call: StoreCall | undefined;
 
-  constructor(shared: SharedTable, call?: StoreCall) {
-    super(shared, call);
+  constructor(shared: SharedTable, call?: StoreCall, draft?: Draft) {
+    super(shared, call, draft);
     this.#shared = shared;
     this.#call = call;
   }
 
-  override within(call: StoreCall): TableCore {
-    return new TableCore(this.#shared, call);
+  override within(call: StoreCall | undefined, draft?: Draft): TableCore {
+    return new TableCore(this.#shared, call, draft);
   }
 
   /** Creates the indexes, also if the store has lost them. */
@@ -192,7 +193,7 @@ export class TableCore extends BucketCore {
   }
 
   override set(key: string, value: unknown, options?: WriteOptions): Promise<Entry<unknown>> {
-    return this.#explained(super.set(key, value, options));
+    return this.explained(super.set(key, value, options));
   }
 
   override update(
@@ -200,7 +201,7 @@ export class TableCore extends BucketCore {
     change: (value: never) => unknown,
     options?: Omit<WriteOptions, "revision">,
   ): Promise<unknown> {
-    return this.#explained(super.update(key, change, options));
+    return this.explained(super.update(key, change, options));
   }
 
   /** Writes only once the store refuses duplicates. */
@@ -209,11 +210,12 @@ export class TableCore extends BucketCore {
   }
 
   /** Gives the errors about unique fields the form that callers may see. */
-  #explained<T>(write: Promise<T>): Promise<T> {
+  override explained<T>(write: Promise<T>): Promise<T> {
     if (!this.#shared.unique?.length) return write;
     return write.catch((error) => {
       const field = this.#shared.unique!.find((field) => digestFieldOf(field) === duplicateField(error));
-      if (field !== undefined) throw duplicateError({ table: this.#shared.name, field });
+      // In a transaction, the error may be about another table.
+      if (field !== undefined) throw duplicateError({ table: error.details[0].value.table, field });
       throw this.#call === undefined ? error : this.#withoutKeys(error);
     });
   }

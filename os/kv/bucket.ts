@@ -19,14 +19,15 @@ import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { type TakenEvent, topicOf } from "../outbox/waiting_event.ts";
-import { checkKeeps, COMPLETE } from "../store/abilities.ts";
-import type { Bucket, Change, Entry, ScanOptions, WriteOptions } from "./bucket_types.ts";
-import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
+import type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
+import { type BucketOptions, commitWrite, fencesFor, isConflict } from "./bucket_writes.ts";
+import type { Draft } from "./draft.ts";
+import { LOCKS } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, keyIn } from "../store/names.ts";
 import { checkInvalidDates, invalidDates, jsonFor } from "./message_values.ts";
 import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
-import { type Store, type StoreCall, stores } from "./stores.ts";
+import { type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
 
@@ -72,20 +73,13 @@ export function checkSchema(name: string, schema: unknown): void {
   );
 }
 
-/** Options of {@link BucketCore}. */
-export interface BucketOptions {
-  /** Name of the bucket. */
-  readonly name: string;
-  /** Schema of its values. */
-  readonly schema: StandardSchemaV1;
-  /** Its store. */
-  readonly store: Store;
-  /** The store of the locks. */
-  readonly locks: Store;
+/** @throws {TypeError} Unless muon has opened the bucket. `user` names who needs that. */
+export function coreOf(bucket: unknown, user: string): BucketCore {
+  if (bucket instanceof BucketCore) return bucket;
+  throw new TypeError(
+    `${user} needs what use returns for kv or table. In a test, take a mesh with inMemory() instead of a fake`,
+  );
 }
-
-/** Id of the detail in the error for a wrong revision, so that `update` can tell it from others. */
-const CHANGED = "muon.kv.Changed";
 
 /** The options of a write, as they were when it began. */
 interface Write extends Omit<WriteOptions, "publish"> {
@@ -96,20 +90,22 @@ interface Write extends Omit<WriteOptions, "publish"> {
 export class BucketCore implements Bucket<unknown> {
   readonly #options: BucketOptions;
   readonly #call: StoreCall | undefined;
+  readonly #draft: Draft | undefined;
 
-  constructor(options: BucketOptions, call?: StoreCall) {
+  constructor(options: BucketOptions, call?: StoreCall, draft?: Draft) {
     this.#options = options;
     this.#call = call;
+    this.#draft = draft;
   }
 
-  /** Whether a write failed because the entry has another revision. */
-  static isConflict(error: unknown): error is MuonError {
-    return error instanceof MuonError && error.details?.[0]?.type === CHANGED;
+  /** Returns the bucket for a handler: its operations end with the call. With a draft, they belong to a transaction. */
+  within(call: StoreCall | undefined, draft?: Draft): BucketCore {
+    return new BucketCore(this.#options, call, draft);
   }
 
-  /** Returns the bucket for a handler: its operations end with the call. */
-  within(call: StoreCall): BucketCore {
-    return new BucketCore(this.#options, call);
+  /** Returns what the bucket was created with. */
+  binding(): { readonly options: BucketOptions; readonly call: StoreCall | undefined } {
+    return { options: this.#options, call: this.#call };
   }
 
   report(): ResourceFact[] {
@@ -133,6 +129,7 @@ export class BucketCore implements Bucket<unknown> {
 
   #read(key: string): Promise<KvEntry | undefined> {
     const full = this.#key(key);
+    if (this.#draft !== undefined) return this.#draft.read(full);
     // Without a signal, which is expensive: a read after the timeout does no harm.
     return this.#options.store.use(
       (kv, { progressed }) => kv.get(full, { progressed }),
@@ -177,7 +174,7 @@ export class BucketCore implements Bucket<unknown> {
     const preparing = this.prepareWrite();
     if (preparing !== undefined) await preparing;
     const event = taken.publish?.passed;
-    return await this.#options.store.turns.run(this.#key(key), async (waiting) => {
+    return await (this.#draft ?? this.#options.store.turns).run(this.#key(key), async (waiting) => {
       const old = await this.entry(key);
       // `change` may complete the event and choose the lifetime, by what it has read.
       event?.lend();
@@ -199,7 +196,7 @@ export class BucketCore implements Bucket<unknown> {
         if (old !== undefined) await this.#delete(key, { ...taken, revision });
         return undefined;
       } catch (error) {
-        if (BucketCore.isConflict(error)) return CONFLICT;
+        if (isConflict(error)) return CONFLICT;
         throw error;
       }
     }, this.#call?.signal);
@@ -208,6 +205,11 @@ export class BucketCore implements Bucket<unknown> {
   /** Returns a promise if `set` and `update` have to wait for something. */
   prepareWrite(): Promise<void> | undefined {
     return undefined;
+  }
+
+  /** Gives the error of a write the form that callers may see. */
+  explained<T>(write: Promise<T>): Promise<T> {
+    return write;
   }
 
   /** Throws if a value may not be stored, although it fits the schema. */
@@ -351,16 +353,21 @@ export class BucketCore implements Bucket<unknown> {
       return await this.decode(entry);
     } catch (cause) {
       if (onInvalid === undefined) throw cause;
-      let value: unknown;
-      try {
-        value = JSON.parse(text(entry.value));
-      } catch {
-        // The error says so.
-      }
-      const key = entry.key.slice(this.#options.name.length + 1);
-      await onInvalid({ key, value, revision: entry.revision, error: MuonError.from(cause) });
+      await onInvalid(this.invalidEntry(entry, cause));
       return undefined;
     }
+  }
+
+  /** Returns an entry as `onInvalid` gets it. */
+  invalidEntry(entry: KvEntry, cause: unknown): InvalidEntry {
+    let value: unknown;
+    try {
+      value = JSON.parse(text(entry.value));
+    } catch {
+      // The error says so.
+    }
+    const key = entry.key.slice(this.#options.name.length + 1);
+    return { key, value, revision: entry.revision, error: MuonError.from(cause) };
   }
 
   /** Parses and checks an entry of the store. */
@@ -383,89 +390,14 @@ export class BucketCore implements Bucket<unknown> {
   }
 
   #send(step: KvStep, { lease, publish }: Write): Promise<number> {
-    const { store } = this.#options;
     if (step.revision !== undefined && !(Number.isSafeInteger(step.revision) && step.revision >= 0)) {
       throw new TypeError(
         `revision must be that of an entry, or 0: current value is ${textOf(step.revision)}`,
       );
     }
-    const fences = this.#fences(lease);
-    return store.use(
-      async (kv, options) => {
-        if ((step.value?.length ?? 0) > kv.can.maxValue) {
-          throw new MuonError(
-            "resource_exhausted",
-            `The value of ${step.key} has ${
-              step.value!.length
-            } bytes, and ${store.url} takes at most ${kv.can.maxValue}`,
-            { id: "muon.kv", notProcessed: true },
-          );
-        }
-        if (publish !== undefined) checkKeeps(kv, "muon.outbox/");
-        if (kv.can.steps === 1 && (fences.length > 0 || publish !== undefined)) {
-          throw new MuonError(
-            "unimplemented",
-            `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
-              `Choose ${COMPLETE} with --kv`,
-            { id: "muon.kv" },
-          );
-        }
-        if (step.keepTtl && !kv.can.keepTtl) {
-          throw new MuonError(
-            "unimplemented",
-            `The store ${store.url} cannot keep the ttl of ${step.key}. Choose ring, ${COMPLETE} with --kv`,
-            { id: "muon.kv" },
-          );
-        }
-        const steps = [step, ...fences.map(conditionOf)];
-        if (publish !== undefined) steps.push(store.publication(publish, this.#call as Parent | undefined));
-        const revision = await kv.commit(steps, options);
-        if (revision !== undefined) {
-          if (publish !== undefined) store.committed(steps.at(-1)!, revision);
-          return revision;
-        }
-        for (const fence of fences) {
-          if ((await kv.get(conditionOf(fence).key, options))?.revision === fence.token) continue;
-          const elsewhere = fence === lease
-            ? ""
-            : `, or the caller keeps it in another store than ${store.url}`;
-          throw new MuonError(
-            "aborted",
-            `${step.key} was not written: the lock ${fence.lock} is no longer held${elsewhere}`,
-            { id: "muon.sync" },
-          );
-        }
-        const reason = step.revision === 0
-          ? "it already exists"
-          : `it has another revision than ${step.revision}`;
-        throw new MuonError("aborted", `${step.key} was not written: ${reason}`, {
-          id: "muon.kv",
-          details: [{ type: CHANGED, value: { key: step.key } }],
-        });
-      },
-      this.#call,
-      `${step.value === null ? "delete" : "set"} ${this.#options.name}`,
-    );
-  }
-
-  /** Returns the locks that must be held for a write: those of the call, and the given one. */
-  #fences(lease: Fence | undefined): readonly Fence[] {
-    const { name, store, locks } = this.#options;
-    if (lease !== undefined && !(typeof lease?.lock === "string" && lease.token > 0)) {
-      throw new TypeError(
-        `lease must be the result of await lock.acquire(): current value is ${textOf(lease)}`,
-      );
-    }
-    const fences = lease === undefined ? fencesOf(this.#call) : [...fencesOf(this.#call), lease];
-    if (fences.length === 0 || store.url === locks.url) return fences;
-    throw new MuonError(
-      "failed_precondition",
-      `The lock ${
-        fences[0]!.lock
-      } is in the store ${locks.url}, so it cannot protect ${name} in ${store.url}. ` +
-        `Choose one store for ${LOCKS} and ${name}`,
-      { id: "muon.sync" },
-    );
+    const bucket = this.#options;
+    const write = { bucket, step, fences: fencesFor(bucket, this.#call, lease), lease, publish };
+    return this.#draft?.write(write) ?? commitWrite(write, this.#call);
   }
 
   #prefix(prefix: string): string {
@@ -478,7 +410,8 @@ export class BucketCore implements Bucket<unknown> {
   }
 }
 
-function parse(key: string, value: Uint8Array): unknown {
+/** Parses a stored value. */
+export function parse(key: string, value: Uint8Array): unknown {
   try {
     return JSON.parse(text(value));
   } catch {

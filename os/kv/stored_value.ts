@@ -145,14 +145,20 @@ export function fold(text: string): string {
   return text.normalize("NFKC").trim().toUpperCase();
 }
 
-/** Instances of classes other than `Date` count as different: their state may be hidden. */
-function isSame(a: unknown, b: unknown): boolean {
+/** Without `compareInstances`, instances of classes other than `Date` count as different: their state may be hidden. */
+export function isSame(
+  a: unknown,
+  b: unknown,
+  compareInstances?: (a: unknown, b: unknown) => boolean,
+): boolean {
   if (a === b) return true;
   if (isMessage(a) && isMessage(b)) return isSamePart(a, b);
   if (a instanceof Date && b instanceof Date) return a.getTime() === b.getTime();
+  if (!isContainer(a) && !isContainer(b)) return typeof a === typeof b && compareInstances?.(a, b) === true;
   if (!isContainer(a) || !isContainer(b) || Array.isArray(a) !== Array.isArray(b)) return false;
   const names = Object.keys(a);
-  return names.length === Object.keys(b).length && names.every((name) => isSame(a[name], b[name]));
+  return names.length === Object.keys(b).length &&
+    names.every((name) => isSame(a[name], b[name], compareInstances));
 }
 
 /** Whether a value is a plain object or an array. */

@@ -200,6 +200,11 @@ export class Store {
     this.#outbox.leavesEvents = true;
   }
 
+  /** The log of its mesh or service. */
+  get log(): ResourceContext["log"] {
+    return this.#context.log;
+  }
+
   /** Whether {@link Store.close} was called. */
   get closed(): boolean {
     return this.#closing.aborted;

@@ -47,9 +47,27 @@ export class Turns {
   }
 
   /** Repeats an attempt until it has no conflict. Rejects with the signal's reason. */
-  async run<T>(key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+  run<T>(key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+    return this.#repeat(key, attempt, { signal, conflicts: 0 });
+  }
+
+  /** As {@link Turns.run}, after a first attempt without a turn has had a conflict. */
+  retry<T>(key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
+    return this.#repeat(key, attempt, { signal, conflicts: 1 });
+  }
+
+  /** Whether an attempt has or awaits a turn for a key. */
+  isTaken(key: string): boolean {
+    return this.#last.has(key);
+  }
+
+  async #repeat<T>(
+    key: string,
+    attempt: Attempt<T>,
+    { signal, conflicts }: { readonly signal: AbortSignal | undefined; readonly conflicts: number },
+  ): Promise<T> {
     const { clock, random } = this.#system;
-    for (let conflicts = 0;; conflicts++) {
+    for (;; conflicts++) {
       const before = this.#last.get(key);
       const turn = Promise.withResolvers<boolean>();
       const last = (async () => await before === true || await turn.promise)();

@@ -102,6 +102,21 @@ export function stepOf(event: WaitingEvent): KvStep {
   return { key: at === undefined ? now : unseen, value: valueOf(event) };
 }
 
+/**
+ * Prepares the steps of several events for one commit. A later step replaces an earlier step with the same key. Relays take the
+ * events of one revision in the order of their keys, so each due event gets its number in front of its topic.
+ */
+export function inOneCommit(steps: readonly KvStep[]): readonly KvStep[] {
+  if (steps.length < 2) return steps;
+  return Array.from(new Map(steps.map((step) => [step.key, step])), ([key, step], at) => ({
+    ...step,
+    key: key.replace(
+      /^muon\.outbox(\.for\/[^/]+\/now)?\//,
+      (lane) => `${lane}${String(at).padStart(5, "0")}~`,
+    ),
+  }));
+}
+
 /** Encodes an event. */
 export function valueOf({ id, topic, key, header, body, time, at }: WaitingEvent): Uint8Array {
   return utf8(JSON.stringify({ id, topic, key, header, body: toBase64(body), time, at }));

@@ -222,6 +222,11 @@ export function testDbOptions({ name, create, ttl = 0, skip = false }: KvSuite):
         for (const email of ["a", "b"]) {
           await assert.rejects(db.commit(stepsOf({ b: { email: "b" }, c: { email } })), DUPLICATE);
         }
+        // A transaction whose reads are outdated must run again, and not fail.
+        assert.equal(
+          await db.commit([...stepsOf({ b: { email: "a" } }), { key: "other/a", revision: 1 }]),
+          undefined,
+        );
         assert.deepEqual(await keysOf(rows, {}), ["a"]);
         await db.commit(stepsOf({ a: { email: "b" }, b: { email: "a" } }));
         assert.deepEqual(await keysOf(rows, { order: "email" }), ["b", "a"]);

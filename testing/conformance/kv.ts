@@ -13,34 +13,11 @@ import { kv } from "../../os/kv/bucket.ts";
 import { byUtf8, type Kv, type KvChange, type KvEntry } from "../../os/store/kv.ts";
 import { lock } from "../../os/sync/lock.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
-import { anything, REFUSED, runner, StoreUser } from "./store_user.ts";
+import { anything, type KvSuite, REFUSED, runner, StoreUser } from "./store_user.ts";
 import { notApplicable } from "./not_applicable.ts";
+import { testTransactions } from "./transactions.ts";
 
-/** Two stores that share a backend, as in two processes. Disposing the harness disposes both. */
-export interface KvHarness extends AsyncDisposable {
-  /** The store that writes. */
-  readonly here: Kv;
-  /** The store that reads. */
-  readonly there: Kv;
-  /** Lets `ms` milliseconds pass, on a virtual clock or by waiting. */
-  advance(ms: number): Promise<void>;
-}
-
-/** Options of {@link testKv}. */
-export interface KvSuite {
-  /** Name of the implementation. */
-  readonly name: string;
-  /** Creates a harness with an empty backend. */
-  readonly create: () => Promise<KvHarness> | KvHarness;
-  /**
-   * Time to live in the tests, in ms. If time is real, it must be longer than a busy machine may need between two steps.
-   *
-   * @default {the shortest that the store supports}
-   */
-  readonly ttl?: number;
-  /** `false`: the suite is not skipped; a text says why it is. @default {false} */
-  readonly skip?: string | false;
-}
+export type { KvHarness, KvSuite } from "./store_user.ts";
 
 /**
  * Runs the suite.
@@ -405,6 +382,8 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
       assert.equal(await there.get("a"), undefined);
     });
   });
+
+  testTransactions({ name, create, ttl: shortest ?? 0, skip });
 }
 
 /** Writes 306 keys that begin with `p/`, and some that do not. Returns the former, in the order of UTF-8. */

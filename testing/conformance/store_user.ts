@@ -15,6 +15,32 @@ import { VirtualClock } from "../virtual_clock.ts";
 import { createVirtualSystem } from "../virtual_platform.ts";
 import { ifApplicable } from "./not_applicable.ts";
 
+/** Two stores that share a backend, as in two processes. Disposing the harness disposes both. */
+export interface KvHarness extends AsyncDisposable {
+  /** The store that writes. */
+  readonly here: Kv;
+  /** The store that reads. */
+  readonly there: Kv;
+  /** Lets `ms` milliseconds pass, on a virtual clock or by waiting. */
+  advance(ms: number): Promise<void>;
+}
+
+/** Options of `testKv`. */
+export interface KvSuite {
+  /** Name of the implementation. */
+  readonly name: string;
+  /** Creates a harness with an empty backend. */
+  readonly create: () => Promise<KvHarness> | KvHarness;
+  /**
+   * Time to live in the tests, in ms. If time is real, it must be longer than a busy machine may need between two steps.
+   *
+   * @default {the shortest that the store supports}
+   */
+  readonly ttl?: number;
+  /** `false`: the suite is not skipped; a text says why it is. @default {false} */
+  readonly skip?: string | false;
+}
+
 /** The error for what the abilities of a store rule out. */
 export const REFUSED = { status: "unimplemented" } as const;
 

@@ -1,0 +1,144 @@
+/**
+ * Commits a write of a bucket together with its locks and its event, and explains why a store refuses that.
+ *
+ * @module
+ */
+
+import { MuonError, textOf } from "../../runtime/model/errors.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { Parent } from "../../runtime/server/server_call.ts";
+import type { TakenEvent } from "../outbox/waiting_event.ts";
+import { checkKeeps, COMPLETE } from "../store/abilities.ts";
+import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
+import type { Kv, KvOptions, KvStep } from "../store/kv.ts";
+import type { Store, StoreCall } from "./stores.ts";
+
+/** Id of the detail in the error for a wrong revision, so that `update` can tell it from others. */
+const CHANGED = "muon.kv.Changed";
+
+/** What a bucket is opened with. */
+export interface BucketOptions {
+  /** Name of the bucket. */
+  readonly name: string;
+  /** Schema of its values. */
+  readonly schema: StandardSchemaV1;
+  /** Its store. */
+  readonly store: Store;
+  /** The store of the locks. */
+  readonly locks: Store;
+}
+
+/** A write whose value and event fit their schemas. */
+export interface BucketWrite {
+  /** Its bucket. */
+  readonly bucket: BucketOptions;
+  /** What it writes. */
+  readonly step: KvStep;
+  /** The result of {@link fencesFor}. */
+  readonly fences: readonly Fence[];
+  /** The fence that the program has passed. @default {none} */
+  readonly lease?: Fence | undefined;
+  /** Its event. @default {none} */
+  readonly publish?: TakenEvent | undefined;
+}
+
+/** Commits one write, and returns its revision. */
+export function commitWrite(write: BucketWrite, call: StoreCall | undefined): Promise<number> {
+  const { bucket: { name, store }, step, fences, publish } = write;
+  return store.use(
+    async (kv, options) => {
+      checkWrite(kv, write);
+      const steps = [step, ...fences.map(conditionOf)];
+      if (publish !== undefined) steps.push(store.publication(publish, call as Parent | undefined));
+      const revision = await kv.commit(steps, options);
+      if (revision !== undefined) {
+        if (publish !== undefined) store.committed(steps.at(-1)!, revision);
+        return revision;
+      }
+      await checkLocks(kv, write, options);
+      throw conflictOf(step);
+    },
+    call,
+    `${step.value === null ? "delete" : "set"} ${name}`,
+  );
+}
+
+/** @throws {MuonError} If the abilities of a store rule a write out. */
+export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }: BucketWrite): void {
+  if ((step.value?.length ?? 0) > kv.can.maxValue) {
+    throw new MuonError(
+      "resource_exhausted",
+      `The value of ${step.key} has ${
+        step.value!.length
+      } bytes, and ${store.url} takes at most ${kv.can.maxValue}`,
+      { id: "muon.kv", notProcessed: true },
+    );
+  }
+  if (publish !== undefined) checkKeeps(kv, "muon.outbox/");
+  if (kv.can.steps === 1 && (fences.length > 0 || publish !== undefined)) {
+    throw new MuonError(
+      "unimplemented",
+      `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
+        `Choose ${COMPLETE} with --kv`,
+      { id: "muon.kv" },
+    );
+  }
+  if (step.keepTtl && !kv.can.keepTtl) {
+    throw new MuonError(
+      "unimplemented",
+      `The store ${store.url} cannot keep the ttl of ${step.key}. Choose ring, ${COMPLETE} with --kv`,
+      { id: "muon.kv" },
+    );
+  }
+}
+
+/** @throws {MuonError} `aborted`, if a lock of a write is no longer held. */
+export async function checkLocks(kv: Kv, write: BucketWrite, options: KvOptions): Promise<void> {
+  const { bucket: { store }, step, fences, lease } = write;
+  for (const fence of fences) {
+    if ((await kv.get(conditionOf(fence).key, options))?.revision === fence.token) continue;
+    const elsewhere = fence === lease ? "" : `, or the caller keeps it in another store than ${store.url}`;
+    throw new MuonError(
+      "aborted",
+      `${step.key} was not written: the lock ${fence.lock} is no longer held${elsewhere}`,
+      { id: "muon.sync" },
+    );
+  }
+}
+
+/** Returns the error of a step whose entry has another revision. */
+export function conflictOf({ key, revision }: KvStep): MuonError {
+  const reason = revision === 0 ? "it already exists" : `it has another revision than ${revision}`;
+  return new MuonError("aborted", `${key} was not written: ${reason}`, {
+    id: "muon.kv",
+    details: [{ type: CHANGED, value: { key } }],
+  });
+}
+
+/** Whether a write failed because the entry has another revision. */
+export function isConflict(error: unknown): error is MuonError {
+  return error instanceof MuonError && error.details?.[0]?.type === CHANGED;
+}
+
+/** Returns the locks that must be held for a write: those of the call, and the given one. */
+export function fencesFor(
+  { name, store, locks }: BucketOptions,
+  call: StoreCall | undefined,
+  lease?: Fence,
+): readonly Fence[] {
+  if (lease !== undefined && !(typeof lease?.lock === "string" && lease.token > 0)) {
+    throw new TypeError(
+      `lease must be the result of await lock.acquire(): current value is ${textOf(lease)}`,
+    );
+  }
+  const fences = lease === undefined ? fencesOf(call) : [...fencesOf(call), lease];
+  if (fences.length === 0 || store.url === locks.url) return fences;
+  throw new MuonError(
+    "failed_precondition",
+    `The lock ${
+      fences[0]!.lock
+    } is in the store ${locks.url}, so it cannot protect ${name} in ${store.url}. ` +
+      `Choose one store for ${LOCKS} and ${name}`,
+    { id: "muon.sync" },
+  );
+}

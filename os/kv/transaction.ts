@@ -1,0 +1,138 @@
+/**
+ * Transactions: a function reads and writes several entries, and runs again if somebody else has changed what it has read.
+ *
+ * @module
+ */
+
+import { counted } from "../../runtime/client/detachment.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import { type BucketCore, coreOf } from "./bucket.ts";
+import type { Bucket, WriteOptions } from "./bucket_types.ts";
+import { Draft } from "./draft.ts";
+import { CONFLICT } from "./turns.ts";
+
+/** A bucket or table within a transaction. Its reads see the writes of the transaction. */
+export interface TransactionBucket<T> extends Pick<Bucket<T>, "get" | "update" | "delete"> {
+  /** Writes a value, as {@link Bucket.set} does. The entry gets its revision only with the commit. */
+  set(key: string, value: T, options?: WriteOptions): Promise<void>;
+}
+
+/** What the function of {@link transaction} gets. */
+export interface Transaction {
+  /** Returns a bucket or table whose operations belong to the transaction. */
+  use<T>(bucket: Resource<Bucket<T>>): TransactionBucket<T>;
+}
+
+type Work<R> = (tx: Transaction) => R | Promise<R>;
+
+/**
+ * Reads and writes entries of the buckets and tables of one store, all or nothing. Returns the result of `work`.
+ *
+ * @param caller The context of a handler, a service or a mesh.
+ * @param work Runs again if an entry that it has read has changed, until the deadline of the call. If it throws, or one of
+ * its operations fails, nothing is written.
+ * @throws {MuonError} `failed_precondition` for buckets of two stores; `unimplemented`, if the store cannot do it;
+ * `resource_exhausted` for too many keys and events. After `unavailable`, the commit may still have happened.
+ *
+ * @example
+ * ```ts
+ * await transaction(ctx, async (tx) => {
+ *   await tx.use(accounts).update(from, (cents = 0) => cents - amount);
+ *   await tx.use(accounts).update(to, (cents = 0) => cents + amount);
+ * });
+ * ```
+ */
+export function transaction<R>(
+  caller: Pick<Context, "use">,
+  work: (tx: Transaction) => R | Promise<R>,
+): Promise<R> {
+  if (typeof caller?.use !== "function" || typeof work !== "function") {
+    return Promise.reject(
+      new TypeError("Call transaction(ctx, async (tx) => …) with a context, a service or a mesh"),
+    );
+  }
+  return counted({ runUntilCommitted }, caller as Context).runUntilCommitted(caller, work);
+}
+
+async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Work<R>): Promise<R> {
+  const first = new TransactionAttempt(caller);
+  const result = await first.run(work, { hasTurn: false });
+  if (result !== CONFLICT) return result;
+  const { store, call } = first.draft!;
+  return await store.turns.retry(await first.draft!.contendedKey(), async (waiting) => {
+    await store.loop.next();
+    call?.signal.throwIfAborted();
+    waiting();
+    return await new TransactionAttempt(caller).run(work, { hasTurn: true });
+  }, call?.signal);
+}
+
+/** One run of the user's function. */
+class TransactionAttempt {
+  /** What the function has read and written; `undefined` until it uses a bucket. */
+  draft: Draft | undefined;
+  readonly #caller: Pick<Context, "use">;
+  readonly #buckets = new Map<unknown, BucketCore>();
+  #running = 0;
+  #failure: { readonly error: unknown } | undefined;
+  #hasEnded = false;
+
+  constructor(caller: Pick<Context, "use">) {
+    this.#caller = caller;
+  }
+
+  async run<R>(work: Work<R>, { hasTurn }: { readonly hasTurn: boolean }): Promise<R | typeof CONFLICT> {
+    try {
+      const result = await work({ use: (resource) => this.#use(resource) as never });
+      this.#hasEnded = true;
+      // The program may not have seen this error, and the other writes must not be committed alone.
+      if (this.#failure !== undefined) throw this.#failure.error;
+      if (this.#running > 0) throw notAwaited("Nothing was written");
+      if (this.draft === undefined) return result;
+      // Otherwise new transactions would overtake those that have had a conflict, again and again.
+      if (!hasTurn && this.draft.takenKey() !== undefined) return CONFLICT;
+      let committing = this.draft.commit();
+      for (const bucket of this.#buckets.values()) committing = bucket.explained(committing);
+      return await committing ? result : CONFLICT;
+    } catch (error) {
+      this.#hasEnded = true;
+      if (this.draft === undefined || this.draft.isSent || await this.draft.isConsistent()) throw error;
+      return CONFLICT;
+    }
+  }
+
+  #use(resource: Resource<unknown>): TransactionBucket<unknown> {
+    return {
+      get: (key) => this.#perform(resource, (bucket) => bucket.get(key)),
+      set: (key, value, options) =>
+        this.#perform(resource, async (bucket) => void await bucket.set(key, value, options)),
+      update: (key, change, options) =>
+        this.#perform(resource, (bucket) => bucket.update(key, change, options)),
+      delete: (key, options) => this.#perform(resource, (bucket) => bucket.delete(key, options)),
+    };
+  }
+
+  #perform<T>(resource: Resource<unknown>, operation: (bucket: BucketCore) => Promise<T>): Promise<T> {
+    if (this.#hasEnded) return Promise.reject(notAwaited("This operation has no effect"));
+    const result = (async () => await operation(this.#buckets.get(resource) ?? this.#join(resource)))();
+    this.#running++;
+    result.then(() => this.#running--, (error) => this.#failure ??= { error });
+    return result;
+  }
+
+  #join(resource: Resource<unknown>): BucketCore {
+    const outside = coreOf(this.#caller.use(resource), "A transaction");
+    const { options, call } = outside.binding();
+    (this.draft ??= new Draft(options.store, call)).add(options);
+    const bucket = outside.within(call, this.draft);
+    this.#buckets.set(resource, bucket);
+    return bucket;
+  }
+}
+
+function notAwaited(consequence: string): TypeError {
+  return new TypeError(
+    `The function of a transaction has ended before an operation. ${consequence}: await each operation`,
+  );
+}

@@ -1,0 +1,110 @@
+/**
+ * The part of the suite `kv` that runs `transaction` and `rewrite` on a store.
+ *
+ * @module
+ */
+
+import assert from "node:assert/strict";
+import { describe } from "node:test";
+import { rewrite } from "../../os/db/rewrite.ts";
+import { kv } from "../../os/kv/bucket.ts";
+import { transaction } from "../../os/kv/transaction.ts";
+import { weaknessOf } from "../../os/store/abilities.ts";
+import type { KvAbilities } from "../../os/store/kv.ts";
+import { notApplicable } from "./not_applicable.ts";
+import { anything, type KvSuite, REFUSED, runner, StoreUser } from "./store_user.ts";
+
+const accounts = kv("accounts", anything<number>());
+
+const hasTransactions = (can: KvAbilities): boolean => can.steps > 1 && weaknessOf(can) === undefined;
+
+/** Runs the tests. */
+export function testTransactions({ name, create, ttl = 0, skip = false }: KvSuite): void {
+  const run = runner(async () => {
+    const harness = await create();
+    const [{ mesh: a }, { mesh: b }] = [
+      await StoreUser.connect(harness.here),
+      await StoreUser.connect(harness.there),
+    ];
+    return {
+      a,
+      b,
+      can: harness.here.can,
+      advance: (ms: number) => harness.advance(ms),
+      async [Symbol.asyncDispose]() {
+        for (const part of [a, b, harness]) await part[Symbol.asyncDispose]();
+      },
+    };
+  });
+
+  describe(`transactions in the store ${name}`, { skip }, () => {
+    run("concurrent transfers keep their sum, and a reader never sees another", async ({ a, b, can }) => {
+      const keys = ["0", "1", "2"];
+      if (!hasTransactions(can) || can.steps < keys.length) notApplicable("a commit cannot have three steps");
+      await Promise.all([a, b, a, b].map(async (mesh, first) => {
+        for (let n = first; n < first + 3; n++) {
+          await transaction(mesh, async (tx) => {
+            await tx.use(accounts).update(keys[n % 3]!, (cents = 0) => cents - 10 ** (n % 3));
+            await tx.use(accounts).update(keys[(n + 1) % 3]!, (cents = 0) => cents + 10 ** (n % 3));
+          });
+          await transaction(mesh, async (tx) => {
+            let sum = 0;
+            for (const key of keys) sum += await tx.use(accounts).get(key) ?? 0;
+            assert.equal(sum, 0);
+          });
+        }
+      }));
+      assert.deepEqual(await Promise.all(keys.map((key) => a.use(accounts).get(key))), [396, -36, -360]);
+    });
+
+    run("two transactions that each read the other's row never both commit", async ({ a, b, can }) => {
+      if (!hasTransactions(can)) notApplicable("a commit cannot have several steps");
+      for (let round = 0; round < 6; round++) {
+        const keys = [`a${round}`, `b${round}`];
+        if (round % 2 === 1) { for (const key of keys) await a.use(accounts).set(key, 0); }
+        const haveRead = keys.map(() => Promise.withResolvers<void>());
+        await Promise.all([a, b].map((mesh, own) =>
+          transaction(mesh, async (tx) => {
+            const other = await tx.use(accounts).get(keys[1 - own]!);
+            haveRead[own]!.resolve();
+            await haveRead[1 - own]!.promise;
+            if (other !== 1) await tx.use(accounts).set(keys[own]!, 1);
+          })
+        ));
+        const values = await Promise.all(keys.map((key) => b.use(accounts).get(key)));
+        assert.equal(values.filter((value) => value === 1).length, 1);
+      }
+    });
+
+    run("a transaction has as many keys as the store takes, or writes nothing", async ({ a, b, can }) => {
+      const count = (length: number): Promise<unknown> =>
+        transaction(
+          a,
+          (tx) =>
+            Promise.all(
+              Array.from({ length }, (_, n) => tx.use(accounts).update(`${n}`, (old = 0) => old + 1)),
+            ),
+        );
+      if (!hasTransactions(can)) await assert.rejects(count(2), REFUSED);
+      else if (can.steps <= 200) await assert.rejects(count(can.steps + 1), { status: "resource_exhausted" });
+      if (hasTransactions(can)) await count(Math.min(can.steps, 200));
+      assert.equal(await b.use(accounts).get("0"), hasTransactions(can) ? 1 : undefined);
+    });
+
+    run("a rewrite keeps expiries, or refuses the store", async ({ a, b, can, advance }) => {
+      const unit = Math.max(100, ttl, can.minTtl);
+      await a.use(accounts).set("stays", -1);
+      await a.use(accounts).set("expires", -2, { ttl: unit });
+      const rewriting = rewrite(b.use(accounts), Math.abs);
+      if (!can.keepTtl || can.list === false || can.conditional === false) {
+        return await assert.rejects(rewriting, REFUSED);
+      }
+      await rewriting;
+      await advance(2 * unit);
+      assert.deepEqual([await a.use(accounts).get("stays"), await a.use(accounts).get("expires")], [
+        1,
+        undefined,
+      ]);
+    });
+  });
+}
