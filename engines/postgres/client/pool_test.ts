@@ -102,6 +102,7 @@ test("slow borrowers leave the last connection to the others, also while the poo
       for (let n = 0; n < 4; n++) void searches.run(60_000);
     }
     await clock.advance(1_000);
+    assert.equal([...server.open].filter(({ sent }) => sent.includes("60000")).length, limit - 1);
     server.limit = 0;
     await clock.advance(19_000);
     assert.equal((await after(1, writes.run(1)))[0].at, 20_001);
@@ -113,6 +114,18 @@ test("a statement waits behind another only if its own borrower has no connectio
   const [reads, writes] = [share(2), share(1)];
   const results = await after(300, writes.run(200), reads.run(200), reads.run(1), writes.run(1));
   assert.deepEqual(results.map(({ at }) => at), [200, 200, 1, 201]);
+});
+
+test("a long queue is spread over the connections of its borrower", async () => {
+  const { share, after } = world();
+  const reads = share(2);
+  await after(1, reads.run(1), reads.run(1));
+  assert.deepEqual((await after(4, ...[1, 1, 1, 1].map((ms) => reads.run(ms)))).map(({ at }) => at), [
+    2,
+    2,
+    3,
+    3,
+  ]);
 });
 
 test("a stalled pool opens a further connection for a while, unless the address has max", async () => {
