@@ -54,7 +54,7 @@ export async function currentForm(schema: StandardSchemaV1, json: string, key: s
   const [path] = changedPaths(best);
   if (path === undefined || !isStorable(read) || !await readsTheSame(JSON.stringify(read))) return best;
   const message =
-    `value${path} of ${key} cannot be stored without removing a field: pass rewrite a function that does so`;
+    `To store value${path} of ${key} could remove or misplace a field: pass rewrite a function that converts it`;
   throw new MuonError("invalid_argument", message, { id: "muon.kv" });
 }
 

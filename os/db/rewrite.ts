@@ -5,7 +5,7 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
-import { MuonError, textOf } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { type BucketCore, coreOf, parse } from "../kv/bucket.ts";
@@ -56,12 +56,12 @@ type Convert = (stored: never) => unknown;
  *
  * @param convert Gets a value as it is stored, and returns the new value. It is called several times for each value, and must
  * leave a converted value unchanged.
- * @throws {TypeError} If `convert` changes a converted value again.
+ * @throws {TypeError} If `convert` changes its own result again.
  * @throws {MuonError} `unimplemented`, if the store cannot keep expiries; `failed_precondition`, see `onInvalid`.
  *
  * @example
  * ```ts
- * await rewrite(mesh.use(bookings), ({ note, ...others }) => ({ wish: note, ...others }));
+ * await rewrite(mesh.use(bookings), ({ note, ...row }) => ({ ...row, wish: note ?? row.wish }));
  * ```
  */
 export async function rewrite<Stored = Record<string, unknown>>(
@@ -72,10 +72,10 @@ export async function rewrite<Stored = Record<string, unknown>>(
   warnOfNames(options, { names: ["onProgress", "onInvalid"], of: "rewrite" });
   if (convert !== undefined && typeof convert !== "function") {
     throw new TypeError(
-      `The second argument of rewrite must be a function or undefined: current value is ${textOf(convert)}`,
+      "The second argument of rewrite must be a function. Without one, write rewrite(bucket, undefined, options)",
     );
   }
-  const rewriter = new Rewriter(coreOf(bucket, "rewrite"), convert);
+  const rewriter = new Rewriter(coreOf(bucket, "rewrite(mesh.use(bucket))"), convert);
   return await (rewriter.call === undefined ? rewriter : counted(rewriter, rewriter.call)).run(options);
 }
 
@@ -164,9 +164,8 @@ class Rewriter {
     const outcome = await this.#attempt(kv, listed);
     if (outcome !== CONFLICT) return outcome;
     const { store } = this.#options;
-    return await store.turns.retry(listed.key, async (waiting) => {
+    return await store.turns.retry([listed.key], async () => {
       const entry = await store.use((kv, options) => kv.get(listed.key, options), this.call);
-      waiting();
       return entry === undefined ? "skipped" : await this.#attempt(kv, entry);
     }, this.call?.signal);
   }

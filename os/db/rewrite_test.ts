@@ -1,11 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
 import { z } from "zod";
 import { connect, jsonLogger, MuonError } from "../../mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
 import { stores } from "../kv/stores.ts";
 import { kv, rewrite, table } from "../mod.ts";
+import { PAGE_BYTES } from "../store/ranges.ts";
 
 async function world(values) {
   const lines = [];
@@ -62,6 +64,9 @@ const FORMS = {
     { key: "k", n: 1 },
     { key: "k", n: 1, state: "open" },
   ],
+  "no object with an instance": [z.object({ key: z.any().transform(() => ({ a: new Secret() })), state }), {
+    key: "k",
+  }, { key: "k", state: "open" }],
   "a field that the schema renames": [z.preprocess(rename, Wish), { note: "cot" }, {
     note: "cot",
     wish: "cot",
@@ -109,7 +114,10 @@ const LOSSY = {
 for (const [what, [schema, old]] of Object.entries(LOSSY)) {
   test(`only a function may remove a field, as for ${what}`, async () => {
     await using w = await world([old]);
-    await assert.rejects(rewrite(w.table(schema)), /without removing a field: pass rewrite a function/);
+    await assert.rejects(
+      rewrite(w.table(schema)),
+      /could remove or misplace a field: pass rewrite a function/,
+    );
     assert.deepEqual(await w.stored(), [old]);
     await rewrite(w.table(schema), (row) => schema.parse(row));
     assert.deepEqual(await w.stored(), [schema.parse(old)]);
@@ -210,8 +218,18 @@ test("it reports its progress, ends if the store fails, and a second run does th
   assert.equal(await w.table(Wish).count({ where: { state: "open" } }), 2_100);
 });
 
+test("it holds at most 100 values at a time, and fewer large values", async () => {
+  for (const [count, bytes, expected] of [[250, 1, 100], [5, PAGE_BYTES / 2, 2]]) {
+    await using w = await world(Array(count).fill({ wish: "x".repeat(bytes) }));
+    let [running, most] = [0, 0];
+    w.driver.commit = async () => (most = Math.max(most, ++running), await setImmediate(), running--);
+    await rewrite(w.table(Wish));
+    assert.equal(most, expected);
+  }
+});
+
 test("wrong arguments are refused", async () => {
   await using w = await world([]);
-  await assert.rejects(rewrite(table("rows", Wish)), /what use returns/);
-  await assert.rejects(rewrite(w.raw, { convert: rename }), /second argument/);
+  await assert.rejects(rewrite(table("rows", Wish)), /rewrite.mesh.use/);
+  await assert.rejects(rewrite(w.raw, { convert: rename }), /undefined, options/);
 });

@@ -73,11 +73,11 @@ export function checkSchema(name: string, schema: unknown): void {
   );
 }
 
-/** @throws {TypeError} Unless muon has opened the bucket. `user` names who needs that. */
-export function coreOf(bucket: unknown, user: string): BucketCore {
+/** @throws {TypeError} Unless muon has opened the bucket. `usage` shows the right call. */
+export function coreOf(bucket: unknown, usage: string): BucketCore {
   if (bucket instanceof BucketCore) return bucket;
   throw new TypeError(
-    `${user} needs what use returns for kv or table. In a test, take a mesh with inMemory() instead of a fake`,
+    `Write ${usage}, with a bucket of kv or table. A fake does not work: in a test, use inMemory()`,
   );
 }
 

@@ -36,7 +36,10 @@ export class Draft {
 
   /** @throws {MuonError} `failed_precondition`, if the bucket is in another store. */
   add({ name, store }: BucketOptions): void {
-    if (store === this.store) return void this.#buckets.add(name);
+    // `muon:` is one service for buckets, and another for tables. It refuses several buckets with a clearer error.
+    if (store === this.store || [store, this.store].every(({ url }) => /^muon(:|$)/.test(url))) {
+      return void this.#buckets.add(name);
+    }
     const [first] = this.#buckets;
     throw new MuonError(
       "failed_precondition",
@@ -126,21 +129,20 @@ export class Draft {
     return await this.#use((kv, options) => kv.commit(conditions, options)) !== undefined;
   }
 
-  /** Returns a key that was read and written, and for which others in this process have or await a turn. */
-  takenKey(): string | undefined {
+  /** Whether it changes an entry for which others in this process have or await a turn. */
+  overtakes(): boolean {
     for (const key of this.#written.keys()) {
-      if (this.#revisions.has(key) && this.store.turns.isTaken(key)) return key;
+      if (this.#revisions.has(key) && this.store.turns.isTaken(key)) return true;
     }
-    return undefined;
+    return false;
   }
 
-  /** After a conflict, returns the key for which the next attempts should take turns. */
-  async contendedKey(): Promise<string> {
-    return this.takenKey() ?? await this.#use(async (kv, options) => {
-      const keys = [...this.#revisions.keys()].sort();
-      const entries = await Promise.all(keys.map((key) => kv.get(key, options)));
-      return keys.find((key, at) => (entries[at]?.revision ?? 0) !== this.#revisions.get(key)) ?? keys[0]!;
-    });
+  /** After a conflict, returns the keys for which the next attempts should take turns. */
+  async contendedKeys(): Promise<string[]> {
+    const keys = [...this.#revisions.keys()];
+    if (!this.isSent) return keys.filter((key) => this.store.turns.isTaken(key));
+    const entries = await this.#use((kv, options) => Promise.all(keys.map((key) => kv.get(key, options))));
+    return keys.filter((key, at) => (entries[at]?.revision ?? 0) !== this.#revisions.get(key));
   }
 
   /** Returns one step for each key. Deletes go first, because they free unique values. */

@@ -60,12 +60,21 @@ async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Work<R>)
   const result = await first.run(work, { hasTurn: false });
   if (result !== CONFLICT) return result;
   const { store, call } = first.draft!;
-  return await store.turns.retry(await first.draft!.contendedKey(), async (waiting) => {
-    await store.loop.next();
-    call?.signal.throwIfAborted();
-    waiting();
-    return await new TransactionAttempt(caller).run(work, { hasTurn: true });
-  }, call?.signal);
+  const contended = new Set(await first.draft!.contendedKeys());
+  for (;;) {
+    const outcome = await store.turns.retry([...contended], async () => {
+      await store.loop.next();
+      call?.signal.throwIfAborted();
+      const attempt = new TransactionAttempt(caller);
+      const result = await attempt.run(work, { hasTurn: true });
+      if (result !== CONFLICT) return { result };
+      const known = contended.size;
+      for (const key of await attempt.draft!.contendedKeys()) contended.add(key);
+      // A further key needs new turns.
+      return contended.size === known ? CONFLICT : undefined;
+    }, call?.signal);
+    if (outcome !== undefined) return outcome.result;
+  }
 }
 
 /** One run of the user's function. */
@@ -91,7 +100,7 @@ class TransactionAttempt {
       if (this.#running > 0) throw notAwaited("Nothing was written");
       if (this.draft === undefined) return result;
       // Otherwise new transactions would overtake those that have had a conflict, again and again.
-      if (!hasTurn && this.draft.takenKey() !== undefined) return CONFLICT;
+      if (!hasTurn && this.draft.overtakes()) return CONFLICT;
       let committing = this.draft.commit();
       for (const bucket of this.#buckets.values()) committing = bucket.explained(committing);
       return await committing ? result : CONFLICT;
@@ -122,7 +131,7 @@ class TransactionAttempt {
   }
 
   #join(resource: Resource<unknown>): BucketCore {
-    const outside = coreOf(this.#caller.use(resource), "A transaction");
+    const outside = coreOf(this.#caller.use(resource), "transaction(ctx, (tx) => tx.use(bucket)…)");
     const { options, call } = outside.binding();
     (this.draft ??= new Draft(options.store, call)).add(options);
     const bucket = outside.within(call, this.draft);

@@ -34,11 +34,11 @@ async function world(settings = {}) {
 
 test("a transaction reads its own writes, which others see only after the commit", async () => {
   await using w = await world();
-  await w.outside.set("old", 1);
+  const { revision } = await w.outside.set("old", 1);
   const result = await w.run(async (own, tx) => {
     await own.set("a", 1);
     await Promise.all([1, 2, 3].map((n) => own.update("a", async (old) => old + await n)));
-    await own.delete("old");
+    await own.delete("old", { revision });
     await tx.use(users).set("1", { email: "Ann" });
     assert.deepEqual(await w.stored(), { old: 1 });
     return [await own.get("a"), await own.get("old"), await tx.use(users).get("1")];
@@ -257,6 +257,21 @@ test("transactions of one process take turns on a hot key, so that none starves"
   assert.ok(most <= 3, `${most} runs`);
 });
 
+test("a slow transaction gets its turn on several keys that this process keeps updating", async () => {
+  await using w = await world();
+  for (let ms = 0; ms < 500; ms += 5) {
+    for (const key of ms < 25 ? "b" : "ab") w.clock.after(ms, () => w.outside.update(key, (n = 0) => n + 1));
+  }
+  let runs = 0;
+  const slow = w.run(async (own) => {
+    runs++;
+    for (const key of "ab") await own.update(key, (n = 0) => n + 1_000);
+    await sleep(w.clock, 21);
+  });
+  await Promise.all([slow, w.clock.advance(2_000)]);
+  assert.deepEqual([runs, await w.stored()], [3, { a: 1_095, b: 1_100 }]);
+});
+
 test("a transaction that always has a conflict ends with its call", async () => {
   for (const isWithin of [false, true]) {
     const ended = Promise.withResolvers();
@@ -292,6 +307,10 @@ test("the store muon: takes a transaction in one bucket, and refuses several", a
   await assert.rejects(write(kv("other", z.int()), 2), {
     status: "unimplemented",
     detail: /cents and other/,
+  });
+  await assert.rejects(write(table("rows", z.any()), 2), {
+    status: "unimplemented",
+    detail: /cents and rows/,
   });
   assert.deepEqual([await os.use(cents).get("a"), await os.use(cents).get("b")], [1, 1]);
 });

@@ -51,9 +51,28 @@ export class Turns {
     return this.#repeat(key, attempt, { signal, conflicts: 0 });
   }
 
-  /** As {@link Turns.run}, after a first attempt without a turn has had a conflict. */
-  retry<T>(key: string, attempt: Attempt<T>, signal?: AbortSignal): Promise<T> {
-    return this.#repeat(key, attempt, { signal, conflicts: 1 });
+  /**
+   * As {@link Turns.run}, after a first attempt without a turn has had a conflict. The attempt has the turns of all keys. Everybody
+   * takes these in the same order, so nobody waits in a circle.
+   */
+  retry<T>(
+    keys: readonly string[],
+    attempt: () => Promise<T | typeof CONFLICT>,
+    signal?: AbortSignal,
+  ): Promise<T> {
+    const [first = "", ...others] = keys.toSorted();
+    const how = { signal, conflicts: 1 };
+    const holding = (at: number): Attempt<T> => async (waiting) => {
+      // The `await` also keeps thousands of keys from filling the stack.
+      await waiting();
+      if (at === others.length) return await attempt();
+      return (await this.#repeat(
+        others[at]!,
+        async (waiting) => ({ result: await holding(at + 1)(waiting) }),
+        how,
+      )).result;
+    };
+    return this.#repeat(first, holding(0), how);
   }
 
   /** Whether an attempt has or awaits a turn for a key. */

@@ -62,7 +62,8 @@ function missedFields(schemas: Comparison, root: SchemaPair): string[] {
       const convertsRow = form !== reader || mayConvert(reader);
       for (const [name, to] of Object.entries(propertiesOf(form).properties)) {
         const from = Object.hasOwn(properties, name) ? properties[name] : undefined;
-        const getsDefault = "default" in Object(to) && !required.has(name) && !("default" in Object(from));
+        const getsDefault = from === undefined && "x-default" in Object(to) ||
+          hasSearchableDefault(to) && !required.has(name) && !("default" in Object(from));
         const isConverted = from === undefined
           ? convertsRow || mayConvert(to) && propertiesOf(form).required.has(name)
           : isRetyped(schemas, { from, to }, convertsRow);
@@ -108,6 +109,12 @@ function erasedFields(schemas: Comparison, root: SchemaPair): string[] {
     }
   }
   return paths;
+}
+
+/** A query takes a missing field for `null`, and finds nothing in an object or an empty list. */
+function hasSearchableDefault(schema: unknown): boolean {
+  const { default: value = null } = Object(schema);
+  return typeof value !== "object" || Array.isArray(value) && value.length > 0;
 }
 
 function mayConvert(schema: unknown): boolean {

@@ -18,6 +18,12 @@ const tagged = (...shapes) =>
 const CHANGES = {
   "a new default": [row({}), row({ a: text.default("") }), ["a"]],
   "a new default in a loose object": [z.looseObject({}), z.looseObject({ a: text.default("") }), ["a"]],
+  "a new default with a transform": [row({}), row({ a: text.transform(same).default("") }), ["a"]],
+  "defaults that no query needs": [
+    row({}),
+    row({ a: text.nullable().default(null), b: z.array(text).default([]), c: row({}).default({}) }),
+  ],
+  "a default list": [row({}), row({ a: z.array(text).default(["new"]) }), ["a"]],
   "a default for an optional field": [row({ a: optional }), row({ a: text.default("") }), ["a"]],
   "a default for a required field": [row({ a: text }), row({ a: text.default("") })],
   "another default": [row({ a: text.default("x") }), row({ a: text.default("") })],

@@ -20,6 +20,10 @@ const ANNOTATING: typeof LENIENT = {
     LENIENT.override(context);
     const accepts = acceptedBy(context.zodSchema._zod.def);
     if (accepts !== undefined) context.jsonSchema["x-accepts"] = accepts;
+    // zod leaves out the default of a transform.
+    if (context.zodSchema._zod.def.type === "default" && !("default" in context.jsonSchema)) {
+      context.jsonSchema["x-default"] = true;
+    }
   },
 };
 

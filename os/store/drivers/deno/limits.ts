@@ -73,7 +73,7 @@ export function roomBeside(writes: readonly { readonly size: WriteSize }[]): num
 export function tooLarge(cause: unknown): MuonError {
   const limits = "2 KiB for a key, 64 KiB for a value, 80 KiB for all keys and 800 KiB in all";
   // The client of Node and Bun may add a native backtrace.
-  const [reason] = messageOf(cause).split("\n");
+  const [reason] = (cause instanceof MuonError ? cause.detail : messageOf(cause)).split("\n");
   const message = `The request is beyond the limits of Deno KV, which are ${limits} (${reason}). ` +
     "The event of a write is stored as base64, so it must stay below 48 KiB";
   return new MuonError("invalid_argument", message, { id: "muon.kv", cause });
