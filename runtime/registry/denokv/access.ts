@@ -82,12 +82,18 @@ export class KvAccess {
         });
       } catch (error) {
         const wait = backoff(LOCKED, attempt, random.next());
-        if (!isLocked(error) || wait >= began + timeout - clock.now()) throw this.#explain(what, error);
+        // Other processes still have the deleted files open, until their next check.
+        const mayBeReplaced = this.#options.identify !== undefined && clock.now() < began + 3 * FILE_CHECK &&
+          /disk I\/O error/.test(messageOf(error));
+        if (mayBeReplaced) await this.#closeStore();
+        if (!(isLocked(error) || mayBeReplaced) || wait >= began + timeout - clock.now()) {
+          throw this.#explain(what, error);
+        }
         log.debug("another process has locked the file of the registry; trying again", {
           attempt,
           delay: Math.round(wait),
         });
-        await sleep(clock, wait, { background: true });
+        await sleep(clock, wait, { background: !mayBeReplaced });
       }
     }
   }

@@ -72,7 +72,7 @@ export class RecordDirectory implements RecordStore {
   /** The directory's own time of change: records are written under another name and then renamed, which changes it. */
   async revision(): Promise<string | undefined> {
     const { modified, identity } = await this.#prepare();
-    if (this.#changed !== undefined && (this.#replaced || this.#watch === undefined)) {
+    if (this.#changed !== undefined && this.#watch === undefined) {
       if (this.#options.watchOpensFiles && !await this.#hasOnlyOwnFiles()) this.#stopListening();
       else if (this.#changed !== undefined) this.#listen(this.#changed);
     }
@@ -97,6 +97,8 @@ export class RecordDirectory implements RecordStore {
         const infos = await Promise.all(batch.map((name) => files.stat(`${path}/${name}`)));
         for (const [index, info] of infos.entries()) values.push(this.#valueOf(batch[index]!, info));
       }
+      // If the directory was replaced meanwhile, its missing records must not count as removed.
+      await this.#prepare();
       return values;
     } catch (error) {
       throw this.#away("read", error);
@@ -222,6 +224,7 @@ export class RecordDirectory implements RecordStore {
     if (replaced) {
       this.#replaced = true;
       this.#made.clear();
+      this.#stopListening();
     }
     return info;
   }

@@ -327,28 +327,37 @@ test("a directory that another process has created again is noticed and watched"
   await following;
 });
 
-test("a real directory that is replaced is noticed and watched", async () => {
-  using _alive = keepAlive();
-  const home = await mkdtemp(join(tmpdir(), "muon-file-"));
-  const uid = (await ownSystem().platform.files.stat(home))!.owner;
-  const system = { clock: machineClock, platform: platform(ownSystem().platform.files, home, uid) };
-  const open = () => createFileRegistry({ system, poll: 20, directory: join(home, "nodes") });
-  const here = open();
-  const there = open();
-  const seen: string[] = [];
-  for await (const event of there.watch({ service: "greeter" })) {
-    seen.push(event.type);
-    if (seen.length === 1) await here.register(greeter("1", "a"), { ttl: 60_000 });
-    else if (seen.length === 2) {
-      await rename(join(home, "nodes"), join(home, "gone"));
-      await here.register(greeter("2", "b"), { ttl: 60_000 });
-    } else break;
-  }
-  assert.deepEqual(seen, ["sync", "create", "sync"]);
-  await here[Symbol.asyncDispose]();
-  await there[Symbol.asyncDispose]();
-  await rm(home, { recursive: true });
-});
+for (const isDuringListing of [false, true]) {
+  test(`a real directory that is replaced${isDuringListing ? " during a listing" : ""} is noticed and watched`, async () => {
+    using _alive = keepAlive();
+    const home = await mkdtemp(join(tmpdir(), "muon-file-"));
+    const uid = (await ownSystem().platform.files.stat(home))!.owner;
+    const { files } = ownSystem().platform;
+    const beforeListing = [];
+    const list = async (path) => (await beforeListing.pop()?.(), await files.list(path));
+    const system = { clock: machineClock, platform: platform({ ...files, list }, home, uid) };
+    const open = () => createFileRegistry({ system, poll: 20, directory: join(home, "nodes") });
+    const here = open();
+    const there = open();
+    const seen: string[] = [];
+    for await (const event of there.watch({ service: "greeter" })) {
+      seen.push(event.type);
+      if (seen.length === 1) await here.register(greeter("1", "a"), { ttl: 60_000 });
+      else if (seen.length === 2) {
+        const replace = async () => {
+          await rename(join(home, "nodes"), join(home, "gone"));
+          await here.register(greeter("2", "b"), { ttl: 60_000 });
+        };
+        if (isDuringListing) beforeListing.push(replace);
+        else await replace();
+      } else break;
+    }
+    assert.deepEqual(seen, ["sync", "create", "sync"]);
+    await here[Symbol.asyncDispose]();
+    await there[Symbol.asyncDispose]();
+    await rm(home, { recursive: true });
+  });
+}
 
 test("where nothing can be watched, the directory is polled", async () => {
   const { files, open, clock } = machine();

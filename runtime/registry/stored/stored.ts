@@ -36,6 +36,8 @@ const WIDTH = 16;
 const LIST_AGAIN = 10_000;
 /** How often one look lists the records at most, if some are removed meanwhile. */
 const MOST_LISTINGS = 3;
+/** Most groups whose last look is remembered. A caller may ask for any number of unknown names. */
+const MOST_GROUPS = 10_000;
 /** Time after which a record is written again, in ms, so that nothing that cleans up takes it for abandoned. */
 const WRITE_AGAIN = 3_600_000;
 
@@ -142,6 +144,7 @@ export class StoredRecords implements PolledBackend {
     }
     await this.#findEnded(nodes);
     await this.#readRenewals(nodes);
+    if (this.#looked.size >= MOST_GROUPS) this.#looked.clear();
     for (const group of groups) this.#looked.set(group, began);
     this.anew = this.#store.replaced?.() ?? false;
     const now = clock.now();
