@@ -92,6 +92,8 @@ const DEFINITIONS = new WeakMap<Class, ServiceDefinition>();
 interface Member {
   readonly owner: Class;
   readonly notes: readonly MemberNote[];
+  /** The interceptors of a base class's member, if these notes replace them without naming any. */
+  readonly dropped: readonly unknown[];
 }
 
 function classOf(target: object): Class {
@@ -138,7 +140,14 @@ function read(cls: Class, target: object): ServiceDefinition {
       problems.add(owner === cls ? problem : `${problem} (in its base class ${nameOf(owner)})`);
     }
     // A member that overrides one of a base class keeps its position, so that the order of endpoints is stable.
-    for (const [member, list] of notes.members) members.set(member, { owner, notes: list });
+    for (const [member, list] of notes.members) {
+      const base = interceptorsIn(list) === undefined ? members.get(member) : undefined;
+      members.set(member, {
+        owner,
+        notes: list,
+        dropped: base ? interceptorsIn(base.notes) ?? base.dropped : [],
+      });
+    }
   }
   if (service === undefined) throw noService(cls, members);
 
@@ -205,6 +214,9 @@ function read(cls: Class, target: object): ServiceDefinition {
       service.name === undefined ? "" : ` (service "${service.name}")`
     } cannot be served`,
   );
+  const droppedInterceptors = [...members]
+    .filter(([, { dropped }]) => dropped.some((one) => !interceptors.includes(one as Interceptor)))
+    .map(([member, { owner }]) => `${nameOf(owner)}.${member}`);
   const own = {
     ...head,
     ...(edition === undefined ? {} : { edition }),
@@ -214,8 +226,17 @@ function read(cls: Class, target: object): ServiceDefinition {
     ...(interceptors.length === 0 ? {} : { interceptors: Object.freeze(interceptors) }),
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
     ...(unknownOptions.length === 0 ? {} : { unknownOptions }),
+    ...(droppedInterceptors.length === 0 ? {} : { droppedInterceptors }),
   };
   return readable(definition === undefined ? own : implemented(definition, own, intercepted));
+}
+
+/** Returns the interceptors that the decorators of a member name; `undefined` if none has that option. */
+function interceptorsIn(notes: readonly MemberNote[]): readonly unknown[] | undefined {
+  const lists = notes.map((note) => Object(note.as === "workflow" ? note.options : note).interceptors).filter(
+    Array.isArray,
+  );
+  return lists.length === 0 ? undefined : lists.flat();
 }
 
 const DECORATORS = {

@@ -66,8 +66,23 @@ export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
   if (questions.length > 0) throw new TypeError(`With an edition, muon does not guess:${questions.join("")}`);
 }
 
-/** Logs the unknown options of a service that are close to known ones. The others may be the program's own. */
-export function warnOfMisspeltOptions({ name, unknownOptions = [] }: ServiceDefinition, log: Logger): void {
+/** What the scan of a class adds to its definition, for warnings. */
+interface ScannedDefinition extends ServiceDefinition {
+  /** The members, as `Class.member`, that a subclass has decorated again without their interceptors. */
+  readonly droppedInterceptors?: readonly string[];
+}
+
+/** Logs dropped interceptors, and the unknown options of a service that are close to known ones. Other options may be the program's own. */
+export function warnOfMisspeltOptions(
+  { name, unknownOptions = [], droppedInterceptors = [] }: ScannedDefinition,
+  log: Logger,
+): void {
+  for (const member of droppedInterceptors) {
+    log.warn(
+      "a subclass drops the interceptors of a method, including its guards: repeat them, or write interceptors: []",
+      { service: name, member },
+    );
+  }
   for (const { at, option, meant } of unknownOptions) {
     if (meant !== undefined) {
       log.warn("an unknown option has no effect, and is probably misspelt", {
