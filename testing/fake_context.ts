@@ -7,6 +7,8 @@
 import { uniqueIdOf } from "../runtime/broker/event_identity.ts";
 import type { PublishOptions } from "../runtime/model/call.ts";
 import { type Context, type Resource, Values } from "../runtime/model/context.ts";
+import { DECLARED } from "../runtime/model/declared_detail.ts";
+import { MuonError } from "../runtime/model/errors.ts";
 import { Metadata, type MetadataInit, withHeaders } from "../runtime/model/metadata.ts";
 import { isOnlyBound } from "../runtime/model/resource.ts";
 import { BEARER, tokenScheme } from "../runtime/model/token_scheme.ts";
@@ -31,6 +33,8 @@ export interface FakeContext extends Context {
   readonly response: { readonly header: Metadata; readonly trailer: Metadata; readonly httpStatus?: number };
   /** The work that the handler has passed to `waitUntil`. */
   readonly background: readonly PromiseLike<unknown>[];
+  /** Creates a declared error with its `type` and `data`. Its status is `unknown`, because the fake knows no declaration. */
+  error(type: string, data?: unknown): MuonError;
 }
 
 /** Handlers can rely on a trace in their metadata. */
@@ -119,6 +123,8 @@ export function fakeContext(options: FakeContextOptions = {}): FakeContext {
     publish: (topic: TopicOrName, event: unknown, options?: PublishOptions) =>
       Promise.resolve({ id: events.add(topic, event, options), accepted: 1 }),
     cancelEvent: (topic, id) => Promise.resolve(events.cancel(topic, id)),
+    error: (type, data) =>
+      new MuonError("unknown", type, { details: [{ type: DECLARED, value: { type, data } }] }),
     client: () => missing("ctx.client", "client"),
     call: () => missing("ctx.call", "call"),
     read: () => missing("ctx.read", "read"),

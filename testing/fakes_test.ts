@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { type Context, topic } from "../mod.ts";
+import { type Context, type Throws, topic } from "../mod.ts";
 import { type DatabaseOutbox, event, type Outbox } from "../os/mod.ts";
 import { fakeContext, fakeOutbox } from "../testing.ts";
 
@@ -121,4 +121,11 @@ test("first of a fake outbox refuses a missing key, as a real outbox does", () =
   for (const id of [undefined, "", { key: "" }, { key: fakeContext().uniqueEventId! }]) {
     assert.throws(() => fakeOutbox().first(tx, id), /key must be a text/);
   }
+});
+
+test("fakeContext creates declared errors", () => {
+  const ctx: Context & Throws<{ Full: { status: "aborted"; data: z.ZodType<{ since: Date }> } }> =
+    fakeContext();
+  const { type, data } = Object(ctx.error("Full", { since: new Date(5) }));
+  assert.deepEqual([type, data], ["Full", { since: new Date(5) }]);
 });
