@@ -48,6 +48,15 @@ export function clock(time) {
 }
 
 /**
+ * The time that the numbers cover. The dashboard counts only while it runs.
+ *
+ * @param {readonly unknown[]} history A point for each second, up to two minutes.
+ */
+export function covered(history) {
+  return history.length < 120 ? `${history.length} s` : "2 minutes";
+}
+
+/**
  * The day and the time of day.
  *
  * @param {number} time In ms since the epoch.

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { age, duration, number, percent, shortName } from "./format.js";
+import { age, covered, duration, number, percent, shortName } from "./format.js";
 import { failsWithOthers } from "./insights.js";
 import { Label, labelsOf } from "./labels.js";
 import { arrange } from "./layout.js";
@@ -127,7 +127,7 @@ export function ServiceMap({ state }) {
       `}
       ${quiet.length > 0 && html`
         <div class="quiet">
-          ${places.size > 0 && html`<h3>No calls yet</h3>`}
+          ${places.size > 0 && html`<h3>No calls seen in the last ${covered(state.history)}</h3>`}
           ${quiet.map(({ name }) => html`<${Box} key=${name} state=${state} name=${name} />`)}
         </div>
       `}

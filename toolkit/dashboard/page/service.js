@@ -6,7 +6,7 @@
 
 import { CallPanel } from "./call_panel.js";
 import { Spark, Traffic } from "./charts.js";
-import { age, duration, number, percent } from "./format.js";
+import { age, covered, duration, number, percent } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
 import { Resources } from "./resources.js";
 import { Routes } from "./routes.js";
@@ -101,7 +101,7 @@ function Methods({ state, name, methods, chosen }) {
           <thead>
             <tr>
               <th>Method</th>
-              <th class="wide">Last 2 minutes</th>
+              <th class="wide">Last ${covered(state.history)}</th>
               <th class="number">Calls</th>
               <th class="number wide">Median</th>
               <th class="number wide">Slowest 1%</th>

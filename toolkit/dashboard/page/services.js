@@ -5,7 +5,7 @@
  */
 
 import { Spark } from "./charts.js";
-import { duration, number, percent } from "./format.js";
+import { covered, duration, number, percent } from "./format.js";
 import { Dots } from "./map.js";
 import { html } from "./preact.js";
 import { deliveriesOf, nodesOf, pointsOf, summary, workOf } from "./state.js";
@@ -21,7 +21,9 @@ export function Services({ state }) {
       <table>
         <thead>
           <tr>
-            <th>Service</th><th>Version</th><th>Nodes</th><th class="wide">Last 2 minutes</th><th class="number">Calls</th>
+            <th>Service</th><th>Version</th><th>Nodes</th><th class="wide">Last ${covered(
+              state.history,
+            )}</th><th class="number">Calls</th>
             <th class="number wide">Events</th>
             <th class="number wide">Median</th><th class="number wide">Slowest 1%</th><th class="number">Failed</th>
             ${hasOwners && html`<th class="wide">Owner</th>`}
