@@ -237,6 +237,8 @@ test("only the events of the committed attempt are published, in their order and
     assert.ok(await service.use(cents).cancelEvent(paid, "canceled"));
     await sleep(sim.clock, 5_000);
     assert.deepEqual(heard, [...Array(12).keys(), 21]);
+    const [{ written }] = (await service.call("shop", "Debug.Stats")).traffic.published;
+    assert.equal(written, 14);
   }, { seeds: 3 }));
 
 test("transactions of one process take turns on a hot key, so that none starves", async () => {

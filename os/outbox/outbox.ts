@@ -395,6 +395,7 @@ class Events {
   #encode(event: TakenEvent): NewEvent {
     const how = { ...this.#parts, parent: this.#call };
     const waiting = withWriter(encodeWaiting(event, how), how);
+    partsOf(how.context).countWritten?.(waiting.topic, how.parent?.invocation?.service);
     const service = how.withLanes.find((name) => name === waiting.header[WRITER_HEADER]);
     return {
       ...waiting,

@@ -24,6 +24,7 @@ import {
   servicesOf,
   takeEvent,
   type TakenEvent,
+  type WaitingEvent,
   withWriter,
 } from "./waiting_event.ts";
 import { weaknessOf } from "../store/abilities.ts";
@@ -57,6 +58,8 @@ export class StoreOutbox implements AsyncDisposable {
   #direct: Kv | undefined;
   /** The publications of those events that have not ended. */
   readonly #publishing = new Set<Promise<void>>();
+  /** By the value of each step. An event counts only with its commit, because a write may take several attempts. */
+  readonly #uncounted = new WeakMap<Uint8Array, [topic: string, writer: string | undefined]>();
 
   /** @param store `url`: without its password. */
   constructor(context: ResourceContext, store: { readonly url: string; open(): Promise<Kv> }) {
@@ -98,6 +101,12 @@ export class StoreOutbox implements AsyncDisposable {
       context: this.#context,
       parent,
     });
+    const step = this.#stepFor(waiting, parent);
+    this.#uncounted.set(step.value!, [waiting.topic, parent?.invocation?.service]);
+    return step;
+  }
+
+  #stepFor(waiting: WaitingEvent, parent: Parent | undefined): KvStep {
     if (this.#isServed || this.#direct !== undefined) return stepOf(waiting);
     // In a store without transactions, services have no events, and do not look for any.
     if (!this.leavesEvents || !this.#hasTransactions) this.#publish();
@@ -107,6 +116,7 @@ export class StoreOutbox implements AsyncDisposable {
 
   /** Publishes the event of a step now. `revision`: that of its commit. */
   committed({ key, value }: KvStep, revision: number): void {
+    partsOf(this.#context).countWritten?.(...this.#uncounted.get(value!)!);
     this.#events.written();
     if (this.#direct === undefined) return this.#relay?.wake();
     const context = this.#context;

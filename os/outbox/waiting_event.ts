@@ -112,7 +112,7 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
 }
 
 /**
- * Encodes an event that fits its schema, and counts it as written by this process.
+ * Encodes an event that fits its schema.
  *
  * @param how `parent`: the call whose handler writes it. Its trace and the metadata that it forwards belong to the event.
  * @throws {TypeError | RangeError} If an option is invalid, or the topic is a pattern.
@@ -153,7 +153,6 @@ export function encodeWaiting(
     at,
   };
   checkSize(waiting, partsOf(how.context).broker?.can?.maxEvent);
-  partsOf(how.context).countWritten?.(topic.name, how.parent?.invocation?.service);
   return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
 }
 
