@@ -140,3 +140,33 @@ test("wrong options are refused", () => {
   assert.throws(() => inMemory({ isolated: "yes" } as never), /must be a boolean/);
   assert.throws(() => inMemory(true as never), TypeError);
 });
+
+test("expiries and events for later go on with the next mesh, although a closed mesh leaves no timer", async () => {
+  const virtual = new VirtualClock();
+  const clock = {
+    now: () => virtual.now(),
+    wall: () => virtual.wall(),
+    after: (ms, run) => virtual.after(ms, run),
+  };
+  const options = {
+    ...inMemory({ isolated: true }),
+    system: { ...createVirtualSystem({ clock: virtual }), clock },
+  };
+  const notes = kv("notes", z.int());
+  for (const start of [0, 100]) {
+    const first = await connect(options);
+    for (const ms of [20, 10, 50]) {
+      await first.use(notes).set(`${ms}`, 1, { ttl: ms });
+      await first.publish("due", start + ms, { delay: ms });
+    }
+    await first[Symbol.asyncDispose]();
+    await virtual.advance(30);
+    await using second = await connect(options);
+    const changes = second.use(notes).watch({ prefix: "" });
+    await changes.next();
+    await virtual.advance(30);
+    assert.deepEqual((await changes.next()).value, { type: "delete", key: "50" });
+    const events = await Array.fromAsync(second.read("due"), ({ event }) => event - start);
+    assert.deepEqual(events.slice(-3), [10, 20, 50]);
+  }
+});

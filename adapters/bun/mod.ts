@@ -54,6 +54,7 @@ export function createSystem(options: SystemOptions = {}): System {
     runtime: "bun",
     version: bun.version,
     isTerminal: terminal,
+    reloadsInPlace: process.execArgv.includes("--hot"),
     // Recording the callers is slow, so it is done only in a terminal, for developers.
     callers: terminal ? "call" : undefined,
     files: machineFiles,

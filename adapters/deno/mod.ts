@@ -5,11 +5,19 @@
  */
 
 import { messageOf } from "../../runtime/model/errors.ts";
+import { leftoversOf } from "../../runtime/system/clock.ts";
 import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 import { machineClock } from "../machine/clock.ts";
-import { ignoresHangup, machineSystem, OWN_STATUS, type SystemOptions } from "../machine/machine.ts";
+import {
+  ignoresHangup,
+  importDial,
+  loadDialers,
+  machineSystem,
+  OWN_STATUS,
+  type SystemOptions,
+} from "../machine/machine.ts";
 import { outputWriter } from "../machine/output_writer.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
@@ -31,6 +39,7 @@ export type { SystemOptions } from "../machine/machine.ts";
  */
 export function createSystem(options: SystemOptions = {}): System {
   const clock = options.clock ?? machineClock;
+  leftoversOf(clock)?.add(dropIdleConnections);
   return machineSystem({
     runtime: "deno",
     version: Deno.version.deno,
@@ -64,11 +73,12 @@ export function createSystem(options: SystemOptions = {}): System {
       await prepareWs();
       return (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext });
     },
-    // The package `ws` is loaded with the first WebSocket, to keep startup fast.
+    // The package `ws` is loaded after the start, to keep startup fast.
     dialWebSocket: async (url, dial) => {
       await prepareWs();
-      return (await import("../net/dial.ts")).dialWs(url, dial);
+      return (await importDial()).dialWs(url, dial);
     },
+    loadDialers: () => prepareWs().then(loadDialers),
     fetchWith: fetchWithDeno,
     dropIdleConnections,
     openDenoKv: async (address) => (await import("./kv.ts")).openDenoKv(address),

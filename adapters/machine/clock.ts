@@ -5,7 +5,7 @@
  */
 
 import { clearTimeout, setTimeout } from "node:timers";
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
+import { type Clock, LEFTOVERS, type Timer } from "../../runtime/system/clock.ts";
 
 const LONGEST = 2 ** 31 - 1;
 // The global, as `node:perf_hooks` is slow to load. It is kept, as the fake timers of test runners replace it.
@@ -17,6 +17,7 @@ const CLOCK = Symbol.for("muon.clock.v1");
 
 /** The machine's clock, the same on Node, Deno and Bun. All copies of muon in a process share it. */
 export const machineClock: Clock = (globalThis as { [CLOCK]?: Clock })[CLOCK] ??= {
+  ...{ [LEFTOVERS]: new Set() },
   now: () => ORIGIN + performance.now(),
   wall: () => Date.now(),
   after(ms, callback, options): Timer {

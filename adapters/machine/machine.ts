@@ -12,7 +12,13 @@ import process from "node:process";
 import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
-import type { Datagrams, PeerTlsOptions, Platform, System } from "../../runtime/system/platform.ts";
+import type {
+  Datagrams,
+  ModuleLoading,
+  PeerTlsOptions,
+  Platform,
+  System,
+} from "../../runtime/system/platform.ts";
 import type { Random } from "../../runtime/system/random.ts";
 import { parseArgs } from "./args.ts";
 import { machineEntropy, machineRandom } from "./random.ts";
@@ -30,6 +36,7 @@ import { windowsFiles } from "./windows_files.ts";
 
 /** The part of the system that each runtime provides itself. */
 export type Own =
+  & ModuleLoading
   & Pick<
     Platform,
     | "runtime"
@@ -212,6 +219,22 @@ function machinePlatform(
   };
 }
 
+/** Imports the dialer of WebSockets. Node would look for the file again if another module imported it. */
+export function importDial(): Promise<typeof import("../net/dial.ts")> {
+  return import("../net/dial.ts");
+}
+
+/** Loads the code that opens connections. */
+export function loadDialers(): Promise<unknown> {
+  return Promise.all([
+    importDial(),
+    import("../net/import_ws.ts").then(({ importWs }) => importWs()),
+    import("../net/byte_socket.ts"),
+    import("../net/fetch.ts"),
+    import("../net/host_lookup.ts"),
+  ]);
+}
+
 /** Returns a `fetch` over `node:http`, which is loaded with its first request. */
 export function lazyFetch(
   tls: PeerTlsOptions,
@@ -252,7 +275,11 @@ function bunWatches(): boolean {
 
 /** Whether this is a worker of `node:cluster`. The primary process stops it with `disconnect()`. */
 function inCluster(): boolean {
-  if (process.connected !== true) return false;
+  try {
+    if (process.connected !== true) return false;
+  } catch {
+    return false; // A worker thread of Deno.
+  }
   return (process.getBuiltinModule("node:cluster") as unknown as Cluster).isWorker;
 }
 

@@ -10,7 +10,7 @@ import { captureContext } from "../machine/async_context.ts";
 import { machineClock } from "../machine/clock.ts";
 import { fetchWithNode } from "../net/fetch.ts";
 import { machineFiles } from "../machine/files.ts";
-import { machineSystem, type SystemOptions } from "../machine/machine.ts";
+import { importDial, loadDialers, machineSystem, type SystemOptions } from "../machine/machine.ts";
 import { serveNet } from "../net/net_host.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 
@@ -37,8 +37,9 @@ export function createSystem(options: SystemOptions = {}): System {
     callers: "await",
     captureContext,
     serve: (host) => serveNet(host, { clock }),
-    // The package `ws` is loaded with the first WebSocket, to keep startup fast.
-    dialWebSocket: async (url, dial) => (await import("../net/dial.ts")).dialWs(url, dial),
+    // The package `ws` is loaded after the start, to keep startup fast.
+    dialWebSocket: async (url, dial) => (await importDial()).dialWs(url, dial),
+    loadDialers,
     fetchWith: fetchWithNode,
     separateFetchWith: (tls, sockets) => fetchWithNode(tls, { sockets }),
   }, options);

@@ -26,6 +26,6 @@ export function broken(
 ): Refusal {
   const forbidden = forbiddenMethod(request);
   if (forbidden !== undefined) return forbidden;
-  report(`protocol "${protocol.name}" failed at ${request.method} ${request.path}`, error);
+  report(`protocol "${protocol.name}" failed at ${request.method} ${request.path.split("?", 1)[0]}`, error);
   return failed(request, protocol);
 }

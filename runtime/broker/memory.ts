@@ -247,6 +247,8 @@ class Memory implements MemoryBroker {
     this.#bus = options.bus ?? new MemoryBus();
     this.deadLetters = new MemoryDeadLetters({ clock: options.system.clock, log: options.log ?? SILENT });
     const { system, log } = options;
+    // An earlier release in the same process may have made the schedule.
+    if (!system.clock.virtual) scheduleOf(this.#bus).attach?.(system.clock);
     const { eventKeeping } = system as { readonly eventKeeping?: EventKeeping };
     if (eventKeeping === undefined) return;
     const events = KEPT.get(this.#bus) ?? eventKeeping.createEvents(system.clock);
@@ -375,6 +377,7 @@ class Memory implements MemoryBroker {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#open && !this.#options.system.clock.virtual) scheduleOf(this.#bus).detach?.();
     this.#open = false;
     for (const subscription of [...this.#subscriptions]) await subscription[Symbol.asyncDispose]();
     await this.#keeper?.[Symbol.asyncDispose]();

@@ -22,10 +22,25 @@ export class MemorySchedule {
   readonly #publish: (topic: string, message: Message) => void;
   /** By topic and id. */
   readonly #topics = new Map<string, Map<string, Kept>>();
+  #brokers = 0;
 
   /** @param publish Throws if no subscriber has room. */
   constructor(publish: (topic: string, message: Message) => void) {
     this.#publish = publish;
+  }
+
+  /** Counts an open broker. The first catches up on the messages that have become due without one. */
+  attach(clock: Clock): void {
+    if (this.#brokers++ > 0) return;
+    for (const { topic, message, at } of [...this.messages()].sort((a, b) => a.at - b.at)) {
+      this.add(topic, message, { at, clock });
+    }
+  }
+
+  /** Counts a closed broker. After the last, no timer is left. */
+  detach(): void {
+    if (--this.#brokers > 0) return;
+    for (const messages of this.#topics.values()) for (const { timer } of messages.values()) timer?.cancel();
   }
 
   /** Keeps a message until `at`, instead of one with the same id. */

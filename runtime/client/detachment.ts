@@ -6,7 +6,7 @@
 
 import type { Context } from "../model/context.ts";
 import { MuonError, valueText } from "../model/errors.ts";
-import type { Timer } from "../system/clock.ts";
+import { leftoversOf, type Timer } from "../system/clock.ts";
 import type { System } from "../system/platform.ts";
 import { isPromise } from "../util/async.ts";
 import { SignalCalls } from "./signal_calls.ts";
@@ -25,6 +25,8 @@ export interface DetachmentOptions {
   readonly timeout: number | undefined;
   /** Keeps the service running. */
   readonly waitUntil: (work: Promise<void>) => void;
+  /** Whether its mesh has closed. @default {never} */
+  readonly isOrphaned?: () => boolean;
 }
 
 /** Counts the calls of a detached context, and its other work. Unused, it counts as busy: its work is still to come. */
@@ -42,7 +44,10 @@ export class Detachment extends SignalCalls {
   #isFinished = false;
 
   /** @throws {RangeError} If the timeout is not valid. */
-  constructor({ timeout = DETACH_TIMEOUT, waitUntil }: DetachmentOptions, { clock, platform }: System) {
+  constructor(
+    { timeout = DETACH_TIMEOUT, waitUntil, isOrphaned }: DetachmentOptions,
+    { clock, platform }: System,
+  ) {
     if (typeof timeout !== "number" || !(timeout > 0 && timeout <= LONGEST)) {
       throw new RangeError(
         `timeout of detach must be a number of ms above 0, up to ${LONGEST}: current value is ${
@@ -57,11 +62,15 @@ export class Detachment extends SignalCalls {
     this.#platform = platform;
     this.#waitUntil = waitUntil;
     this.#hold();
-    this.#timer = clock.after(timeout, () => {
+    const free = (): void => void (isOrphaned?.() && this.finish());
+    const leftovers = leftoversOf(clock)?.add(free);
+    const timer = clock.after(timeout, () => {
+      leftovers?.delete(free);
       const detail = `The detached context has lasted its ${timeout} ms`;
       expiry.abort(new MuonError("deadline_exceeded", detail, { id: "muon.server" }));
       this.#release();
     });
+    this.#timer = { cancel: () => (leftovers?.delete(free), timer.cancel()) };
   }
 
   override add(call: EventListenerObject): void {

@@ -134,6 +134,7 @@ export class MadeCalls {
     if (this.#recorder === undefined || isDebug(endpoint)) return;
     if (traceparent !== undefined && isSampled(traceparent)) return;
     const nodes = {
+      ...(call.from === undefined ? {} : { from: call.from }),
       ...(node === undefined ? {} : { node }),
       ...(attempts === undefined ? {} : { attempts }),
     };

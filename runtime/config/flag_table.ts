@@ -408,7 +408,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: ["end", "keep"],
     mesh: true,
     help: "Whether an open stream ends when its token expires",
-    initial: "keep",
+    initial: "end with the edition, else keep",
   },
   auth_scheme: {
     sets: "authScheme",

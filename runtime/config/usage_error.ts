@@ -4,8 +4,14 @@
  * @module
  */
 
+import { withoutLaterLines } from "../system/start_error.ts";
+
 /**
  * A mistake on the command line, in a variable or in the config file. The message names the place and the value. `run`
  * prints it without a stack trace and exits with code 2.
  */
-export class UsageError extends TypeError {}
+export class UsageError extends TypeError {
+  constructor(message = "", options?: ErrorOptions) {
+    super(withoutLaterLines(message), options);
+  }
+}

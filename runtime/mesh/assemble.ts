@@ -98,10 +98,10 @@ export async function assemble(
     };
     const transports = await createTransports(transport, { parts, builtIn });
     const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
-    // An earlier release in the same process keeps an object with other members under the name "neighbours".
+    // Earlier releases in the same process keep objects with other members under other names.
     const neighbours = sharedBy(
       system.clock,
-      nameIn(options.namespace, "neighbours.v2"),
+      nameIn(options.namespace, "neighbours.v3"),
       () => new Neighbours(),
     );
     let place: string | undefined;

@@ -35,6 +35,7 @@ import type { ReadOptions, StoredEvent } from "../model/event.ts";
 import { namedNamespace } from "../model/peer_namespace.ts";
 import type { Candidate, Decision, Filter } from "../model/selection.ts";
 import type { ExplainRequest } from "../model/span.ts";
+import { leftoversOf } from "../system/clock.ts";
 import { EDGE_SECRET } from "../system/edge_key.ts";
 import type { Logger } from "../system/log.ts";
 import { limitsOf } from "../model/policy.ts";
@@ -86,6 +87,7 @@ export class MeshCore implements Mesh, Outgoing {
   readonly #contractTargets = new WeakMap<ServiceDefinition, Map<string, Target>>();
   readonly #compatibility = new WeakMap<ServiceDefinition, Compatibility>();
   readonly #waited: BackgroundWork;
+  #isClosed = false;
   #environment: Readonly<Record<string, unknown>> | undefined;
 
   constructor(
@@ -260,7 +262,7 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   detachment(options: DetachmentOptions): Detachment {
-    return new Detachment(options, this.#components.system);
+    return new Detachment({ ...options, isOrphaned: () => this.#isClosed }, this.#components.system);
   }
 
   waitUntil(work: Promise<unknown>): void {
@@ -333,6 +335,8 @@ export class MeshCore implements Mesh, Outgoing {
     for (const part of [this.resources, this.#client, ...this.#components.owned]) {
       await Promise.resolve(part[Symbol.asyncDispose]()).catch((error) => failures.push(error));
     }
+    this.#isClosed = true;
+    for (const free of leftoversOf(this.#components.system.clock) ?? []) free();
     if (failures.length === 1) throw failures[0];
     if (failures.length > 1) throw new AggregateError(failures, "Parts of the mesh failed to close");
   }

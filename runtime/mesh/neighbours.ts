@@ -23,7 +23,7 @@ const CHAIN = 3;
 
 /** The services of a process. */
 export class Neighbours {
-  /** The services that have started, and have not begun to stop. */
+  /** The services that listen or are about to, and have not begun to stop. */
   readonly started: Set<Neighbour> = new Set();
   readonly #stopping = new Set<Neighbour>();
 
@@ -54,18 +54,19 @@ export interface NeighbourOptions {
   readonly transport: () => Promise<Transport>;
   /** Handles the calls. */
   readonly accept: CallHandler;
-  /** Records of the services. */
-  readonly records: readonly ServiceRecord[];
+  /** Returns the records of the services. */
+  readonly records: () => readonly ServiceRecord[];
   /** Filters of the mesh. They also apply to its calls to neighbours. */
   readonly filters: readonly Filter[];
   /** Event handlers in progress. */
   readonly handling: ReadonlySet<Promise<unknown>>;
 }
 
-/** The services of one `createService`, as the others in its process call them. */
+/** The services of one `createService`, as the others in its process call them. Those may be of another copy of muon, so they read no private field. */
 export class Neighbour implements AsyncDisposable {
   readonly #options: NeighbourOptions;
-  readonly #finished: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
+  /** Resolves for each kind of work when that is finished. */
+  readonly progress: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
     calls: Promise.withResolvers(),
     events: Promise.withResolvers(),
   };
@@ -82,9 +83,14 @@ export class Neighbour implements AsyncDisposable {
     return this.#options.components;
   }
 
+  /** Its event handlers in progress. */
+  get handling(): NeighbourOptions["handling"] {
+    return this.#options.handling;
+  }
+
   /** Whether it has a service of this name. */
   serves(service: string): boolean {
-    return this.#options.records.some(({ name }) => name === service);
+    return this.#options.records().some(({ name }) => name === service);
   }
 
   /** Finds a stopping service of this process for a call; `undefined`: the call is load balanced as usual. */
@@ -102,7 +108,7 @@ export class Neighbour implements AsyncDisposable {
    * @param filters Those of the caller's mesh.
    */
   offer(call: PickContext, filters: readonly Filter[]): NearPick | undefined {
-    const service = this.#options.records.find(({ name }) => name === call.service);
+    const service = this.#options.records().find(({ name }) => name === call.service);
     const node = service?.nodes[0];
     if (service === undefined || node === undefined || call.tried.includes(node.id)) return undefined;
     const candidate = { node, service, inflight: 0, latency: 0, ejectedUntil: 0 };
@@ -113,8 +119,8 @@ export class Neighbour implements AsyncDisposable {
 
   /** Reports finished work. Resolves when all stopping services have finished theirs, or the signal is aborted. */
   async finished(work: Work, signal: AbortSignal): Promise<void> {
-    this.#finished[work].resolve();
-    const all = [...this.#options.neighbours.stopping].map((neighbour) => neighbour.#finished[work].promise);
+    this.progress[work].resolve();
+    const all = [...this.#options.neighbours.stopping].map((neighbour) => neighbour.progress[work].promise);
     await until(signal, Promise.all(all)).catch(() => {});
   }
 
@@ -126,7 +132,7 @@ export class Neighbour implements AsyncDisposable {
     for (let i = 0; i < CHAIN && !signal.aborted; i++) {
       const all = [...this.#options.neighbours.stopping].flatMap((
         neighbour,
-      ) => [...neighbour.#options.handling]);
+      ) => [...neighbour.handling]);
       if (all.length === 0) return;
       await until(signal, Promise.allSettled(all)).catch(() => {});
     }
@@ -140,7 +146,7 @@ export class Neighbour implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#options.neighbours.delete(this);
-    for (const { resolve } of Object.values(this.#finished)) resolve();
+    for (const { resolve } of Object.values(this.progress)) resolve();
     await (await this.#connection)?.[Symbol.asyncDispose]();
     await (await this.#listener)?.[Symbol.asyncDispose]();
   }

@@ -47,11 +47,21 @@ export class OwnRecords {
   readonly #unready: () => string | undefined;
   /** The failing checks with which the registered records are marked. */
   #markedUnready: string | undefined;
+  #early: readonly ServiceRecord[] | undefined;
 
   /** @param unready Returns the checks that fail now. */
   constructor(how: ServiceRuntimeOptions, unready: () => string | undefined) {
     this.#how = how;
     this.#unready = unready;
+  }
+
+  /** Returns the records for calls within the process, which need no address, and so need not wait for the registration. */
+  recordsWithin(id: string, server: Server): readonly ServiceRecord[] {
+    if (this.records.length > 0) return this.records;
+    const { interceptors, metadata = {} } = this.#how.options;
+    return this.#early ??= server.services.map(({ definition }) =>
+      recordOf(definition, { id, address: "this process", interceptors, metadata })
+    );
   }
 
   /** Creates the records and registers them. `signal` cancels that. */

@@ -24,7 +24,7 @@ import { MuonError } from "../model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
 import { loggerFor } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { ModuleLoading, System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Resource } from "../model/resource.ts";
 import type { StandardSchemaV1 } from "../model/schema/schema.ts";
@@ -65,6 +65,7 @@ export class ServiceCore implements Service {
   readonly #routes: Routes[] = [];
   readonly #life: Lifecycle;
   #hasFetchHandler = false;
+  #isReplaced = false;
 
   /** @param settings Flags and variables that a command has read already. */
   constructor(assembler: Assembler, given: ServiceOptions, settings?: Settings) {
@@ -243,6 +244,11 @@ export class ServiceCore implements Service {
   }
 
   async run(): Promise<void> {
+    // The code after a replaced run could end the process, so such a run never settles.
+    await this.#run().finally(() => this.#isReplaced && new Promise(() => {}));
+  }
+
+  async #run(): Promise<void> {
     const system = inSandbox(this.#options.system ?? await this.#assembler.system(), this.#options);
     const { platform } = system;
     const { flags: own = {} } = this.#options;
@@ -253,8 +259,9 @@ export class ServiceCore implements Service {
       const services = this.#handled.length > 0
         ? this.#handled.map(({ definition }) => definition)
         : [this.#options];
-      const ofEdition = services.every((one) => applies("expiringStream", one)) &&
-        { authExpiredStreams: "end" };
+      const ofEdition = services.every((one) => applies("expiringStream", one))
+        ? { authExpiredStreams: "end" }
+        : !services.some((one) => applies("expiringStream", one)) && { authExpiredStreams: "keep" };
       const options = { ...this.#assembler.builtIn.defaults, ...ofEdition, ...this.#options };
       platform.write(helpText({ own, catalog, options }));
       return platform.exit(0);
@@ -312,6 +319,10 @@ export class ServiceCore implements Service {
       stop: () => void this.stop().catch(() => {}), // `run` throws the error below.
       calls: () => this.#life.parts?.server.inflight ?? 0,
     });
+    if ((platform as ModuleLoading).reloadsInPlace) {
+      await this.#replaceEarlierRuns(system);
+      if (this.#life.state === "stopped") return;
+    }
     try {
       await this.#life.start(settings);
     } catch (error) {
@@ -324,6 +335,23 @@ export class ServiceCore implements Service {
         this.#life.parts?.components.log.warn("something keeps the process alive; it is ended")
       );
     }
+  }
+
+  async #replaceEarlierRuns({ clock }: System): Promise<void> {
+    const services = this.#handled.length > 0
+      ? this.#handled.map(({ definition }) => definition.name)
+      : [this.#options.name];
+    const stop = (): Promise<void> => {
+      this.#isReplaced = true;
+      return this.stop().catch((error) =>
+        this.#life.parts?.components.log.warn("failed while stopping", { error })
+      );
+    };
+    await (await import("./hot_runs.ts")).replaceEarlierRuns(clock, {
+      evaluation: ServiceCore,
+      services,
+      stop,
+    });
   }
 
   async #act(system: System, settings: Settings): Promise<unknown> {

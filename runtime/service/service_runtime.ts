@@ -7,6 +7,7 @@
 
 import { namedNamespace } from "../model/peer_namespace.ts";
 import { uuid } from "../system/entropy.ts";
+import type { ModuleLoading } from "../system/platform.ts";
 import { MuonError } from "../model/errors.ts";
 import type { AnyResource } from "../model/resource.ts";
 import { CallQueue } from "../server/overload/call_queue.ts";
@@ -42,6 +43,8 @@ import { finishWork } from "./stop_order.ts";
 
 /** After a failed start, handlers have this long to finish events that have already arrived, in ms. */
 const FAILED_START = 1_000;
+/** Time after the start at which the code of calls is loaded, in ms. The first requests need not wait for that. */
+const LOAD_CLIENTS = 250;
 
 /** The parts of one service: server, mesh, listeners, subscriptions and registration. */
 export class ServiceRuntime implements ServiceParts {
@@ -223,6 +226,8 @@ export class ServiceRuntime implements ServiceParts {
         this.how.handled.map(({ definition }) => definition),
       );
     }
+    // The first request may call another service of this process, which the registry does not know yet.
+    this.components.within?.neighbours.started.add(this.#asNeighbour(this.components.within));
     await phases.do("listening", () => this.ports.listen(signal));
     if (this.readiness.hasChecks) await phases.do("checked", () => this.readiness.start(signal));
     const { broker, registry } = this.components;
@@ -242,7 +247,7 @@ export class ServiceRuntime implements ServiceParts {
       }, signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
     this.ports.started();
-    this.components.within?.neighbours.started.add(this.#asNeighbour(this.components.within));
+    this.#loadClientsSoon();
     this.jobs = runJobs({
       ...this.how,
       mesh: this.mesh,
@@ -265,6 +270,22 @@ export class ServiceRuntime implements ServiceParts {
     this.#closing.push(renewTls({ system, log: this.components.log, origins, tls, read: readTls, hosts }));
   }
 
+  #loadClientsSoon(): void {
+    const { clock, platform } = this.how.system;
+    const { loadDialers } = platform as ModuleLoading;
+    if (loadDialers === undefined || this.ports.hosts.length === 0) return;
+    let loading: Promise<unknown> | undefined;
+    const timer = clock.after(LOAD_CLIENTS, () => {
+      loading = import("./load_clients.ts").then(({ loadClients }) => loadClients(loadDialers), () => {});
+    });
+    this.#closing.push({
+      async [Symbol.asyncDispose](): Promise<void> {
+        timer.cancel();
+        await loading;
+      },
+    });
+  }
+
   /** Prepares the stop: from now on, calls between stopping services of this process stay inside the process. */
   beginStop(): void {
     this.readiness.stop();
@@ -280,7 +301,7 @@ export class ServiceRuntime implements ServiceParts {
       ...within,
       components: this.components,
       accept: this.server.accept,
-      records: this.own.records,
+      records: () => this.own.recordsWithin(this.id, this.server),
       filters: this.how.options.filters ?? [],
       handling: this.subscriptions.handling,
     });

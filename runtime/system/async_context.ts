@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock } from "./clock.ts";
+import { type Clock, LEFTOVERS, leftoversOf } from "./clock.ts";
 import type { Platform, RunInContext, System } from "./platform.ts";
 
 /**
@@ -36,6 +36,7 @@ export function clockInContext(
 ): Clock {
   const run = captureContext(platform);
   return {
+    ...{ [LEFTOVERS]: leftoversOf(clock) },
     slack: clock.slack?.bind(clock),
     now: () => clock.now(),
     wall: () => clock.wall(),

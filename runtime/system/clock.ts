@@ -79,6 +79,18 @@ export interface Clock {
   track?(work: Promise<unknown>): void;
 }
 
+/** Key under which the machine's clock has the result of {@link leftoversOf}. */
+export const LEFTOVERS: unique symbol = Symbol.for("muon.leftovers");
+
+/**
+ * Returns the owner of the timers and connections that outlast their work, because the next call could use them. A mesh that
+ * closes calls each function, which frees its part if that is idle. Canceling all timers would also end the deadlines of running
+ * work, and timers that several meshes share.
+ */
+export function leftoversOf(clock: Clock): Set<() => void> | undefined {
+  return (clock as { readonly [LEFTOVERS]?: Set<() => void> })[LEFTOVERS];
+}
+
 /** Waits for work that takes real time, such as an `import()`. A virtual clock lets no timeout pass meanwhile. */
 export function outsideOfTime<T>(clock: Clock, work: Promise<T>): Promise<T> {
   return clock.outside?.(work) ?? work;
@@ -133,6 +145,13 @@ export function sleepUntilPoll(
     }
     return { cancel };
   }, signal);
+}
+
+/** Waits for some work, but at most `ms`. Leaves no timer behind. */
+export async function waitAtMost(clock: Clock, ms: number, work: Promise<unknown>): Promise<void> {
+  const late = Promise.withResolvers<void>();
+  const timer = clock.after(ms, late.resolve);
+  await Promise.race([work, late.promise]).finally(() => timer.cancel());
 }
 
 function untilTimer(setTimer: (done: () => void) => Timer, signal: AbortSignal | undefined): Promise<void> {

@@ -418,3 +418,11 @@ export interface System {
   /** The runtime and the machine. */
   readonly platform: Platform;
 }
+
+/** What muon's own platforms say about the way in which their runtime loads modules. */
+export interface ModuleLoading {
+  /** Whether a saved file evaluates the program again within its process, as under `bun --hot`. @default {false} */
+  readonly reloadsInPlace?: boolean;
+  /** Loads the code that opens connections, on a runtime that never repeats an import that has failed. @default {none} */
+  readonly loadDialers?: () => Promise<unknown>;
+}

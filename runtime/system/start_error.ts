@@ -12,4 +12,18 @@
 export class StartError extends Error {
   /** `StartError`. */
   override readonly name = "StartError";
+
+  constructor(message = "", options?: ErrorOptions) {
+    super(withoutLaterLines(message), options);
+  }
+}
+
+/** A value in JSON's quotes, whose first line is followed by an assignment. */
+const QUOTED_LINES = /( "(?:[^"\\]|\\["\\tu])*\\[rn])(?=(?:[^"\\]|\\.)*=)(?:[^"\\]|\\.)+"/g;
+/** The later lines of a value without quotes, up to the name of its variable. */
+const BARE_LINES = /\r(?!\n).*?(?= \((?:MUON|MICRO)_\w+\)|$)/s;
+
+/** Cuts the values in a message at their first line end. If the lines of a `.env` end in CR, its first variable has all its secrets. */
+export function withoutLaterLines(message: string): string {
+  return message.replaceAll(QUOTED_LINES, '$1…"').replace(BARE_LINES, "\\r…");
 }

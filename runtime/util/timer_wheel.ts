@@ -6,7 +6,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../system/clock.ts";
+import { type Clock, leftoversOf, type Timer } from "../system/clock.ts";
 
 const IDLE = -1;
 const DUE = -2;
@@ -118,11 +118,15 @@ export class TimerWheel {
     if (timer.slot !== DUE) this.#unlink(timer);
     timer.slot = IDLE;
     // The needless wake-up would end the rest of routine timers, whose work sets the next deadline.
-    if (this.#size === 0 && this.#clock.slack?.()) {
-      this.#timer?.cancel();
-      this.#wake = Infinity;
-    }
+    if (this.#size === 0 && this.#clock.slack?.()) this.#restIfEmpty();
   }
+
+  readonly #restIfEmpty = (): void => {
+    if (this.#size > 0) return;
+    this.#timer?.cancel();
+    this.#wake = Infinity;
+    leftoversOf(this.#clock)?.delete(this.#restIfEmpty);
+  };
 
   #unlink(timer: WheelTimer): void {
     const { before, after } = timer;
@@ -139,6 +143,7 @@ export class TimerWheel {
   #arm(at: number): void {
     this.#timer?.cancel();
     this.#wake = at;
+    leftoversOf(this.#clock)?.add(this.#restIfEmpty);
     // System timers may count whole milliseconds. Rounded down, the wheel would wake up too early, and then again.
     this.#timer = this.#clock.after(
       Math.min(Math.max(0, Math.ceil(at - this.#clock.now())), 2 ** 31 - 1),
@@ -166,6 +171,7 @@ export class TimerWheel {
     }
     this.#cursor = Math.max(this.#cursor, last);
     due.sort((a, b) => a.at - b.at);
+    leftoversOf(this.#clock)?.delete(this.#restIfEmpty);
     this.#timer = undefined;
     this.#wake = Infinity;
     for (const timer of due) {

@@ -14,7 +14,7 @@ import type { ListenDriver } from "../../../runtime/broker/driver.ts";
 import { encodeMessage } from "../../../runtime/broker/envelope.ts";
 import { occurrenceOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { waitAtMost } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
@@ -146,7 +146,7 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
         },
         async leave() {
           if (!nats.connected || subscribed.isClosed()) return subscribed.unsubscribe();
-          await Promise.race([subscribed.drain().catch(() => {}), sleep(clock, STOP, { background: true })]);
+          await waitAtMost(clock, STOP, subscribed.drain().catch(() => {}));
         },
       };
     },

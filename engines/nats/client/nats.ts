@@ -7,7 +7,7 @@
 
 import type { MsgHdrs, NatsConnection, NodeConnectionOptions } from "@nats-io/transport-node";
 import { errorReason, isError, messageOf, MuonError, withReason } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, Platform } from "../../../runtime/system/platform.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
@@ -285,8 +285,7 @@ export class Nats implements AsyncDisposable {
   /** Waits for work that needs the server, unless the server is gone or silent. */
   async #waitBriefly(work: () => Promise<unknown>): Promise<void> {
     if (!this.connected) return;
-    const late = sleep(this.#opened.clock, LAST_FLUSH, { background: true });
-    await Promise.race([work().catch(() => {}), late]);
+    await waitAtMost(this.#opened.clock, LAST_FLUSH, work().catch(() => {}));
   }
 }
 

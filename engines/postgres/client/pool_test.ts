@@ -98,7 +98,7 @@ test("slow borrowers leave the last connection to the others, also while the poo
     const { clock, server, share, after } = world();
     server.limit = limit;
     const writes = share(1);
-    for (const searches of [share(3, { isSlow: true }), share(3, { isSlow: true })]) {
+    for (const searches of [1, 2].map(() => share(3, { isSlow: true, pipelines: limit < 4 }))) {
       for (let n = 0; n < 4; n++) void searches.run(60_000);
     }
     await clock.advance(1_000);

@@ -6,7 +6,7 @@
  */
 
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import type {
   SocketListener,
@@ -90,7 +90,7 @@ async function listen(
       closed = true;
       // A server that is silent must not hold up the end of the service.
       const stopped = listening.then((stop) => stop?.());
-      await Promise.race([stopped, sleep(clock, 1_000, { background: true })]);
+      await waitAtMost(clock, 1_000, stopped);
     },
   };
 }

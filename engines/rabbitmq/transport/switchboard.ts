@@ -227,6 +227,9 @@ export class Switchboard {
   #end(line: Line, error?: Error): void {
     this.#lines.delete(keyOf(line.peer, line.id));
     line.end(error);
+    if (this.#lines.size > 0) return;
+    this.#probing?.cancel();
+    this.#probing = undefined;
   }
 
   #resume(): void {

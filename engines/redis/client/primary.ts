@@ -9,7 +9,7 @@
 
 import type { Redis } from "ioredis";
 import { hostAndPort } from "../../../runtime/engine_support/address.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Node } from "./address.ts";
 
 /** Time between two questions, in ms. */
@@ -127,7 +127,7 @@ export class Primary implements Disposable {
       reports.push(await this.#asking.get(name)!);
     });
     await Promise.any(questions).catch(({ errors }: AggregateError) => Promise.reject(errors[0]));
-    await Promise.race([Promise.allSettled(questions), sleep(clock, OTHERS, { background: true })]);
+    await waitAtMost(clock, OTHERS, Promise.allSettled(questions));
     const { primary, others } = reports.reduce((best, report) => report.epoch > best.epoch ? report : best);
     const names = new Set([...this.#options.nodes, ...others].map(hostAndPort));
     for (const name of this.#nodes.keys()) if (!names.has(name)) this.#forget(name);

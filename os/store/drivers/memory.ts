@@ -48,9 +48,21 @@ export class KvMemory {
   /** The keys in order. It makes writes slower, so only the first list with a limit creates it. */
   #sorted: SortedKeys | undefined;
   #revision = 0;
+  #stores = 0;
 
   constructor(system: Pick<System, "clock">) {
     this.#system = system;
+  }
+
+  /** Counts a store until the signal. Without a store, nobody watches, so entries expire without timers. */
+  attach(closed: AbortSignal): void {
+    for (const [key, { entry }] of this.#stores++ === 0 ? this.#kept : []) {
+      if (this.get(key) === undefined) this.#remove(key);
+      else if (this.ttlOf(key) !== undefined) this.#keep(entry, this.ttlOf(key));
+    }
+    closed.addEventListener("abort", () => {
+      for (const { timer } of --this.#stores === 0 ? this.#kept.values() : []) timer?.cancel();
+    });
   }
 
   /** Returns an entry that has not expired. */
@@ -174,6 +186,8 @@ export class MemoryKv implements Db {
 
   constructor(system: Pick<System, "clock" | "platform">, memory: KvMemory = new KvMemory(system)) {
     this.#memory = memory;
+    // An earlier release in the same process may have made the memory.
+    memory.attach?.(this.#ending.signal);
     this.#loop = new FairLoop(system.platform);
   }
 

@@ -1,0 +1,84 @@
+/** muon does not own its process, nor its files. */
+// test: once
+// test: installs
+// test: posix
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { until } from "../../testing/conformance/real_time.ts";
+import { freePorts } from "../../tools/servers/server.ts";
+import { Project } from "../support/project.ts";
+
+const project = await Project.of("greeter");
+await project.link([]);
+await project.sh("cp -r node_modules/@muon/muon node_modules/copy");
+after(() => project[Symbol.asyncDispose]());
+
+await project.write(
+  "worker.js",
+  `
+import { isMainThread, Worker } from "node:worker_threads";
+if (isMainThread) new Worker(new URL(import.meta.url));
+else {
+  const copies = await Promise.all([import("@muon/muon"), import("./node_modules/copy/dist/mod.js")]);
+  const started = copies.map(() => Promise.withResolvers());
+  const services = copies.map(({ createService }, n) => createService({ name: "s" + n, afterStart: started[n].resolve }));
+  const runs = services.map((service) => service.run());
+  await Promise.all(started.map(({ promise }) => promise));
+  const { status } = await services[0].call("s1", "Debug.Health");
+  await Promise.all([...runs, ...services.map((service) => service.stop())]);
+  console.log(status);
+}`,
+);
+
+for (const runtime of ["deno run -A", "bun", "node"]) {
+  test(`${runtime}: two copies run in a worker, and stop together`, async () => {
+    assert.equal(await project.sh(`${runtime} worker.js`), "ok\n");
+  });
+}
+
+await project.write(
+  "reinstall.js",
+  `
+import { renameSync } from "node:fs";
+import { createService, system } from "@muon/muon";
+const machine = await system();
+const loaded = Promise.withResolvers();
+const { loadDialers } = machine.platform;
+machine.platform.loadDialers = () => loadDialers().finally(loaded.resolve);
+const service = createService({ name: "shop", system: machine });
+await service.start();
+await loaded.promise;
+renameSync("node_modules", "away");
+const health = await service.call("shop", "Debug.Health").finally(() => renameSync("away", "node_modules"));
+console.log(health.status);
+await service.stop();`,
+);
+
+for (const runtime of ["deno run -A", "node"]) {
+  test(`${runtime}: a running service makes its first call while node_modules is gone`, async () => {
+    assert.equal(await project.sh(`${runtime} reinstall.js`), "ok\n");
+  });
+}
+
+test("under bun --hot, run replaces the earlier runs of its service, and Ctrl-C ends the process", async () => {
+  const ports = await freePorts(2);
+  const save = (code) =>
+    project.write(
+      "hot.js",
+      `
+import { createService } from "@muon/muon";
+const hooks = { afterStart: () => console.log("up ${code}"), afterStop: () => console.log("down ${code}") };
+for (const port of [${ports}]) createService({ name: "hot", address: ":" + port, ...hooks }).run().then(() => console.log("ended ${code}"));`,
+    );
+  await save(1);
+  await using bun = project.start("bun --hot hot.js");
+  const count = (line) => bun.stdout.split(line).length - 1;
+  for (const code of [1, 2, 3]) {
+    if (code > 1) await save(code);
+    await until(() => count(`up ${code}`) - count(`down ${code}`) === 2, {
+      state: () => bun.stdout + bun.stderr,
+    });
+  }
+  assert.equal(await bun.stop("SIGINT"), 0);
+  assert.deepEqual([count("down"), count("ended")], [count("up"), 2]);
+});
