@@ -11,6 +11,7 @@ import type { Topic } from "../../runtime/model/context.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
+import { REFUSED_VALUES } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
@@ -225,24 +226,30 @@ export class BucketCore implements Bucket<unknown> {
     options: Write,
   ): Promise<Entry<unknown>> {
     const full = this.#key(key);
-    const writing = jsonFor(this.#options.schema, value, full);
-    const dates = isPromise(writing) || writing?.includes("null") ? invalidDates(value) : [];
-    const json = isPromise(writing) ? await writing : writing;
-    if (json === undefined) {
-      throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
+    let json: string, checked: StoredValue, row: StoredValue;
+    try {
+      const writing = jsonFor(this.#options.schema, value, full);
+      const dates = isPromise(writing) || writing?.includes("null") ? invalidDates(value) : [];
+      json = isPromise(writing) ? await writing : writing;
+      if (json === undefined) {
+        throw new TypeError(`Cannot store ${String(value)} under "${key}": use delete to remove an entry`);
+      }
+      const preparing = isUpdate ? undefined : this.prepareWrite();
+      if (preparing !== undefined) await preparing;
+      const checking = storedValue(
+        this.#options.schema,
+        json,
+        isUpdate ? `result of the update of ${full}, as an input,` : `value of ${full}, as it is stored,`,
+      );
+      checked = isPromise(checking) ? await checking : checking;
+      checkInvalidDates(dates, checked.read, full);
+      if (isUpdate) checkReadsBack(json, checked, full);
+      row = checked.isInput ? await this.storedInput(key, checked) : checked;
+      this.checkValue(key, row.stored);
+    } catch (error) {
+      if (error instanceof MuonError && error.status === "invalid_argument") REFUSED_VALUES.add(error);
+      throw error;
     }
-    const preparing = isUpdate ? undefined : this.prepareWrite();
-    if (preparing !== undefined) await preparing;
-    const checking = storedValue(
-      this.#options.schema,
-      json,
-      isUpdate ? `result of the update of ${full}, as an input,` : `value of ${full}, as it is stored,`,
-    );
-    const checked = isPromise(checking) ? await checking : checking;
-    checkInvalidDates(dates, checked.read, full);
-    if (isUpdate) checkReadsBack(json, checked, full);
-    const row = checked.isInput ? await this.storedInput(key, checked) : checked;
-    this.checkValue(key, row.stored);
     const { ttl, revision, keepTtl = false } = options;
     if (ttl !== undefined && !(typeof ttl === "number" && ttl > 0 && ttl <= MAX_TTL)) {
       throw new RangeError(

@@ -66,7 +66,7 @@ export class Turns {
       // The `await` also keeps thousands of keys from filling the stack.
       await waiting();
       if (at === others.length) return await attempt();
-      return (await this.#repeat(
+      return (await this.#repeat<{ readonly result: T | typeof CONFLICT }>(
         others[at]!,
         async (waiting) => ({ result: await holding(at + 1)(waiting) }),
         how,

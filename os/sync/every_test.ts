@@ -13,6 +13,8 @@ import {
 } from "../../mod.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { inMemory, VirtualClock } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { runMuon } from "../../tests/support/command.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 import { Every, type EveryOptions, kv, type Tick } from "../mod.ts";
 import { Documents } from "../kv/documents.ts";
@@ -359,5 +361,46 @@ describe("@Every", () => {
       async *stream() {}
     }
     assert.throws(() => definitionOf(Shop), /"both" has @Every and another.*"stream" is a generator/s);
+  });
+});
+
+describe("muon job", () => {
+  const runNow = ({ system }) => runMuon("job shop report", { code: { ...inMemory(), system } });
+
+  test("runs between the scheduled turns, replaces none, and waits longer than a call", async () => {
+    const ended = [];
+    const world = cluster(100_000, {}, async ({ lease }, ctx) => {
+      await sleep(world.clock, 60_000);
+      await ctx.use(totals).set("a", 1, { lease });
+      ended.push(Math.round((world.clock.wall() - START) / 10_000) * 10);
+    });
+    const nodes = [await world.node(), await world.node()];
+    await world.clock.advance(110_000);
+    const printed = runNow(world);
+    await until(async () =>
+      (await Array.fromAsync(nodes[0].use(lockStore).store.list("muon.locks/"))).length > 1
+    );
+    await world.clock.advance(180_000);
+    assert.match(await printed, /shop report is done/);
+    assert.deepEqual([ended, world.runs[2]], [[160, 220, 280], 200_000]);
+    for (const node of nodes) await node.stop();
+  });
+
+  test("a stop waits for the run, although the command has ended", async () => {
+    const world = cluster(
+      HOUR,
+      {},
+      (_, ctx) => sleep(world.clock, 3_000).then(() => ctx.use(totals).set("a", 1)),
+    );
+    const node = await world.node();
+    const printed = runMuon("job shop report --timeout 1s", {
+      code: { ...inMemory(), system: world.system },
+    });
+    await until(() => world.runs.length === 1);
+    await Promise.all([printed, world.clock.advance(1_500)]);
+    await Promise.all([node.stop(), world.clock.advance(5_000)]);
+    await using mesh = await world.mesh();
+    assert.equal(await mesh.use(totals).get("a"), 1);
+    assert.doesNotMatch(world.lines.join(), /job failed/);
   });
 });

@@ -6,7 +6,8 @@
  */
 
 import { messageOf, MuonError } from "../../runtime/model/errors.ts";
-import type { Job, Scheduler } from "../../runtime/model/job.ts";
+import type { HostedJob } from "../../runtime/mesh/jobs.ts";
+import type { Job, JobResult, RunsOnDemand, Scheduler } from "../../runtime/model/job.ts";
 import type { ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
 import { type Clock, outsideOfTime, sleep, sleepUntilPoll } from "../../runtime/system/clock.ts";
 import { loadPackage, rethrow } from "../../runtime/system/packages.ts";
@@ -64,7 +65,7 @@ type Next = (after: number) => number;
 type ScheduleOptions = EveryOptions & { readonly when: string | number };
 
 /** The scheduler of one `@Every`. */
-export class Schedule implements Scheduler {
+export class Schedule implements Scheduler, RunsOnDemand {
   readonly #context: ResourceContext;
   readonly #options: ScheduleOptions;
   readonly #runs: Documents<Run>;
@@ -73,6 +74,10 @@ export class Schedule implements Scheduler {
   readonly #due = new Map<string, number>();
   /** For each job on the edge, a time at which the platform already had this schedule. */
   readonly #deployedBy = new Map<string, number>();
+  /** The jobs that are scheduled on this node, by their names. */
+  readonly #jobs = new Map<string, Job>();
+  /** The runs that operators have asked for. A stop waits for them. */
+  readonly #onDemand = new Set<Promise<unknown>>();
   #next: Promise<Next> | undefined;
 
   constructor(context: ResourceContext, options: ScheduleOptions) {
@@ -105,6 +110,7 @@ export class Schedule implements Scheduler {
   async schedule(job: Job): Promise<void> {
     const { log, system: { clock } } = this.#context;
     const { name, stopping: signal } = job;
+    this.#jobs.set(name, job);
     const started = clock.wall();
     const next = await this.#parse();
     let due = this.#options.catchUp ? undefined : next(started);
@@ -133,6 +139,29 @@ export class Schedule implements Scheduler {
       }
       await sleep(clock, RETRY, { signal }).catch(() => {});
     }
+    await Promise.allSettled(this.#onDemand);
+  }
+
+  /** The run has the lock of the job, but leaves no record, so it stands in for no time of the schedule. */
+  async runOnDemand(name: string, signal: AbortSignal): Promise<JobResult> {
+    const job = this.#jobs.get(name);
+    if (job === undefined) {
+      throw new MuonError("unavailable", "The service is still starting", { id: "muon.sync" });
+    }
+    const { log, system: { clock } } = this.#context;
+    const result = Promise.withResolvers<JobResult>();
+    const running = (async (): Promise<void> => {
+      // `acquire` would wait in silence for a store that is down.
+      await this.ready();
+      await using lease = await this.#lock.for(name).acquire({
+        signal: AbortSignal.any([signal, job.stopping]),
+      });
+      log.info("an operator runs a job", { job: name });
+      await this.#run(job, { time: Math.floor(clock.wall()), lease }, result.resolve);
+    })();
+    this.#onDemand.add(running);
+    await running.finally(() => this.#onDemand.delete(running));
+    return await result.promise;
   }
 
   async runIfDue(job: Job): Promise<number> {
@@ -228,7 +257,7 @@ export class Schedule implements Scheduler {
     return began;
   }
 
-  async #run(job: Job, tick: Tick): Promise<string> {
+  async #run(job: Job, tick: Tick, ended?: (result: JobResult) => void): Promise<string> {
     const { clock } = this.#context.system;
     const { timeout = 3_600_000 } = this.#options;
     const late = new AbortController();
@@ -237,7 +266,11 @@ export class Schedule implements Scheduler {
       late.abort(new MuonError("deadline_exceeded", message, { id: "muon.sync" }));
     });
     const signal = AbortSignal.any([tick.lease.signal, late.signal]);
-    const status = job.run(tick, { signal, deadline: timer && clock.now() + timeout });
+    const status = (job as HostedJob).run(tick, {
+      signal,
+      deadline: timer && clock.now() + timeout,
+      ...ended && { ended },
+    });
     clock.track?.(status);
     return await status.finally(() => timer?.cancel());
   }

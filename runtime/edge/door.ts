@@ -109,7 +109,11 @@ export class Door {
       const { subprotocol, maxMessage = Infinity } = socket.protocol;
       return upgrade!({ subprotocol, maxMessage, open: (opened) => protocol.socket!(opened, peer) });
     } catch (error) {
-      this.#options.log.error("protocol failed", { protocol: protocol.name, path: head.path, error });
+      this.#options.log.error("protocol failed", {
+        protocol: protocol.name,
+        path: head.path.split("?", 1)[0],
+        error,
+      });
       return toResponse(failed(head, protocol));
     }
   }

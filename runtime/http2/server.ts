@@ -95,7 +95,7 @@ export class Http2Server {
     if (protocol?.stream !== undefined) {
       if (refuses) return stream.reset(ErrorCode.REFUSED_STREAM);
       return void protocol.stream(stream, peer)?.catch((error) => {
-        report(`protocol "${protocol.name}" failed at ${head.method} ${head.path}`, error);
+        report(`protocol "${protocol.name}" failed at ${head.method} ${head.path.split("?", 1)[0]}`, error);
         stream.reset(ErrorCode.INTERNAL_ERROR);
       });
     }
@@ -107,7 +107,7 @@ export class Http2Server {
       if (stream.closed) return;
       const forbidden = forbiddenMethod(head);
       if (forbidden !== undefined) return exchange.refuse(forbidden);
-      report(`protocol "${protocol.name}" failed at ${head.method} ${head.path}`, error);
+      report(`protocol "${protocol.name}" failed at ${head.method} ${head.path.split("?", 1)[0]}`, error);
       exchange.refuse(failed(head, protocol));
     });
   }

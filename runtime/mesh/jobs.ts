@@ -8,12 +8,13 @@ import { CallStats } from "../model/call_stats.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import { type Job, type JobDefinition, storedNameOf } from "../model/job.ts";
+import { type Job, type JobDefinition, type JobResult, storedNameOf } from "../model/job.ts";
 import { Metadata } from "../model/metadata.ts";
 import type { SpanEnd } from "../model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import type { RunInContext, System } from "../system/platform.ts";
+import { redact } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
 import { byStatus, counter } from "../util/metrics_text.ts";
 import type { MeshCore } from "./mesh_core.ts";
@@ -102,6 +103,11 @@ export interface JobHost {
 export interface HostedJob extends Job {
   /** For schedulers that do not use `run`. */
   readonly host: JobHost;
+  /** As {@link Job.run}. `ended` gets the whole result. */
+  run(
+    input: unknown,
+    options: Parameters<Job["run"]>[1] & { readonly ended?: (result: JobResult) => void },
+  ): Promise<string>;
 }
 
 /** Returns a job of a running service. */
@@ -137,9 +143,9 @@ function runner(
   { service: definition, method, server, recorder }: JobHost,
   member: string,
   runs: CallStats,
-): Job["run"] {
+): HostedJob["run"] {
   const { clock } = server;
-  return async (input, { signal, deadline }) => {
+  return async (input, { signal, deadline, ended }) => {
     const call = new ServerCall(server, {
       service: definition,
       endpoint: member,
@@ -165,6 +171,7 @@ function runner(
       if (span === undefined) recorder?.keep({ ...what, ...end, ms: clock.now() - began }, call.traceparent);
     }
     span?.end(end);
+    ended?.({ status: end.status ?? "ok", detail: end.detail && redact(end.detail), trace: call.traceId });
     return end.status ?? "ok";
   };
 }

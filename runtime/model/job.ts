@@ -5,6 +5,7 @@
  */
 
 import type { Resource } from "./context.ts";
+import type { Status } from "./errors.ts";
 import type { WorkflowDefinition } from "./workflow.ts";
 
 /** One job of a service. */
@@ -45,6 +46,22 @@ export interface Scheduler {
    * Returns its next time, in ms since the epoch.
    */
   runIfDue?(job: Job): Promise<number>;
+}
+
+/** The response of `Debug.RunJob`. */
+export interface JobResult {
+  /** `ok`, or the status of the run's error. */
+  readonly status: Status | "ok";
+  /** The text of that error. @default {none} */
+  readonly detail?: string | undefined;
+  /** The id of the run's trace. */
+  readonly trace: string;
+}
+
+/** What the scheduler of `@Every` has besides the members of a {@link Scheduler}. */
+export interface RunsOnDemand {
+  /** Runs the job `service/stored name` once, after a running turn. The signal ends only the wait for that turn. */
+  runOnDemand?(name: string, signal: AbortSignal): Promise<JobResult>;
 }
 
 /** A job of a running service. */

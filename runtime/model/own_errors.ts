@@ -53,3 +53,6 @@ function isRefusedRepeat(thrown: Error): boolean {
   // Earlier releases send no reason.
   return thrown instanceof MuonError && thrown.id === "muon.once" && thrown.status === "aborted";
 }
+
+/** The errors with which a bucket has refused a value. The program has computed that value, so a log needs their stack. */
+export const REFUSED_VALUES: WeakSet<object> = new WeakSet();

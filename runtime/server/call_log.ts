@@ -119,8 +119,7 @@ export class CallLog {
    * limited.
    * @param fields Returns the fields of the log line.
    */
-  failed(status: Status, endpoint: string, fields: () => LogFields): void {
-    const level = LEVELS[status];
+  failed(status: Status, endpoint: string, fields: () => LogFields, level: LogLevel = LEVELS[status]): void {
     if (!writes(this.#log, level)) return;
     const now = this.#clock.now();
     const key = `${status} ${endpoint}`;

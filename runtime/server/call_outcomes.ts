@@ -8,6 +8,7 @@
 import { ACCOUNT } from "../model/authorization.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { isError, MuonError, type Status } from "../model/errors.ts";
+import { REFUSED_VALUES } from "../model/own_errors.ts";
 import type { SpanEnd, SpanRecorder } from "../model/span.ts";
 import { TRACEPARENT } from "../model/trace.ts";
 import { withCauses } from "../system/causes.ts";
@@ -133,8 +134,10 @@ export class CallOutcomes {
     }
     // A call that ended early is already logged, but its handler may have failed for another reason.
     if (early && !isFault) return;
+    // The caller gets `invalid_argument`, but the value is the handler's. The field `error` would call `onError`.
+    const isOwnValue = REFUSED_VALUES.has(error as object);
     // A flood of one error must not hide an error of another class.
-    const errorClass = isFault && isError(error) ? ` ${classOf(error)}` : "";
+    const errorClass = (isFault || isOwnValue) && isError(error) ? ` ${classOf(error)}` : "";
     this.#log.failed(
       status,
       `${entry.service.name} ${entry.definition.name}${errorClass}`,
@@ -145,7 +148,9 @@ export class CallOutcomes {
           errorId,
           error: isFault || isOfInnerCall(failure) ? error : undefined,
           ...isFault && isError(error) && "getResponse" in error && { hint: NO_HTTP_EXCEPTION },
+          ...isOwnValue && { stack: (error as Error).stack },
         }),
+      isOwnValue ? "warn" : undefined,
     );
   }
 

@@ -1,7 +1,7 @@
 /**
  * The endpoints that every service has: `Debug.Health`, `Debug.Ready`, `Debug.Stats`, `Debug.Describe`, `Debug.Recent`,
  * `Debug.Explain`, `Debug.Resources`, `Debug.Letters`, `Debug.Redrive`, `Debug.Discard`, `Debug.Backlog`,
- * `Debug.Reassign`, `Debug.Later`, `Debug.DeliverNow`, `Debug.Routes`, `Debug.Work` and `Debug.Workflows`.
+ * `Debug.Reassign`, `Debug.Later`, `Debug.DeliverNow`, `Debug.Routes`, `Debug.RunJob`, `Debug.Work` and `Debug.Workflows`.
  *
  * @module
  */
@@ -13,7 +13,7 @@ import { ownError } from "../model/own_errors.ts";
 import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
 import type { ResourceReport } from "../model/resource.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
-import { findWorkflow } from "../model/job.ts";
+import { findWorkflow, type RunsOnDemand, storedNameOf } from "../model/job.ts";
 import type { Share } from "../model/senders.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
@@ -120,7 +120,7 @@ export interface Traffic {
     readonly errors: number;
     /** How many of the requests came from an outbox, to which any process may have written them. @default {0} */
     readonly relayed?: number;
-    /** Events that the process wrote to an outbox, also in transactions that were rolled back. @default {0} */
+    /** Events that the process wrote to an outbox, also in SQL transactions that were rolled back. @default {0} */
     readonly written?: number;
     /** The events that the process's other services have published or written. @default {there are none} */
     readonly shares?: readonly Share[];
@@ -277,6 +277,18 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       await recordsFor(context, { service, info });
       return { routes: info.routes?.() ?? [] };
     },
+    RunJob: async (input, context) => {
+      await recordsFor(context, { service, info });
+      const { name, jobs = [] } = service.definition;
+      const scheduled = jobs.filter(({ scheduler }) => "runOnDemand" in context.use(scheduler));
+      const job = scheduled.find((job) => [job.member, storedNameOf(job)].includes(Object(input).job));
+      const names = scheduled.map(({ member }) => member).join(", ") || "none";
+      if (job === undefined) throw ownError("not_found", `${name} has no such job; it has ${names}`);
+      return await (context.use(job.scheduler) as RunsOnDemand).runOnDemand!(
+        `${name}/${storedNameOf(job)}`,
+        context.signal,
+      );
+    },
     Workflows: async (input, context) => {
       await recordsFor(context, { service, info });
       const { name, jobs } = service.definition;
@@ -289,7 +301,12 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
   for (const [member, respond] of Object.entries(responses)) {
     const name = `${RESERVED_HANDLER}.${member}`;
     yield [name, {
-      definition: { name, member, kind: STREAMS.includes(member) ? "server" : "unary", idempotent: true },
+      definition: {
+        name,
+        member,
+        kind: STREAMS.includes(member) ? "server" : "unary",
+        idempotent: member !== "RunJob",
+      },
       service: service.definition,
       handle: ({ input, context }) => respond(input, context!),
       stats: new EndpointStats(),

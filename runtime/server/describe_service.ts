@@ -13,7 +13,7 @@ import {
   declaredBuckets,
 } from "../model/schema/declared_buckets.ts";
 import { describeEndpoint, type EndpointDescription } from "../model/schema/description.ts";
-import { jsonSchema } from "../model/schema/schema.ts";
+import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
 import { storedSchema } from "../model/schema/stored_schema.ts";
 import type { WorkflowDescription } from "../model/workflow.ts";
 import type { Concern } from "./edition_rows.ts";
@@ -100,6 +100,17 @@ function describeWorkflows({ jobs = [] }: ServiceDefinition): WorkflowDescriptio
       signals: Object.fromEntries(
         Object.entries(workflow.signals).map(([name, schema]) => [name, jsonSchema(schema, "output").schema]),
       ),
+      ...voidSignalsOf(workflow.signals),
     }
   );
+}
+
+/** JSON Schema cannot say that a signal has no value. */
+function voidSignalsOf(
+  signals: Readonly<Record<string, AnySchema>>,
+): { readonly voidSignals?: readonly string[] } {
+  const voidSignals = Object.keys(signals).filter((name) =>
+    ["void", "undefined"].includes(Object(signals[name]).type)
+  );
+  return voidSignals.length === 0 ? {} : { voidSignals };
 }

@@ -71,6 +71,7 @@ export const COMMANDS: readonly CommandEntry[] = [
     remote: true,
     load: () => import("./commands/workflows.ts"),
   },
+  { name: "job", group: "Use", aliases: [], load: () => import("./commands/job.ts") },
   { name: "config", group: "Use", aliases: [], load: () => import("./commands/config.ts") },
   { name: "store", group: "Use", aliases: [], load: () => import("./commands/store.ts") },
   { name: "token", group: "Use", aliases: [], load: () => import("./commands/token.ts") },

@@ -101,6 +101,7 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
           muon: `deno run -A ${isClone ? `--config deno.json "${path}/toolkit/cli/muon.ts"` : "@muon/muon"}`,
         },
       }),
+      ".gitignore": "node_modules\n",
     }),
   },
 };

@@ -7,7 +7,7 @@
 import { type CallOptions, type Logger, type Mesh, Metadata, MuonError } from "../../mod.ts";
 import { toNode } from "../../os/nodes/places.ts";
 import type { Clock } from "../../plugin.ts";
-import { endOfEndless, isEndOfEndless, ONE_STREAM } from "../../runtime/model/endless.ts";
+import { endOfEndless, isEndOfEndless, leftEndless, ONE_STREAM } from "../../runtime/model/endless.ts";
 import type { RunningStream, RunningStreams } from "../../runtime/server/running_streams.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import { LIMITS, type Limits } from "../../runtime/model/policy.ts";
@@ -83,7 +83,8 @@ export function forwarder(options: ForwardOptions): Forward {
       : withNativeTypes(Shape.of(target.input), json.decode(call.body!));
     const encode = (output: unknown) => jsonOfOutput(output, target.tagged ? tagged : outputs);
     const sent = mesh.call(target.service, target.endpoint, takesStream(target) ? single(value) : value, how);
-    const cancel = () => sent.cancel(call.signal.reason);
+    call.forwarded = sent as typeof call.forwarded;
+    const cancel = () => sent.cancel(isEndOfEndless(call.signal.reason) ? leftEndless() : call.signal.reason);
     call.signal.addEventListener("abort", cancel, { once: true });
     // The client may have left while the call waited. A stream would then stay open for nobody.
     if (target.streams && call.signal.aborted) cancel();
@@ -160,7 +161,7 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
       withNativeTypes(Shape.of(target.input), json.decode(bytes));
     const stopped = new AbortController();
     const call = {};
-    streams?.add(call, streamOf(target, (error) => stopped.abort(error)));
+    streams?.add(call, streamOf(target, () => stopped.abort(leftEndless())));
     const how = {
       metadata,
       signal: target.endless ? AbortSignal.any([signal, stopped.signal]) : signal,

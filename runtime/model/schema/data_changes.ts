@@ -156,7 +156,7 @@ function compareBuckets(
 
 function compareWorkflow(
   before: WorkflowDescription,
-  after: WorkflowDescription | undefined,
+  after: WorkflowDescription & { readonly voidSignals?: readonly string[] } | undefined,
   changes: DataChanges,
 ): void {
   const subject = { kind: "workflow", name: before.name } as const;
@@ -177,6 +177,7 @@ function compareWorkflow(
     compare("output", before.output ?? {}, after.output);
   }
   for (const [signal, schema] of Object.entries(before.signals)) {
+    if (after.voidSignals?.includes(signal) && !isDescribed(schema)) continue;
     if (Object.hasOwn(after.signals, signal)) compare(`signals.${signal}`, schema, after.signals[signal]!);
     else abandons(`the signal ${signal} is gone, but runs may wait for it or have taken it`);
   }

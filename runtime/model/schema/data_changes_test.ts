@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
+import { describeService } from "../../server/describe_service.ts";
 import { dataChanges, type DescribedData } from "./data_changes.ts";
 import type { BucketDescription } from "./declared_buckets.ts";
 import type { AnySchema } from "./schema.ts";
@@ -143,3 +144,12 @@ for (const [change, old, now, finding] of CASES) {
     assert.match(found[0]!, finding);
   });
 }
+
+test("dataChanges passes a signal without a value", () => {
+  const workflow = { version: 1, signals: { paid: z.void(), other: z.string().transform(Number) } };
+  const described = describeService(
+    { endpoints: [], subscriptions: [], jobs: [{ member: "pay", workflow }] },
+    { buckets: [] },
+  );
+  assert.match(dataChanges(described, described).warnings.join(), /^workflow pay: signals.other [^,]*$/);
+});

@@ -5,6 +5,7 @@
  */
 
 import { concat, utf8 } from "../../util/bytes.ts";
+import { traceIdOf } from "../../model/trace.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
 import { gzip } from "../../util/compression.ts";
 import { MuonError } from "../../model/errors.ts";
@@ -15,7 +16,7 @@ import { rejected } from "../../util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 import { decodeBase64, EnvelopeReader, EnvelopeWriter } from "./envelope.ts";
 import { withProtobufDetails } from "../protobuf_details.ts";
-import { errorJson, httpStatus } from "./errors.ts";
+import { errorJson, httpStatus, httpStatusOf } from "./errors.ts";
 import { envelopedType, type MediaType } from "./media_type.ts";
 import type { AnswerForm } from "./response_form.ts";
 import { errorResponse, type HeaderRecord, responseHeaders, withCookies } from "./responses.ts";
@@ -86,6 +87,8 @@ export class HttpCall implements IncomingCall {
   readonly peer: Peer;
   readonly arrived: number;
   watcher: CallWatcher | undefined = undefined;
+  /** The call with which a gateway has passed this call on. */
+  forwarded: { readonly traceparent?: string | undefined } | undefined = undefined;
   readonly hidesUnknownErrors = true;
   deadline: number | undefined;
   body: Uint8Array | undefined;
@@ -280,7 +283,8 @@ export class HttpCall implements IncomingCall {
   /** Ends the call with an error and an HTTP status; `undefined`: the usual status for the error. */
   refuse(error: MuonError, status: number | undefined, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over) return;
-    const { form, headers } = this.#options;
+    const { form } = this.#options;
+    const headers = this.#failureHeaders(status ?? httpStatusOf(error));
     const response = errorResponse(error, {
       form,
       status,
@@ -291,6 +295,15 @@ export class HttpCall implements IncomingCall {
     });
     this.#leave();
     this.#respond(response);
+  }
+
+  /** Returns the headers of a response with an error. From 500 up, they have the id that `muon trace` takes. */
+  #failureHeaders(status: number): HeaderRecord | undefined {
+    const { headers } = this.#options;
+    if (status < 500) return headers;
+    const trace = (this.watcher as { readonly traceId?: string } | undefined)?.traceId ??
+      traceIdOf(this.forwarded?.traceparent);
+    return trace === undefined ? headers : { ...headers, "muon-trace-id": trace };
   }
 
   /** Callers do not tell their limit for metadata, so the one of this process applies. */

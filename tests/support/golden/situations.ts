@@ -8,9 +8,10 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import process from "node:process";
 import { z } from "zod";
 import { Method, MuonError, Service } from "../../../mod.ts";
-import { kv } from "../../../os/mod.ts";
+import { Every, kv } from "../../../os/mod.ts";
 import type { Candidate, Registry, ServiceRecord, Status } from "../../../plugin.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
+import { EDGE_NODE } from "../../../runtime/system/edge_key.ts";
 import { VirtualFiles } from "../../../testing.ts";
 import { registerDead, serving } from "../../../testing/conformance/part.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
@@ -31,6 +32,17 @@ class Cart {
 class Basket {
   @Method({ http: "GET /cart" })
   show() {}
+}
+
+@Service("shop.reports", { version: "1.0.0" })
+class Reports {
+  @Every(86_400_000, { name: "daily" })
+  nightly() {}
+
+  @Every(86_400_000)
+  broken() {
+    throw new Error("cannot reach postgres://app:hunter2@db/shop");
+  }
 }
 
 const TTL = { ttl: 60_000 };
@@ -73,6 +85,12 @@ export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
     const database = () => Promise.reject(new Error("cannot reach postgres://app:hunter2@db/shpo"));
     await shop.start((service) => service.handle(Basket), { id: "good" });
     await shop.start((service) => service.handle(Basket), { id: "bad", checks: { database } });
+  },
+  "a service has jobs": ({ shop }) => shop.start((service) => service.handle(Reports)),
+  async "a Worker is registered"({ shop }) {
+    const record = recordOf("edge");
+    Object.assign(record.nodes[0]!.metadata, { [EDGE_NODE]: "true" });
+    await (await shop.connect()).registry.register(record, TTL);
   },
   "a foreign node runs": (run) =>
     startForeign(run, "legacy", () => ({ timestamp: 1_699_999_940, registryAway: 30 })),

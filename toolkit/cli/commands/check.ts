@@ -1,4 +1,5 @@
 /** `muon check` */
+import { placesOf, processKey } from "../../../os/nodes/places.ts";
 import type { Description, Stats } from "../../../runtime/server/debug.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { breakingChanges, type EndpointDescription, type ServiceRecord } from "../../../plugin.ts";
@@ -102,14 +103,30 @@ async function pairsOfFiles(io: Io, line: Line, files: readonly string[]): Promi
   const services: Described[] = [];
   for (const file of files) services.push(...await describeFile<Described>(file, how));
   const registry = await line.registry();
+  const others = (await allServices(registry, io.signal)).filter(({ name }) =>
+    !services.some((own) => own.name === name)
+  );
+  const shared = new Set(placesOf(others.flatMap(({ records }) => records)).map(processKey));
   const pairs: Pair[] = [];
   const alone: Described[] = [];
   for (const after of services) {
-    const running = await describeAll(io, line, await registry.getService(after.name, { signal: io.signal }));
-    if (running.length === 0) alone.push(after);
-    for (const before of running) pairs.push({ before, after });
+    const records = await registry.getService(after.name, { signal: io.signal });
+    if (records.length === 0) alone.push(after);
+    for (const [at, before] of (await describeAll(io, line, records)).entries()) {
+      const isShared = placesOf([records[at]!]).some((place) => shared.has(processKey(place)));
+      pairs.push({ before: isShared ? withOwnBuckets({ before, after }) : before, after });
+    }
   }
   return { pairs, alone, checked: services };
+}
+
+/** A node describes the buckets of its whole process. Those that its service does not name may belong to the other services. */
+function withOwnBuckets({ before, after }: Pair): Described {
+  const buckets = before.buckets?.filter(({ kind, name }) =>
+    before.uses?.includes(`${kind === "table" ? kind : "kv"} ${name}`) ||
+    after.buckets?.some((now) => now.name === name)
+  );
+  return { ...before, buckets };
 }
 
 async function pairsOfService(io: Io, line: Line, name: string): Promise<Compared> {

@@ -173,3 +173,22 @@ test("the rows of the edition that concern a class are listed, and the exit code
     ...question,
   ]);
 });
+
+test("one file is not compared with the tables of the other services in its running process", async () => {
+  await using cleanup = new AsyncDisposableStack();
+  const folder = await mkdtemp(join(ROOT, "toolkit", ".scratch-check-"));
+  cleanup.defer(() => rm(folder, { recursive: true }));
+  const options = { registry: "file", registryAddress: join(folder, "registry"), broker: "memory" } as const;
+  @Service("shop.notes", { uses: [table("own.table", z.object({})), kv("own.bucket", z.int())] })
+  class Before extends Notes {}
+  @Service("shop.rates", { uses: [table("rates", z.object({}))] })
+  class Rates extends Notes {}
+  await using service = createService({ ...options, settings: { kv: "memory:" }, log: SILENT }).handle(Before)
+    .handle(Rates);
+  await service.start();
+  await writeFile(join(folder, "notes.ts"), NEW);
+  const { text } = await runMuon(["check", join(folder, "notes.ts"), `--timeout=${realLimit(120_000)}ms`], {
+    code: options,
+  });
+  assert.deepEqual(text.match(/\S+(?= is no longer declared)/g), ["own.table", "own.bucket"]);
+});

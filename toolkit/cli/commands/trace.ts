@@ -70,13 +70,26 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     if (spans.some(({ span }) => span.id === undefined)) {
       io.out(styleOf(io).dim("This trace was not sampled: it has only its failed and slow calls.") + "\n");
     }
-    const texts = lines.map(({ line: { trace: _, ...line }, ...each }) =>
-      textOf({ ...each, line: line as RecordedLine }, { io, ids })
-    );
+    const texts = lines.map(({ line: { trace: _, ...line }, ...each }) => {
+      const stacks = stacksOf(line.error ?? line);
+      const { [line.error === undefined ? "stack" : "error"]: _shown, ...others } = line;
+      return textOf({ ...each, line: (stacks.length > 0 ? others : line) as RecordedLine }, { io, ids }) +
+        stacks.join("\ncaused by: ").split("\n").filter(Boolean).map((row) => `    ${clean(row)}\n`).join("");
+    });
     if (texts.length > 0) io.out(`\n${texts.join("")}`);
     return 0;
   },
 });
+
+/** Returns the stacks of a logged error and of its causes. The stack of some errors lacks their message. */
+function stacksOf(error: unknown): readonly string[] {
+  const { stack, name, message = "", cause, errors } = Object(error);
+  if (typeof stack !== "string") return [];
+  const causes = [cause ?? [], errors ?? []].flat().flatMap((inner) =>
+    typeof inner?.stack === "string" ? stacksOf(inner) : jsonLine(inner)
+  );
+  return [name === undefined || stack.includes(message) ? stack : `${message}\n${stack}`, ...causes];
+}
 
 /** Lists the latest traces, each by the failed call that started last: usually, the failure began there. */
 function showLatest(io: Io, spans: readonly NodeSpan[]): void {
@@ -120,7 +133,8 @@ function rowsOf(
     const bad = span.status !== "ok";
     const detail = span.detail === undefined ? span.status : `${span.status}: ${span.detail}`;
     rows.push([
-      "  ".repeat(depth) + (span.kind === "client" ? `${each.record.name} calls ` : "") + nameOf(span),
+      "  ".repeat(depth) + (span.kind === "client" ? `${span.from ?? each.record.name} calls ` : "") +
+      nameOf(span),
       ids.get(node) ?? node.id,
       millis(span.start - from),
       millis(span.ms),

@@ -1,0 +1,61 @@
+/** `muon job` */
+import { MuonError } from "../../../mod.ts";
+import { callAsOwner } from "../../../os/nodes/owner_call.ts";
+import { lacksEndpoint, placesOf } from "../../../os/nodes/places.ts";
+import type { JobResult } from "../../../runtime/model/job.ts";
+import { isReady } from "../../../runtime/model/record/readiness.ts";
+import { CommandError, defineCommand, type Io, wrongUse } from "../command.ts";
+import { findService } from "../services.ts";
+import { jsonLine } from "../view/json.ts";
+import { clean, styleOf } from "../view/style.ts";
+
+export default defineCommand({
+  summary: "Runs a scheduled job now, and waits for its result",
+  usage: "SERVICE JOB",
+  words: ["service", "any"],
+  examples: ["job shop.reports nightly"],
+  details: "JOB is a method with @Every. A running turn ends first, and the schedule stays as it is.\n" +
+    "Without --timeout, the command waits without a limit. A run that has begun goes on if the command ends.",
+  needs: "mesh",
+  async run(io, line) {
+    const [service, job, extra] = line.words;
+    if (service === undefined || job === undefined || extra !== undefined) {
+      throw wrongUse("job takes a service and one of its jobs", "muon help job");
+    }
+    const places = placesOf(await findService(await line.registry(), service, io.signal));
+    const access = {
+      caller: await line.mesh(),
+      system: line.system,
+      timeout: line.flags.timeout ?? Infinity,
+    };
+    const call = { endpoint: "Debug.RunJob", input: { job }, signal: io.signal };
+    let refusal: Error | undefined;
+    // Ready nodes come first, and among them the newest version.
+    for (
+      const place of places.toReversed().sort((a, b) => Number(isReady(b.node)) - Number(isReady(a.node)))
+    ) {
+      const result = await callAsOwner<JobResult>(access, place, call).catch((error) =>
+        MuonError.from(error)
+      );
+      if (!(result instanceof MuonError)) return report(io, `${service} ${job}`, result);
+      // After any other error, the job may have run.
+      if (!result.notProcessed && !lacksEndpoint(result)) throw result;
+      if (result.status === "not_found") {
+        refusal ??= new CommandError(result.detail, { next: `muon get ${service}`, status: "not_found" });
+      } else if (result.status !== "unimplemented") refusal ??= result;
+    }
+    throw refusal ?? new CommandError(`No node of ${service} can run a job on demand`, {
+      next: "upgrade its muon; on the edge, only the platform starts jobs",
+      status: "unimplemented",
+    });
+  },
+});
+
+function report(io: Io, name: string, result: JobResult): number {
+  const { status, detail, trace } = result;
+  if (status !== "ok") {
+    throw new CommandError(`${name} has failed: ${detail}`, { next: `muon trace ${trace}`, status });
+  }
+  io.out(io.json ? `${jsonLine(result)}\n` : `${styleOf(io).green("✓")} ${clean(name)} is done\n`);
+  return 0;
+}
