@@ -69,9 +69,30 @@ export function page({ introduction, sections }: Page, answers: readonly Answer[
   const parts = sections.flatMap(({ title, tables }) => [
     `## ${title}`,
     commandFor(tables),
-    ...tables.flatMap((one) => [...one.text === undefined ? [] : [one.text], table(one, answers)]),
+    ...tables.flatMap((
+      one,
+    ) => [...one.text === undefined ? [] : [one.text], table(withProcessor(one, answers), answers)]),
   ]);
-  return `${[introduction, ...parts, "## Hardware and versions", ...conditions(answers)].join("\n\n")}\n`;
+  const shown = sections.flatMap(({ tables }) =>
+    tables.flatMap(({ rows }) => rows.map((row) => answerTo(row, answers)))
+  );
+  return `${[introduction, ...parts, "## Hardware and versions", ...conditions(shown)].join("\n\n")}\n`;
+}
+
+/** Names the maker of a table's processor in its head, if the figures come from several. */
+function withProcessor(table: Table, answers: readonly Answer[]): Table {
+  const makersOf = (some: readonly Answer[]): string[] => [
+    ...new Set(
+      some.flatMap(({ result }) =>
+        Object.values(result).map(({ machine }) => /of (\w+)/.exec(machine)?.[1] ?? machine)
+      ),
+    ),
+  ];
+  if (makersOf(answers).length < 2) return table;
+  return {
+    ...table,
+    head: `${table.head} (${makersOf(table.rows.map((row) => answerTo(row, answers))).sort().join(", ")})`,
+  };
 }
 
 function commandFor(tables: readonly Table[]): string {
