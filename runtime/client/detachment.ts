@@ -62,14 +62,23 @@ export class Detachment extends SignalCalls {
     this.#platform = platform;
     this.#waitUntil = waitUntil;
     this.#hold();
-    const free = (): void => void (isOrphaned?.() && this.finish());
-    const leftovers = leftoversOf(clock)?.add(free);
-    const timer = clock.after(timeout, () => {
+    const expire = (): void => {
       leftovers?.delete(free);
       const detail = `The detached context has lasted its ${timeout} ms`;
       expiry.abort(new MuonError("deadline_exceeded", detail, { id: "muon.server" }));
       this.#release();
-    });
+    };
+    const free = (): void => {
+      if (!isOrphaned?.()) return;
+      this.#timer.cancel();
+      // The program's own work may still wait for the signal. The runtime's timeout does not count as a leaked timer.
+      AbortSignal.timeout(Math.max(0, Math.ceil(this.deadline - clock.now()))).addEventListener(
+        "abort",
+        expire,
+      );
+    };
+    const leftovers = leftoversOf(clock)?.add(free);
+    const timer = clock.after(timeout, expire);
     this.#timer = { cancel: () => (leftovers?.delete(free), timer.cancel()) };
   }
 

@@ -162,3 +162,22 @@ test("under once and detach, a handler gets the user's own object, and no lazy q
   assert.deepEqual(await w.service.call("front", "Front.RunOnce", undefined, { metadata }), [true, true]);
   assert.equal(started, 0);
 });
+
+test("the signal of a detached context ends a program's own work at the deadline, also after the stop", async () => {
+  let signal;
+  @Service("polling")
+  class Polling {
+    @Method()
+    async start(_, ctx) {
+      const detached = ctx.detach({ timeout: 1_000 });
+      await detached.use(notes).get("a");
+      signal = detached.signal;
+    }
+  }
+  const service = createService({ ...inMemory({ isolated: true }), log: SILENT }).handle(new Polling());
+  await service.start();
+  await service.call("polling", "Polling.Start");
+  await service[Symbol.asyncDispose]();
+  await assert.rejects(sleep(10_000, undefined, { signal }), { name: "AbortError" });
+  assert.equal(signal.reason.status, "deadline_exceeded");
+});
