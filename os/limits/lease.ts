@@ -5,7 +5,7 @@
  */
 
 import type { Handler, Invocation } from "../../runtime/model/interceptor.ts";
-import type { Timer } from "../../runtime/system/clock.ts";
+import { type Timer, waitAtMost } from "../../runtime/system/clock.ts";
 import { isStream } from "../../runtime/util/async.ts";
 import { LEASE, release } from "./admission.ts";
 import type { GateStore } from "./gate_store.ts";
@@ -69,10 +69,7 @@ class Lease {
       gates.failed(error)
     );
     context.waitUntil(released);
-    const late = Promise.withResolvers<void>();
-    const timer = clock.after(Math.min(PATIENCE, context.remaining() / 2), late.resolve);
-    await Promise.race([released, late.promise]);
-    timer.cancel();
+    await waitAtMost(clock, Math.min(PATIENCE, context.remaining() / 2), released);
   }
 
   #renewLater(): Timer {

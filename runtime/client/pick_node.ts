@@ -10,6 +10,7 @@ import { DATABASES, isDatabase } from "../model/record/foreign_nodes.ts";
 import type { PickContext } from "../model/selection.ts";
 import { awaitsMissing } from "../selector/registry_selector.ts";
 import type { Pick, Selector } from "../selector/selector.ts";
+import { waitAtMost } from "../system/clock.ts";
 import { untilAborted } from "../util/async.ts";
 import type { CallPlan } from "./client_core.ts";
 import { isBalanced, pickOfAddress } from "./direct_address.ts";
@@ -66,9 +67,7 @@ function readyInTime({ client, target }: CallPlan, deadline: number | undefined)
   const ready = selector.ready(target.service);
   if (ready === undefined || deadline === undefined || !awaitsMissing(selector, target.service)) return ready;
   const left = Math.max(0, deadline - clock.now());
-  const late = Promise.withResolvers<void>();
-  const timer = clock.after(Math.floor(left - Math.min(left * RESERVE.share, RESERVE.most)), late.resolve);
-  return Promise.race([ready, late.promise]).finally(() => timer.cancel());
+  return waitAtMost(clock, Math.floor(left - Math.min(left * RESERVE.share, RESERVE.most)), ready);
 }
 
 /** Returns the error for a missing service, if the call waits only for that service to appear. */

@@ -8,7 +8,7 @@
 import { createCodecs } from "../codec/default_codecs.ts";
 import type { Context } from "../model/context.ts";
 import type { HasEdition } from "../model/edition.ts";
-import { openRowsOf, warnOfMisspeltOptions } from "../server/edition_rows.ts";
+import { openRowsOf, warnOfMistakes } from "../server/edition_rows.ts";
 import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/shortcuts.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
@@ -152,7 +152,7 @@ export class EdgeCore {
     for (const { definition, implementation } of how.services) {
       this.#server.handle(definition, implementation);
       if (servesNothing(definition)) log.warn(NOTHING_SERVED, { service: definition.name });
-      warnOfMisspeltOptions(definition, log);
+      warnOfMistakes(definition, log);
       uses.push(
         ...definition.uses ?? [],
         ...checkGuards(definition, { ...options, log }),

@@ -6,7 +6,7 @@
  */
 
 import { isError } from "../model/errors.ts";
-import { type Clock, sleep } from "../system/clock.ts";
+import { type Clock, sleep, waitAtMost } from "../system/clock.ts";
 import { REPORT_TIMEOUT, reportLine } from "../system/error_reports.ts";
 import { type Logger, loggerFor, type LogLine } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
@@ -21,10 +21,7 @@ export async function untilReported(clock: Clock): Promise<void> {
   await sleep(clock, 0);
   if (REPORTS.size === 0) return;
   const reports = [...REPORTS];
-  const late = Promise.withResolvers<void>();
-  const timer = clock.after(REPORT_TIMEOUT, late.resolve);
-  await Promise.race([Promise.all(reports), late.promise]);
-  timer.cancel();
+  await waitAtMost(clock, REPORT_TIMEOUT, Promise.all(reports));
   for (const report of reports) REPORTS.delete(report);
 }
 

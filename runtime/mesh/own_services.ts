@@ -8,6 +8,7 @@
 import type { NearPick, OwnNodes } from "../client/client_core.ts";
 import type { Decision, Filter, PickContext } from "../model/selection.ts";
 import type { Registry } from "../registry/registry.ts";
+import { waitAtMost } from "../system/clock.ts";
 import type { Components } from "./components.ts";
 import type { Neighbour, Neighbours } from "./neighbours.ts";
 
@@ -51,10 +52,7 @@ export class OwnServices implements OwnNodes {
 
   async awaitLookup(service: string, lookup: Promise<void>): Promise<void> {
     const { selector, system: { clock } } = this.#options;
-    const late = Promise.withResolvers<void>();
-    const timer = clock.after(LOOKUP_WAIT, late.resolve);
-    await Promise.race([lookup.catch(() => {}), late.promise]);
-    timer.cancel();
+    await waitAtMost(clock, LOOKUP_WAIT, lookup.catch(() => {}));
     if (selector.candidates(service).length === 0) this.#missing.set(service, clock.now() + LOOKUP_INTERVAL);
   }
 

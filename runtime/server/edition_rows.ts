@@ -73,7 +73,7 @@ interface ScannedDefinition extends ServiceDefinition {
 }
 
 /** Logs dropped interceptors, and the unknown options of a service that are close to known ones. Other options may be the program's own. */
-export function warnOfMisspeltOptions(
+export function warnOfMistakes(
   { name, unknownOptions = [], droppedInterceptors = [] }: ScannedDefinition,
   log: Logger,
 ): void {

@@ -32,28 +32,14 @@ import type { RunInContext } from "../system/platform.ts";
 import type { StandardSchemaV1 } from "../model/schema/schema.ts";
 import type { OpenSpan } from "../model/span.ts";
 import type { CallWatcher, IncomingCall } from "../transport/transport.ts";
+import type { CallParent } from "../client/client_core.ts";
 import type { Detachment, DetachmentOptions } from "../client/detachment.ts";
 import type { SignalCalls } from "../client/signal_calls.ts";
 import { fitsBinary, newTraceparent, type Traced, traceIdOf, TRACEPARENT } from "../model/trace.ts";
 import { declaredError } from "./declared_error.ts";
 
 /** What the calls that a handler makes inherit from the call that it handles. */
-export interface Parent {
-  /** Cancels them when it is aborted. */
-  readonly signal: AbortSignal;
-  /** Their deadline, in ms on the steady clock; `undefined`: none. */
-  readonly deadline: number | undefined;
-  /** Metadata that is forwarded automatically: trace, baggage, fences, and the keys that the service declares. */
-  readonly forwarded: Metadata;
-  /** The calls that the signal cancels. Set by the client. */
-  calls?: SignalCalls | undefined;
-  /** The span that records the call; `undefined`: its trace is not sampled. */
-  readonly span?: OpenSpan | undefined;
-  /** The call as the interceptors of its service see it. */
-  readonly invocation?: Invocation;
-  /** The edition of its service. */
-  readonly edition?: number | undefined;
-}
+export type Parent = CallParent;
 
 /** Makes calls and publishes events for a handler. */
 export interface Outgoing {

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
-import { warnOfMisspeltOptions } from "../server/edition_rows.ts";
+import { warnOfMistakes } from "../server/edition_rows.ts";
 import { formatFor } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { bannerOf } from "./banner.ts";
@@ -167,7 +167,7 @@ export class Lifecycle {
     const given = new Set(declared.handled.map(({ implementation }) => implementation));
     for (const { definition, implementation } of handled) {
       warnAboutInputs(definition, log);
-      warnOfMisspeltOptions(definition, log);
+      warnOfMistakes(definition, log);
       // A service without a class may have only routes: no warning.
       if (!given.has(implementation) || !servesNothing(definition)) continue;
       log.warn(NOTHING_SERVED, { service: definition.name });

@@ -148,7 +148,11 @@ export function sleepUntilPoll(
 }
 
 /** Waits for some work, but at most `ms`. Leaves no timer behind. */
-export async function waitAtMost(clock: Clock, ms: number, work: Promise<unknown>): Promise<void> {
+export async function waitAtMost(
+  clock: Clock,
+  ms: number,
+  work: Promise<unknown> | undefined,
+): Promise<void> {
   const late = Promise.withResolvers<void>();
   const timer = clock.after(ms, late.resolve);
   await Promise.race([work, late.promise]).finally(() => timer.cancel());

@@ -5,6 +5,7 @@
  */
 
 import type { Decision } from "../../plugin.ts";
+import type { ListedLetter } from "../../runtime/model/event.ts";
 import type { Backlog } from "../inspect/backlog.ts";
 
 /**
@@ -34,7 +35,7 @@ export interface Update {
   /** Topics of events. */
   readonly topics?: readonly TopicView[];
   /** Dead letters, the latest first. `null`: they cannot be read. */
-  readonly letters?: readonly LetterView[] | null;
+  readonly letters?: readonly ListedLetter[] | null;
   /** The events that wait. `null`: they cannot be counted. */
   readonly backlog?: Omit<Backlog, "unread"> | null;
   /** Requests that are new or have changed. */
@@ -120,20 +121,6 @@ export interface TopicView {
   readonly errors: number;
   /** An event as a type. */
   readonly type: string;
-}
-
-/** An event that no handler could process. */
-export interface LetterView {
-  readonly id: string;
-  readonly uniqueId?: string | undefined;
-  readonly topic: string;
-  readonly queue: string;
-  readonly reason: string;
-  readonly attempts: number;
-  /** When it was given up, in ms since the epoch. */
-  readonly time: number;
-  /** The event as text. */
-  readonly event: string;
 }
 
 /** A request through all services that it passed. */

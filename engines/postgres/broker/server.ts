@@ -8,7 +8,7 @@ import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts"
 import { Changes } from "../../../runtime/broker/changes.ts";
 import { storedHeader } from "../../../runtime/broker/stored_header.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresAddress } from "../client/address.ts";
@@ -155,10 +155,7 @@ export class Server implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed.abort();
     for (const changes of this.#changes.values()) changes.close();
-    const late = Promise.withResolvers<void>();
-    const timer = this.#options.clock.after(LOOK / 2, late.resolve);
-    await Promise.race([this.#announced, late.promise]);
-    timer.cancel();
+    await waitAtMost(this.#options.clock, LOOK / 2, this.#announced);
     await Promise.all(
       [this.members, this.publisher, this.#others].map((link) => link[Symbol.asyncDispose]()),
     );

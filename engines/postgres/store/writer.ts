@@ -9,7 +9,7 @@ import { bucketOf, isAborted, isUnavailable, type KvOptions, type KvStep } from 
 import { bytesIn } from "../../../os/store/ranges.ts";
 import { isTransient } from "../../../os/store/transient_keys.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
-import type { Clock, Timer } from "../../../runtime/system/clock.ts";
+import { type Clock, type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
@@ -79,10 +79,7 @@ export class PostgresWriter implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#announce();
     this.#quiet?.cancel();
-    const late = Promise.withResolvers<void>();
-    const timer = this.#clock.after(10 * ANNOUNCE, late.resolve);
-    await Promise.race([this.#announced, late.promise]);
-    timer.cancel();
+    await waitAtMost(this.#clock, 10 * ANNOUNCE, this.#announced);
     await this.#link[Symbol.asyncDispose]();
   }
 

@@ -6,7 +6,7 @@
 
 import { isOutage } from "../../../runtime/broker/refusals.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Directory, QueueEntry } from "./directory.ts";
 import type { RabbitLetters } from "./letters.ts";
 import type { Management } from "./management.ts";
@@ -90,10 +90,7 @@ export class Upkeep implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#stop.abort();
-    const late = Promise.withResolvers<void>();
-    const timer = this.#site.clock.after(GOODBYE, late.resolve);
-    await Promise.race([Promise.allSettled(this.#running), late.promise]);
-    timer.cancel();
+    await waitAtMost(this.#site.clock, GOODBYE, Promise.allSettled(this.#running));
   }
 
   /** A failure needs no report here: subscriptions report a lost server, and a refusal when it concerns an event. */

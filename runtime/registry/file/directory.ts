@@ -87,22 +87,22 @@ export class RecordDirectory implements RecordStore {
 
   async list(group: string | undefined): Promise<readonly StoredValue[]> {
     const { path, files } = this.#options;
+    const values: StoredValue[] = [];
     try {
       const names = (await files.list(path)).filter((name) =>
         RECORD.test(name) && (group === undefined || groupOfName(name) === group)
       );
-      const values: StoredValue[] = [];
       for (let i = 0; i < names.length; i += WIDTH) {
         const batch = names.slice(i, i + WIDTH);
         const infos = await Promise.all(batch.map((name) => files.stat(`${path}/${name}`)));
         for (const [index, info] of infos.entries()) values.push(this.#valueOf(batch[index]!, info));
       }
-      // If the directory was replaced meanwhile, its missing records must not count as removed.
-      await this.#prepare();
-      return values;
     } catch (error) {
       throw this.#away("read", error);
     }
+    // If the directory was replaced meanwhile, its missing records must not count as removed.
+    await this.#prepare();
+    return values;
   }
 
   async renewals(names: readonly string[]): Promise<ReadonlyMap<string, Uint8Array>> {

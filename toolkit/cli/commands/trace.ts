@@ -72,9 +72,10 @@ begins in a process on a terminal, or for which OTEL_TRACES_SAMPLER_ARG says so;
     }
     const texts = lines.map(({ line: { trace: _, ...line }, ...each }) => {
       const stacks = stacksOf(line.error ?? line);
-      const { [line.error === undefined ? "stack" : "error"]: _shown, ...others } = line;
-      return textOf({ ...each, line: (stacks.length > 0 ? others : line) as RecordedLine }, { io, ids }) +
-        stacks.join("\ncaused by: ").split("\n").filter(Boolean).map((row) => `    ${clean(row)}\n`).join("");
+      if (stacks.length > 0) Reflect.deleteProperty(line, line.error === undefined ? "stack" : "error");
+      const rows = stacks.join("\ncaused by: ").split("\n").filter(Boolean);
+      const indented = rows.map((row) => `    ${clean(row)}\n`).join("");
+      return textOf({ ...each, line: line as RecordedLine }, { io, ids }) + indented;
     });
     if (texts.length > 0) io.out(`\n${texts.join("")}`);
     return 0;
