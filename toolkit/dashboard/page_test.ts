@@ -63,6 +63,14 @@ describe("the page of muon web", { skip }, () => {
   const press = async (selector: string) => await (await page.waitForSelector(selector))!.press("Enter");
   const open = (path: string) => page.evaluate((hash) => void (location.hash = hash), path);
 
+  test("says how long it has counted, because it has not seen earlier calls", async () => {
+    await open("/services");
+    await page.waitForFunction(() =>
+      /Last [1-9]\d* s/.test(document.querySelector("main thead")?.textContent)
+    );
+    await open("/");
+  });
+
   test("shows who calls whom, and where a failure began", async () => {
     const order = { user: "u1", sku: "sku-1", quantity: 9 };
     await shop.mesh.call("shop.orders", "Orders.Place", order);

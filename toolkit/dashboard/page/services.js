@@ -15,15 +15,14 @@ import { deliveriesOf, nodesOf, pointsOf, summary, workOf } from "./state.js";
 /** @param {{ state: State }} props */
 export function Services({ state }) {
   const { services, prefix } = state;
+  const period = covered(state.history);
   const hasOwners = services.some(({ metadata }) => metadata.owner);
   return html`
     <section class="panel">
       <table>
         <thead>
           <tr>
-            <th>Service</th><th>Version</th><th>Nodes</th><th class="wide">Last ${covered(
-              state.history,
-            )}</th><th class="number">Calls</th>
+            <th>Service</th><th>Version</th><th>Nodes</th><th class="wide">Last ${period}</th><th class="number">Calls</th>
             <th class="number wide">Events</th>
             <th class="number wide">Median</th><th class="number wide">Slowest 1%</th><th class="number">Failed</th>
             ${hasOwners && html`<th class="wide">Owner</th>`}
