@@ -5,27 +5,44 @@
  * @module
  */
 
-import type { Clock } from "../system/clock.ts";
+import type { System } from "../system/platform.ts";
 import { sharedBy } from "../util/shared.ts";
 
-/** A call of `run`. */
-interface HotRun {
+/** Time for the code after `run` before a process that has reloaded ends, in ms. */
+const LAST_STEPS = 500;
+
+/** A call of `run` or `runGateway`. */
+export interface HotRun {
   /** The same for the runs of one evaluation, which may start a service twice on purpose. */
   readonly evaluation: object;
   /** The names of its services. */
   readonly services: readonly (string | undefined)[];
-  /** Stops it. */
+  /** Set before it is stopped for a later run. */
+  isReplaced?: boolean;
+  /** Whether a signal has asked it to stop. */
+  isInterrupted(): boolean;
+  /** Stops it. Never rejects. */
   stop(): Promise<unknown>;
 }
 
 /** Stops the runs that a new run replaces. */
-export async function replaceEarlierRuns(clock: Clock, run: HotRun): Promise<void> {
+export async function replaceEarlierRuns({ clock, platform }: System, run: HotRun): Promise<void> {
   const runs = sharedBy(clock, "hot runs", () => new Set<HotRun>());
   const earlier = [...runs].filter(({ evaluation, services }) =>
     evaluation !== run.evaluation && services.some((name) => run.services.includes(name))
   );
   runs.add(run);
+  if (earlier.length === 0) return;
+  // After a save with an error, Bun neither emits `beforeExit` nor runs background timers.
+  sharedBy(clock, "hot exit", () =>
+    platform.onSignal("SIGINT", async () => {
+      await Promise.all(Array.from(runs, ({ stop }) => stop()));
+      clock.after(LAST_STEPS, () => platform.exit(), { background: false });
+    }));
+  for (const replaced of earlier) replaced.isReplaced = true;
   // They stay listed meanwhile, so that the run of a further save waits for their ports, too.
   await Promise.all(earlier.map(({ stop }) => stop()));
+  // Bun holds a save back until a top-level `await run` has ended.
+  if (earlier.some(({ isInterrupted }) => isInterrupted())) platform.exit();
   for (const replaced of earlier) runs.delete(replaced);
 }

@@ -35,6 +35,7 @@ import { checkMeshOptions, checkOptions, checkServiceOptions } from "../config/c
 import { type Assembler, inSandbox } from "../mesh/components.ts";
 import { openMesh } from "./connect.ts";
 import { handledOf, subscribedOf } from "./declarations.ts";
+import type { HotRun } from "./hot_runs.ts";
 import { Lifecycle } from "./lifecycle.ts";
 import { StopSignals } from "./stop_signals.ts";
 import { asksForDescription, asksForHelp, asksForProto, findFlag } from "../config/command_line.ts";
@@ -65,7 +66,7 @@ export class ServiceCore implements Service {
   readonly #routes: Routes[] = [];
   readonly #life: Lifecycle;
   #hasFetchHandler = false;
-  #isReplaced = false;
+  #hotRun: HotRun | undefined;
 
   /** @param settings Flags and variables that a command has read already. */
   constructor(assembler: Assembler, given: ServiceOptions, settings?: Settings) {
@@ -245,7 +246,7 @@ export class ServiceCore implements Service {
 
   async run(): Promise<void> {
     // The code after a replaced run could end the process, so such a run never settles.
-    await this.#run().finally(() => this.#isReplaced && new Promise(() => {}));
+    await this.#run().finally(() => this.#hotRun?.isReplaced && new Promise(() => {}));
   }
 
   async #run(): Promise<void> {
@@ -320,7 +321,7 @@ export class ServiceCore implements Service {
       calls: () => this.#life.parts?.server.inflight ?? 0,
     });
     if ((platform as ModuleLoading).reloadsInPlace) {
-      await this.#replaceEarlierRuns(system);
+      await this.#replaceEarlierRuns(system, signals);
       if (this.#life.state === "stopped") return;
     }
     try {
@@ -337,21 +338,14 @@ export class ServiceCore implements Service {
     }
   }
 
-  async #replaceEarlierRuns({ clock }: System): Promise<void> {
+  async #replaceEarlierRuns(system: System, signals: StopSignals): Promise<void> {
     const services = this.#handled.length > 0
       ? this.#handled.map(({ definition }) => definition.name)
       : [this.#options.name];
-    const stop = (): Promise<void> => {
-      this.#isReplaced = true;
-      return this.stop().catch((error) =>
-        this.#life.parts?.components.log.warn("failed while stopping", { error })
-      );
-    };
-    await (await import("./hot_runs.ts")).replaceEarlierRuns(clock, {
-      evaluation: ServiceCore,
-      services,
-      stop,
-    });
+    const stop = (): Promise<void> =>
+      this.stop().catch((error) => this.#life.parts?.components.log.warn("failed while stopping", { error }));
+    this.#hotRun = { evaluation: ServiceCore, services, stop, isInterrupted: () => signals.hasArrived };
+    await (await import("./hot_runs.ts")).replaceEarlierRuns(system, this.#hotRun);
   }
 
   async #act(system: System, settings: Settings): Promise<unknown> {

@@ -38,6 +38,11 @@ export class StopSignals implements Disposable {
     );
   }
 
+  /** Whether a signal has arrived. */
+  get hasArrived(): boolean {
+    return this.#first !== undefined;
+  }
+
   #receive(signal: StopSignal): void {
     const { system: { clock, platform }, stop } = this.#options;
     const now = clock.now();

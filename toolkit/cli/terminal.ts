@@ -17,9 +17,9 @@ const RETRY = 5;
 /**
  * Stdin, stdout and stderr of this process, and Ctrl-C.
  *
- * The first Ctrl-C aborts `signal`; the second ends the process.
+ * The first Ctrl-C aborts `signal`; the second ends the process. `replaced` aborts `signal` too, and leaves Ctrl-C to others.
  */
-export function terminal(): Io {
+export function terminal(replaced?: AbortSignal): Io {
   const { env } = process;
   const isTerminal = isatty(1);
   const interrupt = new AbortController();
@@ -29,8 +29,13 @@ export function terminal(): Io {
     interrupt.abort(reason);
     setTimeout(() => process.exit(130), patience).unref();
   };
-  process.on("SIGINT", () => onSignal(new Error("interrupted")));
-  process.on("SIGTERM", () => onSignal(new Terminated("interrupted")));
+  const onInterrupt = (): void => onSignal(new Error("interrupted"));
+  const onTerminate = (): void => onSignal(new Terminated("interrupted"));
+  process.on("SIGINT", onInterrupt).on("SIGTERM", onTerminate);
+  replaced?.addEventListener("abort", () => {
+    process.off("SIGINT", onInterrupt).off("SIGTERM", onTerminate);
+    interrupt.abort(replaced.reason);
+  });
   return {
     out: (text) => write(1, text),
     err: (text) => write(2, text),

@@ -5,6 +5,7 @@
  */
 
 import process from "node:process";
+import { system } from "../../../preset.ts";
 import { checkOptions } from "../../../runtime/config/check_options.ts";
 import {
   MESH_OPTIONS,
@@ -14,6 +15,8 @@ import {
 } from "../../../runtime/config/options.ts";
 import { deadlineIn } from "../../../runtime/mesh/phases.ts";
 import { runStopHooks } from "../../../runtime/service/hooks.ts";
+import { type HotRun, replaceEarlierRuns } from "../../../runtime/service/hot_runs.ts";
+import type { ModuleLoading } from "../../../runtime/system/platform.ts";
 import { checkWeb, type Web } from "../../../runtime/rest/web.ts";
 import { withoutNull } from "../../../runtime/util/without_null.ts";
 import { asksForHelp } from "../../../runtime/config/command_line.ts";
@@ -54,7 +57,9 @@ export async function runGateway(
     running = line;
     return afterStop === undefined ? 0 : stopTimeout;
   };
-  const [command, io, args] = [apiCommand({ web, withScope, started }), terminal(), process.argv.slice(2)];
+  const [replaced, ended] = [new AbortController(), Promise.withResolvers<void>()];
+  const io = terminal(replaced.signal);
+  const [command, args] = [apiCommand({ web, withScope, started }), process.argv.slice(2)];
   if (asksForHelp(args)) {
     const flags = commandFlagLines(command).map((line) => `  ${line}\n`).join("");
     io.out(`${command.summary}.\n\n${flags}\n${await flagsHelp()}`);
@@ -64,6 +69,17 @@ export async function runGateway(
   setInterval(() => {}, 2 ** 30);
   const entry = { name: "api", aliases: [], load: () => Promise.resolve({ default: command }) };
   const how = { code, ...code.system && { system: code.system } };
+  const hotRun: HotRun = {
+    evaluation: runGateway,
+    services: ["muon api"],
+    isInterrupted: () => io.signal.reason !== replaced.signal.reason,
+    stop() {
+      if (hotRun.isReplaced) replaced.abort();
+      return ended.promise;
+    },
+  };
+  const machine = code.system ?? await system();
+  if ((machine.platform as ModuleLoading).reloadsInPlace) await replaceEarlierRuns(machine, hotRun);
   const exitCode = await run(entry, args, io, how).catch((error) => fail(io, error));
   const errors: unknown[] = [];
   if (running !== undefined) {
@@ -71,5 +87,7 @@ export async function runGateway(
     await runStopHooks("afterStop", { service: undefined, options: { afterStop }, deadline, errors });
     for (const error of errors) running.log.error("afterStop has failed", { error });
   }
+  ended.resolve();
+  if (hotRun.isReplaced) return new Promise(() => {});
   process.exit(errors.length > 0 ? 1 : exitCode);
 }
