@@ -398,6 +398,7 @@ describe("muon job", () => {
     });
     await until(() => world.runs.length === 1);
     await Promise.all([printed, world.clock.advance(1_500)]);
+    assert.match(await printed, /may still be running/);
     await Promise.all([node.stop(), world.clock.advance(5_000)]);
     await using mesh = await world.mesh();
     assert.equal(await mesh.use(totals).get("a"), 1);

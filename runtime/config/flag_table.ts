@@ -408,7 +408,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: ["end", "keep"],
     mesh: true,
     help: "Whether an open stream ends when its token expires",
-    initial: "end with the edition, else keep",
+    initial: "keep; edition 2027: end",
   },
   auth_scheme: {
     sets: "authScheme",

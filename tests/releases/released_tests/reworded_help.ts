@@ -6,5 +6,5 @@
 
 /** The present words, by those of the release. They are replaced wherever a golden file of the release has them. */
 export const REWORDED_HELP: Readonly<Record<string, string>> = {
-  "its token expires (default: keep)": "its token expires (default: end with the edition, else keep)",
+  "its token expires (default: keep)": "its token expires (default: keep; edition 2027: end)",
 };

@@ -14,8 +14,8 @@ export default defineCommand({
   usage: "SERVICE JOB",
   words: ["service", "any"],
   examples: ["job shop.reports nightly"],
-  details: "JOB is a method with @Every. A running turn ends first, and the schedule stays as it is.\n" +
-    "Without --timeout, the command waits without a limit. A run that has begun goes on if the command ends.",
+  details: "JOB is a method with @Every. A run in progress ends first, and the schedule stays as it is.\n" +
+    "Here, --timeout has no default. A run that has begun goes on if the command ends.",
   needs: "mesh",
   async run(io, line) {
     const [service, job, extra] = line.words;
@@ -38,8 +38,11 @@ export default defineCommand({
         MuonError.from(error)
       );
       if (!(result instanceof MuonError)) return report(io, `${service} ${job}`, result);
-      // After any other error, the job may have run.
-      if (!result.notProcessed && !lacksEndpoint(result)) throw result;
+      if (!result.notProcessed && !lacksEndpoint(result)) {
+        if (!["deadline_exceeded", "unavailable"].includes(result.status)) throw result;
+        const next = `the job may have run, or may still be running: muon logs ${service}`;
+        throw new CommandError(result.detail, { next, status: result.status });
+      }
       if (result.status === "not_found") {
         refusal ??= new CommandError(result.detail, { next: `muon get ${service}`, status: "not_found" });
       } else if (result.status !== "unimplemented") refusal ??= result;
