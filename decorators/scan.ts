@@ -13,6 +13,7 @@ import {
   checkTopicName,
   DEFAULT_VERSION,
   deliveryProblem,
+  DROPPED_INTERCEPTORS,
   type EndpointDefinition,
   handlerOf,
   type Kind,
@@ -226,7 +227,7 @@ function read(cls: Class, target: object): ServiceDefinition {
     ...(interceptors.length === 0 ? {} : { interceptors: Object.freeze(interceptors) }),
     ...(uses.size === 0 ? {} : { uses: Object.freeze([...uses]) }),
     ...(unknownOptions.length === 0 ? {} : { unknownOptions }),
-    ...(droppedInterceptors.length === 0 ? {} : { droppedInterceptors }),
+    ...(droppedInterceptors.length === 0 ? {} : { [DROPPED_INTERCEPTORS]: droppedInterceptors }),
   };
   return readable(definition === undefined ? own : implemented(definition, own, intercepted));
 }

@@ -33,8 +33,6 @@ export interface FakeContext extends Context {
   readonly response: { readonly header: Metadata; readonly trailer: Metadata; readonly httpStatus?: number };
   /** The work that the handler has passed to `waitUntil`. */
   readonly background: readonly PromiseLike<unknown>[];
-  /** Creates a declared error with its `type` and `data`. Its status is `unknown`, because the fake knows no declaration. */
-  error(type: string, data?: unknown): MuonError;
 }
 
 /** Handlers can rely on a trace in their metadata. */
@@ -51,7 +49,9 @@ const TRACE = { [TRACEPARENT]: `00-${"1".repeat(32)}-${"1".repeat(16)}-00` };
  * ctx.response.httpStatus; // 201
  * ```
  */
-export function fakeContext(options: FakeContextOptions = {}): FakeContext {
+export function fakeContext(
+  options: FakeContextOptions = {},
+): FakeContext & { error(type: string, data?: unknown): MuonError } {
   warnOfNames(options, {
     names: [
       "metadata",
@@ -97,7 +97,7 @@ export function fakeContext(options: FakeContextOptions = {}): FakeContext {
     trailer: Metadata.EMPTY,
   };
   const neverAborted = new AbortController().signal;
-  const context: FakeContext = {
+  const context: ReturnType<typeof fakeContext> = {
     published: events.published,
     response,
     background,
@@ -123,6 +123,7 @@ export function fakeContext(options: FakeContextOptions = {}): FakeContext {
     publish: (topic: TopicOrName, event: unknown, options?: PublishOptions) =>
       Promise.resolve({ id: events.add(topic, event, options), accepted: 1 }),
     cancelEvent: (topic, id) => Promise.resolve(events.cancel(topic, id)),
+    // The fake knows no declaration, and so no status.
     error: (type, data) =>
       new MuonError("unknown", type, { details: [{ type: DECLARED, value: { type, data } }] }),
     client: () => missing("ctx.client", "client"),

@@ -78,7 +78,10 @@ export function createSystem(options: SystemOptions = {}): System {
       await prepareWs();
       return (await importDial()).dialWs(url, dial);
     },
-    loadDialers: () => prepareWs().then(loadDialers),
+    // Its test for spare files must not make Deno prompt.
+    loadDialers: Deno.permissions.querySync({ name: "read" }).state === "granted"
+      ? () => loadDialers(prepareWs)
+      : undefined,
     fetchWith: fetchWithDeno,
     dropIdleConnections,
     openDenoKv: async (address) => (await import("./kv.ts")).openDenoKv(address),

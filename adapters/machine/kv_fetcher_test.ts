@@ -1,4 +1,5 @@
 // test: own process
+// test: every runtime
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { sleep } from "../../runtime/system/clock.ts";

@@ -219,20 +219,40 @@ function machinePlatform(
   };
 }
 
+/** The number of files that the imports of {@link loadDialers} may open at once. */
+const SPARE_FILES = 32;
+
 /** Imports the dialer of WebSockets. Node would look for the file again if another module imported it. */
 export function importDial(): Promise<typeof import("../net/dial.ts")> {
   return import("../net/dial.ts");
 }
 
 /** Loads the code that opens connections. */
-export function loadDialers(): Promise<unknown> {
-  return Promise.all([
-    importDial(),
-    import("../net/import_ws.ts").then(({ importWs }) => importWs()),
-    import("../net/byte_socket.ts"),
-    import("../net/fetch.ts"),
-    import("../net/host_lookup.ts"),
-  ]);
+export function loadDialers(prepare?: () => Promise<unknown>): Promise<unknown> | "later" {
+  // If connections have taken all files, Deno panics at an import, and Node remembers the failure.
+  if (!hasSpareFiles()) return "later";
+  return Promise.resolve(prepare?.()).then(() =>
+    Promise.all([
+      importDial(),
+      import("../net/import_ws.ts").then(({ importWs }) => importWs()),
+      import("../net/byte_socket.ts"),
+      import("../net/fetch.ts"),
+      import("../net/host_lookup.ts"),
+    ])
+  );
+}
+
+function hasSpareFiles(): boolean {
+  const { openSync, closeSync } = process.getBuiltinModule("node:fs");
+  const opened: number[] = [];
+  try {
+    while (opened.length < SPARE_FILES) opened.push(openSync(".", "r"));
+    return true;
+  } catch (error) {
+    return !["EMFILE", "ENFILE"].includes(Object(error).code);
+  } finally {
+    for (const file of opened) closeSync(file);
+  }
 }
 
 /** Returns a `fetch` over `node:http`, which is loaded with its first request. */

@@ -65,6 +65,8 @@ export interface NeighbourOptions {
 /** The services of one `createService`, as the others in its process call them. Those may be of another copy of muon, so they read no private field. */
 export class Neighbour implements AsyncDisposable {
   readonly #options: NeighbourOptions;
+  /** Until the end of its start, only its own mesh may call it. */
+  isStarting = true;
   /** Resolves for each kind of work when that is finished. */
   readonly progress: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
     calls: Promise.withResolvers(),

@@ -89,9 +89,9 @@ export class OwnServices implements OwnNodes {
   /** The `createService` of this mesh, and those that could not register in the same registry. */
   #started(): Neighbour[] {
     const own = this.#options;
-    return [...own.neighbours.started].filter(({ components }) =>
+    return [...own.neighbours.started].filter(({ components, isStarting }) =>
       components.selector === own.selector ||
-      (components.system.platform === own.system.platform &&
+      (!isStarting && components.system.platform === own.system.platform &&
         isSameReadOnly(components.registry, own.registry))
     );
   }

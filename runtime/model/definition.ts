@@ -326,3 +326,6 @@ export function checkMethodName(name: string, member: string, way = `@Method({ n
     );
   }
 }
+
+/** Key under which a definition names each `Class.member` that a subclass has decorated again without its interceptors. */
+export const DROPPED_INTERCEPTORS: unique symbol = Symbol.for("muon.droppedInterceptors");

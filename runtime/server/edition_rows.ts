@@ -6,7 +6,11 @@
  */
 
 import { typeOf } from "../codec/codec.ts";
-import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
+import {
+  DROPPED_INTERCEPTORS,
+  type EndpointDefinition,
+  type ServiceDefinition,
+} from "../model/definition.ts";
 import { applies, type LeavesRows, type RowName, ROWS } from "../model/edition.ts";
 import { parseHttpRoute } from "../model/http_route.ts";
 import type { Guard } from "../model/interceptor.ts";
@@ -66,18 +70,14 @@ export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
   if (questions.length > 0) throw new TypeError(`With an edition, muon does not guess:${questions.join("")}`);
 }
 
-/** What the scan of a class adds to its definition, for warnings. */
-interface ScannedDefinition extends ServiceDefinition {
-  /** The members, as `Class.member`, that a subclass has decorated again without their interceptors. */
-  readonly droppedInterceptors?: readonly string[];
-}
-
 /** Logs dropped interceptors, and the unknown options of a service that are close to known ones. Other options may be the program's own. */
 export function warnOfMistakes(
-  { name, unknownOptions = [], droppedInterceptors = [] }: ScannedDefinition,
+  { name, unknownOptions = [], [DROPPED_INTERCEPTORS]: dropped = [] }: ServiceDefinition & {
+    readonly [DROPPED_INTERCEPTORS]?: readonly string[];
+  },
   log: Logger,
 ): void {
-  for (const member of droppedInterceptors) {
+  for (const member of dropped) {
     log.warn(
       "a subclass drops the interceptors of a method, including its guards: repeat them, or write interceptors: []",
       { service: name, member },

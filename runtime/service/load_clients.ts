@@ -6,9 +6,8 @@
  */
 
 /** Never rejects: the call that needs a module reports its failure. */
-export function loadClients(loadDialers: () => Promise<unknown>): Promise<unknown> {
+export function loadClients(): Promise<unknown> {
   return Promise.allSettled([
-    loadDialers(),
     import("../mesh/resolved_name.ts"),
     import("../transport/grpc/dial.ts"),
     import("../transport/grpc/mucp_tunnel.ts"),

@@ -247,6 +247,7 @@ export class ServiceRuntime implements ServiceParts {
       }, signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
     this.ports.started();
+    if (this.neighbour !== undefined) this.neighbour.isStarting = false;
     this.#loadClientsSoon();
     this.jobs = runJobs({
       ...this.how,
@@ -275,8 +276,11 @@ export class ServiceRuntime implements ServiceParts {
     const { loadDialers } = platform as ModuleLoading;
     if (loadDialers === undefined || this.ports.hosts.length === 0) return;
     let loading: Promise<unknown> | undefined;
-    const timer = clock.after(LOAD_CLIENTS, () => {
-      loading = import("./load_clients.ts").then(({ loadClients }) => loadClients(loadDialers), () => {});
+    let timer = clock.after(LOAD_CLIENTS, function load(): void {
+      const dialers = loadDialers();
+      if (dialers === "later") return void (timer = clock.after(LOAD_CLIENTS, load, { routine: true }));
+      const clients = import("./load_clients.ts").then(({ loadClients }) => loadClients());
+      loading = Promise.allSettled([dialers, clients]);
     });
     this.#closing.push({
       async [Symbol.asyncDispose](): Promise<void> {

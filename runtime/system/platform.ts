@@ -424,5 +424,5 @@ export interface ModuleLoading {
   /** Whether a saved file evaluates the program again within its process, as under `bun --hot`. @default {false} */
   readonly reloadsInPlace?: boolean;
   /** Loads the code that opens connections, on a runtime that never repeats an import that has failed. @default {none} */
-  readonly loadDialers?: () => Promise<unknown>;
+  readonly loadDialers?: (() => Promise<unknown> | "later") | undefined;
 }

@@ -118,11 +118,15 @@ export class TimerWheel {
     if (timer.slot !== DUE) this.#unlink(timer);
     timer.slot = IDLE;
     // The needless wake-up would end the rest of routine timers, whose work sets the next deadline.
-    if (this.#size === 0 && this.#clock.slack?.()) this.#restIfEmpty();
+    if (this.#size === 0 && (this.#restsWhenEmpty || this.#clock.slack?.())) this.#restIfEmpty();
   }
 
+  /** Whether a mesh has closed before the last of its calls had ended. */
+  #restsWhenEmpty = false;
+
   readonly #restIfEmpty = (): void => {
-    if (this.#size > 0) return;
+    this.#restsWhenEmpty = this.#size > 0;
+    if (this.#restsWhenEmpty) return;
     this.#timer?.cancel();
     this.#wake = Infinity;
     leftoversOf(this.#clock)?.delete(this.#restIfEmpty);

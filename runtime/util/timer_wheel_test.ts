@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
+import { LEFTOVERS } from "../system/clock.ts";
 import { below, seeded } from "../system/random.ts";
 import { TimerWheel, WheelTimer, withSharedTimers } from "./timer_wheel.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
@@ -19,6 +20,18 @@ class Recorder extends WheelTimer {
 }
 
 describe("TimerWheel", () => {
+  test("a call that ends just after its mesh has closed leaves no timer", () => {
+    const [timers, leftovers] = [new Set(), new Set()];
+    const after = (_, run) => (timers.add(run), { cancel: () => timers.delete(run) });
+    const wheel = new TimerWheel({ now: () => 0, after, [LEFTOVERS]: leftovers });
+    const call = new Recorder(assert.fail);
+    wheel.set(call, 5_000);
+    for (const free of leftovers) free();
+    assert.equal(timers.size, 1);
+    wheel.cancel(call);
+    assert.deepEqual([timers.size, leftovers.size], [0, 0]);
+  });
+
   test("a timer fires at its time, not before", async () => {
     const clock = new VirtualClock();
     const wheel = new TimerWheel(clock);

@@ -82,3 +82,81 @@ for (const port of [${ports}]) createService({ name: "hot", address: ":" + port,
   assert.equal(await bun.stop("SIGINT"), 0);
   assert.deepEqual([count("down"), count("ended")], [count("up"), 2]);
 });
+
+const hotService = (code, prefix = "") => `
+import { createService } from "@muon/muon";
+${prefix} createService({ name: "hot", afterStart: () => console.log("up ${code}") }).run();`;
+
+test("under bun --hot, Ctrl-C also ends the process after a save with a syntax error", async () => {
+  await project.write("mended.js", hotService(1));
+  await using bun = project.start("bun --hot mended.js");
+  await bun.ready(/up 1/);
+  await project.write("mended.js", "(((");
+  await until(() => bun.stderr.includes("((("));
+  await project.write("mended.js", hotService(2));
+  await bun.ready(/up 2/);
+  assert.equal(await bun.stop("SIGINT"), 0);
+});
+
+test("under bun --hot, a save that has waited for await run starts nothing after Ctrl-C", async () => {
+  await project.write("awaited.js", hotService(1, "await"));
+  await using bun = project.start("bun --hot awaited.js");
+  await bun.ready(/up 1/);
+  await project.write("awaited.js", hotService(2, "await"));
+  // Bun shows no sign that it has noticed the save.
+  await new Promise((resolve) => setTimeout(resolve, 500));
+  assert.equal(await bun.stop("SIGINT"), 0);
+  assert.doesNotMatch(bun.stdout, /up 2/);
+});
+
+test("under bun --hot, runGateway replaces the earlier gateway", async () => {
+  const [port] = await freePorts(1);
+  const save = (code) =>
+    project.write(
+      "gateway.js",
+      `
+import { runGateway } from "@muon/muon/api";
+import { defineWeb } from "@muon/muon/web";
+import { Hono } from "hono";
+runGateway({ web: defineWeb({ app: new Hono().get("/", (c) => c.text("${code}")) }), afterStop: () => console.log("down ${code}") });`,
+    );
+  await save(1);
+  await using bun = project.start(`bun --hot gateway.js --api_address 127.0.0.1:${port}`);
+  for (const code of [1, 2, 3]) {
+    if (code > 1) await save(code);
+    await until(async () => await (await fetch(`http://127.0.0.1:${port}`)).json() === code, {
+      despiteErrors: true,
+      state: () => bun.stdout + bun.stderr,
+    });
+  }
+  assert.equal(await bun.stop("SIGTERM"), 0);
+  assert.match(bun.stdout, /down 1.*down 2.*down 3/s);
+});
+
+const NO_FILES = `
+import { closeSync, openSync } from "node:fs";
+import { createService, system } from "@muon/muon";
+const machine = await system();
+let attempts = 0;
+const loaded = Promise.withResolvers();
+const { loadDialers } = machine.platform;
+machine.platform.loadDialers = () => {
+  if (++attempts > 1) return loadDialers().finally(loaded.resolve);
+  const files = [];
+  try { for (;;) files.push(openSync(".", "r")); } catch {}
+  const result = loadDialers();
+  Promise.allSettled([result]).then(() => files.forEach((file) => closeSync(file)));
+  return result;
+};
+const service = createService({ name: "shop", system: machine });
+await service.start();
+await loaded.promise;
+console.log((await service.call("shop", "Debug.Health")).status);
+await service.stop();`;
+
+for (const runtime of ["deno run -A", "node"]) {
+  test(`${runtime}: a process without spare files loads the code of calls later`, async () => {
+    await project.write("no_files.js", NO_FILES);
+    assert.equal(await project.sh(`ulimit -n 300; ${runtime} no_files.js`), "ok\n");
+  });
+}

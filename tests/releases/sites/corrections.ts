@@ -57,6 +57,14 @@ const CORRECTIONS: readonly Correction[] = [
     sent: /^send "\w+ http:\/\/other\.example/,
     lines: /^- (.*)other\.example(.*)\n(?<between>(?:.*\n)*?)\+ \1shop\.example\2\n/m,
   },
+  // A failure of a method did not name its trace.
+  { sent: /\/fail\/(unavailable|internal|bug)/, lines: /^\+ muon-trace-id: .*\n(?<between>)/m },
+  {
+    sent: /\/fail\/(unavailable|internal|bug)/,
+    lines: /^- (.*)(.*)\n(?<between>(?:.*\n)*?)\+ \1,\["muon-trace-id","<trace>"\]\2\n/m,
+  },
+  // The log had the query of a request, which may contain secrets.
+  { lines: /^- (logged .* failed at \w+ [^?\n]*)\?.*\n(?<between>(?:.*\n)*?)(?:\+ \1\n|(?![^]))/m },
 ];
 
 /** Returns the differences of a conversation without those of a correction. */
