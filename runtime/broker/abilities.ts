@@ -6,6 +6,18 @@
 
 import type { BrokerAbilities } from "./broker.ts";
 
+/** The abilities of the brokers that keep their events in a database. */
+const DATABASE_BROKER: BrokerAbilities = {
+  durable: true,
+  ack: true,
+  replay: true,
+  ordered: true,
+  delay: true,
+  postpone: true,
+  wildcard: false,
+  schedule: true,
+};
+
 /** The abilities of muon's brokers, by the name that `--broker` takes. */
 export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
   http: {
@@ -17,16 +29,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     postpone: true,
     wildcard: false,
   },
-  sqlite: {
-    durable: true,
-    ack: true,
-    replay: true,
-    ordered: true,
-    delay: true,
-    postpone: true,
-    wildcard: false,
-    schedule: true,
-  },
+  sqlite: DATABASE_BROKER,
   jetstream: {
     durable: true,
     ack: true,
@@ -79,26 +82,8 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     wildcard: false,
     uncounted: true,
   },
-  redis: {
-    durable: true,
-    ack: true,
-    replay: true,
-    ordered: true,
-    delay: true,
-    postpone: true,
-    wildcard: false,
-    schedule: true,
-  },
-  postgres: {
-    durable: true,
-    ack: true,
-    replay: true,
-    ordered: true,
-    delay: true,
-    postpone: true,
-    wildcard: false,
-    schedule: true,
-  },
+  redis: DATABASE_BROKER,
+  postgres: DATABASE_BROKER,
   rabbitmq: {
     durable: true,
     ack: true,

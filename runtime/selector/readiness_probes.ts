@@ -8,7 +8,7 @@ import { MuonError } from "../model/errors.ts";
 import { UNLISTED } from "../model/record/foreign_nodes.ts";
 import { isObject } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { Clock, Timer } from "../system/clock.ts";
+import { type Clock, type Timer, waitAtMost } from "../system/clock.ts";
 import type { CandidateGroup } from "./candidates.ts";
 import type { NodeState } from "./node_state.ts";
 import type { Candidate } from "./selector.ts";
@@ -89,10 +89,9 @@ export class ReadinessProbes {
   /** Waits a short time for the questions in progress. A silent node must not hold up calls to the others. */
   async settled(): Promise<void> {
     if (this.#asking.size === 0) return;
-    const late = Promise.withResolvers<void>();
-    const timer = this.#options.clock.after(FIRST_WAIT, late.resolve, { background: false });
-    await Promise.race([Promise.all(this.#asking.values()), late.promise]);
-    timer.cancel();
+    await waitAtMost(this.#options.clock, FIRST_WAIT, Promise.all(this.#asking.values()), {
+      background: false,
+    });
   }
 
   /** Asks no more. */

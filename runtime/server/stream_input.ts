@@ -10,6 +10,7 @@ import type { MuonError } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import { MappedStream } from "../util/map_stream.ts";
+import { single } from "../util/async.ts";
 
 type Stream = MappedStream<unknown, unknown>;
 
@@ -79,8 +80,4 @@ export function decodedStream(call: IncomingCall, marshal: Marshal): AsyncIterab
 /** Returns a single value as the method takes it: if that takes a stream, as a stream of one item. */
 export function singleInput(value: unknown, kind: Kind | undefined): unknown {
   return kind === "client" || kind === "bidi" ? single(value) : value;
-}
-
-async function* single(value: unknown): AsyncGenerator<unknown, void> {
-  yield value;
 }

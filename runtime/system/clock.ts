@@ -152,9 +152,10 @@ export async function waitAtMost(
   clock: Clock,
   ms: number,
   work: Promise<unknown> | undefined,
+  options?: TimerOptions,
 ): Promise<void> {
   const late = Promise.withResolvers<void>();
-  const timer = clock.after(ms, late.resolve);
+  const timer = clock.after(ms, late.resolve, options);
   await Promise.race([work, late.promise]).finally(() => timer.cancel());
 }
 

@@ -60,3 +60,8 @@ export function loadOnce<T>(load: () => Promise<T>): () => Promise<T> {
     return loading;
   };
 }
+
+/** Returns a stream of one value. */
+export async function* single<T>(value: T): AsyncGenerator<T, void> {
+  yield value;
+}

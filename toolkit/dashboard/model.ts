@@ -4,8 +4,8 @@
  * @module
  */
 
-import type { Decision } from "../../plugin.ts";
 import type { ListedLetter } from "../../runtime/model/event.ts";
+import type { Span } from "../../runtime/model/span.ts";
 import type { Backlog } from "../inspect/backlog.ts";
 
 /**
@@ -130,24 +130,7 @@ export interface Trace {
 }
 
 /** A call or an event as one process saw it. */
-export interface SpanView {
-  /** Id of the account that a guard has found, under `muon dev`. */
-  readonly account?: string;
-  readonly kind: "client" | "server" | "producer" | "consumer";
-  readonly id?: string;
-  readonly parent?: string;
-  readonly service: string;
-  readonly endpoint: string;
-  /** Whether a handler used a store: `service` is then its kind, and `endpoint` the operation. */
-  readonly store?: true;
-  /** Service that made the call. */
-  readonly from?: string;
-  readonly start: number;
-  readonly ms: number;
-  readonly status: string;
-  readonly detail?: string;
-  readonly node?: string;
-  readonly decision?: Decision;
+export interface SpanView extends Omit<Span, "trace" | "peer" | "attempts" | "payload"> {
   /** Whether the call failed because of its caller. */
   readonly isMistake?: true;
   /** Whether its input and output were recorded. */

@@ -15,7 +15,7 @@ import type { CommandLine } from "../process/command_line.ts";
 import { observed, type RouteOf } from "../../web/routing/request_observer.ts";
 import { requestSpans } from "./request_spans.ts";
 import { RequestStats } from "./request_stats.ts";
-import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import { pathOfUrl, withoutQuery } from "../../runtime/system/request_path.ts";
 
 /** The flag of every command that keeps running. */
 export const STATS_ADDRESS = {
@@ -114,9 +114,4 @@ function isLocal({ headers, url }: Request, peer: Peer): boolean {
 
 function hostOf(address: string): string {
   return address.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
-}
-
-function withoutQuery(path: string): string {
-  const mark = path.indexOf("?");
-  return mark < 0 ? path : path.slice(0, mark);
 }

@@ -16,7 +16,7 @@ import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { statusOf } from "../../runtime/rest/errors.ts";
 import { jsonForOutputs, jsonWithin } from "../../runtime/rest/json.ts";
 import { headersForRoute, withoutInternal } from "../../runtime/rest/rest_server.ts";
-import { isStream } from "../../runtime/util/async.ts";
+import { isStream, single } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { errorForOutside, LOGGED } from "./outside_error.ts";
 import { RETRY_AFTER } from "../routing/absences.ts";
@@ -186,10 +186,6 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
 /** A stream may wait for something to happen for as long as its client stays, unless its method has a timeout. */
 function patienceFor({ method }: ExposedMethod, timeout: number = Infinity): CallOptions {
   return method.metadata.timeout === undefined ? { timeout } : {};
-}
-
-async function* single(value: unknown): AsyncGenerator<unknown> {
-  yield value;
 }
 
 /** Returns the error that a client may see, and logs the original if that says more. */

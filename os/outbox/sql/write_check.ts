@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { type Clock, waitAtMost } from "../../../runtime/system/clock.ts";
 import { type BorrowedPool, isLate } from "./borrowed_pool.ts";
 
 /** How long a check waits for its statement before it asks whether the pool is just busy, in ms. */
@@ -45,9 +45,7 @@ export class WriteCheck {
   async run(): Promise<void> {
     const running = this.#running ??= this.#ask().finally(() => this.#running = undefined);
     if (this.#hasPassed && !this.#clock.virtual) {
-      const over = new AbortController();
-      const waited = sleep(this.#clock, PATIENCE, { signal: over.signal, background: true });
-      await Promise.race([running.catch(() => {}), waited]).finally(() => over.abort());
+      await waitAtMost(this.#clock, PATIENCE, running.catch(() => {}));
       if (this.#hasPassed && this.#clock.now() - this.#pool.lastAnswer < RECENT + 2 * this.#pool.wait) return;
     }
     await running;

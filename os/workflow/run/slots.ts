@@ -5,7 +5,7 @@
  */
 
 import { captureContext } from "../../../runtime/system/async_context.ts";
-import { sleep } from "../../../runtime/system/clock.ts";
+import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
 import type { RunInContext } from "../../../runtime/system/platform.ts";
 import { wakeParent } from "../parts.ts";
@@ -167,10 +167,7 @@ export class Slots {
     const { parts: { system: { clock } }, isStopping } = this.#options;
     if (isStopping()) {
       for (const { execution } of this.#taken.values()) execution?.interrupt();
-      const late = Promise.withResolvers<void>();
-      const timer = clock.after(HAND_OVER, late.resolve, { background: false });
-      await Promise.race([this.drained(), late.promise]);
-      timer.cancel();
+      await waitAtMost(clock, HAND_OVER, this.drained(), { background: false });
     }
     this.#isAbandoned = true;
     for (const { execution } of this.#taken.values()) execution?.abandon();

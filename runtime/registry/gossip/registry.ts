@@ -7,7 +7,7 @@
 import { MuonError } from "../../model/errors.ts";
 import { sameRecord, type ServiceRecord } from "../../model/record/record.ts";
 import { mergeRecords } from "../../model/record/record_set.ts";
-import type { Timer } from "../../system/clock.ts";
+import { type Timer, waitAtMost } from "../../system/clock.ts";
 import { isLoopback } from "../../system/host_port.ts";
 import type { Logger } from "../../system/log.ts";
 import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
@@ -365,9 +365,7 @@ export class RingRegistry implements GossipRegistry {
   /** Waits for at most `ms`, and keeps the process alive meanwhile. The ring's own sockets and timers do not. */
   async #waitFor(work: readonly unknown[], ms = WAIT.operation): Promise<void> {
     if (work.length === 0) return;
-    const timeout = Promise.withResolvers<void>();
-    const timer = this.#options.system.clock.after(ms, timeout.resolve, { background: false });
-    await Promise.race([Promise.all(work), timeout.promise]).finally(() => timer.cancel());
+    await waitAtMost(this.#options.system.clock, ms, Promise.all(work), { background: false });
   }
 
   #mustBeOpen(operation: string): void {

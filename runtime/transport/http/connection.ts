@@ -15,6 +15,7 @@ import { LazyPromise } from "../../util/lazy_promise.ts";
 import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { SilentTimeouts } from "../silent_timeouts.ts";
+import { untilAborted } from "../../util/async.ts";
 import { ERROR_BODY, errorOfBody } from "./errors.ts";
 import { NAMESPACES, writeMetadata } from "./headers.ts";
 import type { Outbound, OutboundHost } from "./outbound.ts";
@@ -257,11 +258,7 @@ export class HttpConnection implements Connection, OutboundHost {
   async drain(signal?: AbortSignal): Promise<void> {
     this.#stop(undefined);
     if (this.#calls.size === 0 || signal?.aborted) return;
-    const aborted = new LazyPromise<void>();
-    const abort = () => aborted.resolve();
-    signal?.addEventListener("abort", abort, { once: true });
-    await Promise.race([this.#idle.promise, aborted.promise]);
-    signal?.removeEventListener("abort", abort);
+    await untilAborted(this.#idle.promise, signal).catch(() => {});
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -11,6 +11,7 @@ import type { TimerWheel } from "../../util/timer_wheel.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
+import { untilAborted } from "../../util/async.ts";
 import { unimplementedStream } from "./inbound.ts";
 import { OutboundCall, type OutboundHost } from "./outbound.ts";
 
@@ -117,12 +118,7 @@ export class MucpConnection implements Connection, OutboundHost {
   async drain(signal?: AbortSignal): Promise<void> {
     this.#accepting = false;
     if (this.#calls.size === 0) this.#close(undefined);
-    else if (!signal?.aborted) {
-      await Promise.race([
-        this.closed,
-        new Promise<void>((resolve) => signal?.addEventListener("abort", () => resolve(), { once: true })),
-      ]);
-    }
+    else await untilAborted(this.closed, signal).catch(() => {});
   }
 
   [Symbol.asyncDispose](): Promise<void> {

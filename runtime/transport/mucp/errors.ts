@@ -10,6 +10,7 @@ import { MuonError, type MuonErrorOptions, type Status, STATUSES, statusOf } fro
 import { readJson, writeJson } from "../../util/json.ts";
 import { detailsFromJson, detailsToJson } from "../error_fields.ts";
 import { LIMITS } from "../../model/policy.ts";
+import { isObject } from "../../model/record/record.ts";
 
 /**
  * Most characters of an error in a header. It is sent in two headers, and many clients read at most 16 KiB of headers.
@@ -94,10 +95,6 @@ function parse(written: string): Record<string, unknown> | undefined {
   } catch {
     return undefined;
   }
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
 function codeIn(value: Record<string, unknown> | undefined): number | undefined {

@@ -44,6 +44,7 @@ function around(payload: string): Envelope {
   };
 }
 
-function viewOf(bytes: Uint8Array): DataView {
+/** Returns a view of the same bytes. */
+export function viewOf(bytes: Uint8Array): DataView {
   return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }

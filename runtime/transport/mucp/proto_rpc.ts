@@ -11,6 +11,7 @@
 import { concat, EMPTY, text, utf8 } from "../../util/bytes.ts";
 import { bytesField, fieldsOf } from "../../util/protobuf_fields.ts";
 import { messageOf, MuonError } from "../../model/errors.ts";
+import { viewOf } from "./grpc_frame.ts";
 import { PROTO_RPC_TYPE, PROTOBUF_TYPE } from "./content_types.ts";
 import type { RpcEnvelope } from "./envelope.ts";
 
@@ -106,10 +107,6 @@ function readHeader(bytes: Uint8Array): Header {
     seq: seq === undefined ? "0" : String(viewOf(seq).getBigUint64(0, true)),
     error: text(fields.get(ERROR) ?? EMPTY),
   };
-}
-
-function viewOf(bytes: Uint8Array): DataView {
-  return new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
 function unreadable(what: "call" | "answer", cause: unknown): MuonError {

@@ -12,6 +12,7 @@ import { neverConnected } from "../../system/fetch.ts";
 import type { Peer } from "../../system/host.ts";
 import { headersRefusal } from "../metadata_limit.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
+import { untilAborted } from "../../util/async.ts";
 import { OutboundCall, type OutboundHost } from "./outbound.ts";
 import type { RequestTransport, TransportResponse } from "./request_transport.ts";
 
@@ -110,11 +111,7 @@ export class RequestConnection implements Connection, OutboundHost {
   async drain(signal?: AbortSignal): Promise<void> {
     this.#stop(undefined);
     if (this.#calls.size === 0 || signal?.aborted) return;
-    const { promise, resolve } = Promise.withResolvers<void>();
-    const abort = () => resolve();
-    signal?.addEventListener("abort", abort, { once: true });
-    await Promise.race([this.closed, promise]);
-    signal?.removeEventListener("abort", abort);
+    await untilAborted(this.closed, signal).catch(() => {});
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

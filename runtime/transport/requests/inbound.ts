@@ -9,7 +9,7 @@ import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
 import type { Peer } from "../../system/host.ts";
-import { iterateUntil } from "../../util/async.ts";
+import { iterateUntil, single } from "../../util/async.ts";
 import { tooLarge } from "../../util/body.ts";
 import { isBytes, plainBytes } from "../../util/bytes.ts";
 import { headersRefusal } from "../metadata_limit.ts";
@@ -94,7 +94,7 @@ export class InboundCall implements IncomingCall {
   }
 
   get messages(): AsyncIterable<Uint8Array> {
-    return this.#input ?? one(this.body!);
+    return this.#input ?? single(this.body!);
   }
 
   header(metadata: Metadata): void {
@@ -201,8 +201,4 @@ export class InboundCall implements IncomingCall {
     // A stream may still wait for its reader.
     if (this.#output === undefined) this.#options.finished(this);
   }
-}
-
-async function* one(body: Uint8Array): AsyncGenerator<Uint8Array, void> {
-  yield body;
 }

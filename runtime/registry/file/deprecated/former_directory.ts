@@ -9,6 +9,7 @@ import type { Logger } from "../../../system/log.ts";
 import type { Files } from "../../../system/platform.ts";
 import type { PolledBackend } from "../../polled.ts";
 import type { StoredRecords } from "../../stored/stored.ts";
+import { keyOf } from "../../registration.ts";
 
 /** Adds the nodes in the `former` directory, while that exists. It is polled, and nothing is registered there. */
 export function withFormerDirectory(
@@ -52,8 +53,4 @@ export function withFormerDirectory(
     unwatched: () => records.unwatched(),
     close: () => records.close(),
   };
-}
-
-function keyOf({ name, version, nodes }: ServiceRecord): string {
-  return JSON.stringify([name, version, nodes[0]!.id]);
 }
