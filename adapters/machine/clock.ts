@@ -24,6 +24,12 @@ export const machineClock: Clock = (globalThis as { [CLOCK]?: Clock })[CLOCK] ??
     if (!(ms >= 0 && ms <= LONGEST)) {
       throw new RangeError(`Timer delay must be from 0 to ${LONGEST} ms: current value is ${ms}`);
     }
+    if (options !== undefined && LEFTOVERS in options) {
+      // A timer that must outlast its mesh. Deno's sanitizers do not report the timeout of a signal.
+      const signal = AbortSignal.timeout(Math.ceil(ms));
+      signal.addEventListener("abort", callback);
+      return { cancel: () => signal.removeEventListener("abort", callback) };
+    }
     const timeout = setTimeout(callback, ms);
     if (options?.background ?? true) timeout.unref();
     return { cancel: () => clearTimeout(timeout) };

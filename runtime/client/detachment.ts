@@ -6,7 +6,7 @@
 
 import type { Context } from "../model/context.ts";
 import { MuonError, valueText } from "../model/errors.ts";
-import { leftoversOf, type Timer } from "../system/clock.ts";
+import { LEFTOVERS, leftoversOf, type Timer, type TimerOptions } from "../system/clock.ts";
 import type { System } from "../system/platform.ts";
 import { isPromise } from "../util/async.ts";
 import { SignalCalls } from "./signal_calls.ts";
@@ -71,11 +71,8 @@ export class Detachment extends SignalCalls {
     const free = (): void => {
       if (!isOrphaned?.()) return;
       this.#timer.cancel();
-      // The program's own work may still wait for the signal. The runtime's timeout does not count as a leaked timer.
-      AbortSignal.timeout(Math.max(0, Math.ceil(this.deadline - clock.now()))).addEventListener(
-        "abort",
-        expire,
-      );
+      // The program's own work may still wait for the signal.
+      clock.after(Math.max(0, this.deadline - clock.now()), expire, { [LEFTOVERS]: true } as TimerOptions);
     };
     const leftovers = leftoversOf(clock)?.add(free);
     const timer = clock.after(timeout, expire);

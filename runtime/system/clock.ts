@@ -79,7 +79,7 @@ export interface Clock {
   track?(work: Promise<unknown>): void;
 }
 
-/** Key under which the machine's clock has the result of {@link leftoversOf}. */
+/** Key under which the machine's clock has the result of {@link leftoversOf}. In its options, it marks a timer that outlasts its mesh. */
 export const LEFTOVERS: unique symbol = Symbol.for("muon.leftovers");
 
 /**

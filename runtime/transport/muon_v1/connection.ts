@@ -20,6 +20,7 @@ import type {
 } from "../transport.ts";
 import { statusNumber } from "./frames.ts";
 import { Idle, type IdleContext } from "./idle.ts";
+import { untilAborted } from "../../util/async.ts";
 import { LazyPromise } from "../../util/lazy_promise.ts";
 import { packingForPeer } from "./packing.ts";
 import type { Wire } from "./sender.ts";
@@ -193,13 +194,9 @@ export class MuonConnection implements Connection {
     let drained = this.#session.drain();
     // A busy caller must read GOAWAY and its last responses before the connection can be reset.
     if (this.#wire.closesEarly) drained = drained.then(() => this.#session.confirm());
-    if (signal === undefined) return await drained;
-    const aborted = new LazyPromise<void>();
-    const abort = () => aborted.resolve();
-    if (signal.aborted) abort();
-    signal.addEventListener("abort", abort);
-    await Promise.race([drained, aborted.promise]);
-    signal.removeEventListener("abort", abort);
+    await untilAborted(drained, signal).catch((error) => {
+      if (!signal?.aborted) throw error;
+    });
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
