@@ -23,18 +23,6 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
       "a system, that lost the events of the subscribers that started next.",
   },
   {
-    file: "runtime/model/schema/data_changes_test.ts",
-    test: "dataChanges reports a new field of a loose object",
-    kind: "corrected wrong result",
-    reason: "The test expects that the check refuses the way to add a field that the manual advises.",
-  },
-  {
-    file: "runtime/model/schema/data_changes_test.ts",
-    test: "dataChanges reports a removed field of a value",
-    kind: "corrected wrong result",
-    reason: "The test expects no warning that the next update erases the stored field.",
-  },
-  {
     file: "runtime/registry/denokv/denokv_test.ts",
     test: "a database that was cut, or damaged inside, over which denokv would abort the process",
     kind: "corrected wrong result",
