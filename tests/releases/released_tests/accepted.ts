@@ -15,6 +15,18 @@ const CUT_STREAM =
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
+    file: "toolkit/cli/golden_test.ts",
+    test: "each command has its help and a successful run in a golden file, also with --json",
+    kind: "private detail",
+    reason: "The golden files of the release lack `muon job`.",
+  },
+  {
+    file: "toolkit/cli/golden_test.ts",
+    test: "the text of each error in toolkit/ is in a golden file",
+    kind: "private detail",
+    reason: "The golden files of the release lack the errors of `muon job`.",
+  },
+  {
     file: "engines/postgres/broker/postgres_test.ts",
     test: "abandoned queues are deleted with their work, and a member of a lost queue goes on where it was",
     kind: "corrected wrong result",
@@ -61,5 +73,53 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
   },
 ];
 
+const NEW_COMMAND = {
+  kind: "text of a message",
+  reason: "The list of commands has `muon job`.",
+  isPart: true,
+} as const;
+const NEW_FILE = {
+  kind: "text of a message",
+  reason: "A project for Deno gets a `.gitignore`, too.",
+  isPart: true,
+} as const;
+
 /** The accepted changes of golden files, sorted by file and line. */
-export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
+export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  { ...NEW_COMMAND, file: "muon.txt", line: 5, was: "workflows  config", now: ["workflows  job  config"] },
+  { ...NEW_COMMAND, file: "muon.txt", line: 20, was: "workflows  config", now: ["workflows  job  config"] },
+  { ...NEW_COMMAND, file: "muon.txt", line: 33, was: "workflows  config", now: ["workflows  job  config"] },
+  {
+    ...NEW_COMMAND,
+    file: "muon.txt",
+    line: 14,
+    was: '"workflows","config"',
+    now: ['"workflows","job","config"'],
+  },
+  {
+    ...NEW_COMMAND,
+    file: "help.txt",
+    line: 18,
+    was: "  config [ACTION NAME ...]  ",
+    now: [
+      "  job SERVICE JOB              Runs a scheduled job now, and waits for its result",
+      "  config [ACTION NAME ...]  ",
+    ],
+  },
+  {
+    ...NEW_COMMAND,
+    file: "help.txt",
+    line: 803,
+    was: '{"name":"config",',
+    now: [
+      '{"name":"job","aliases":[],"summary":"Runs a scheduled job now, and waits for its result","usage":"SERVICE JOB","flags":{"json":{"type":"boolean","help":"Print JSON"},"timeout":{"type":"duration","help":"Time for each call (default: 5s)"}},"examples":["job shop.reports nightly"]},{"name":"config",',
+    ],
+  },
+  {
+    ...NEW_FILE,
+    file: "new.txt",
+    line: 2,
+    was: "  on-deno/deno.json",
+    now: ["  on-deno/deno.json  on-deno/.gitignore"],
+  },
+];
