@@ -27,7 +27,7 @@ export class Draft {
   readonly #revisions = new Map<string, number>();
   readonly #writes: BucketWrite[] = [];
   /** The result of the writes of each key, with a made-up revision by which `update` notices further writes. */
-  readonly #written = new Map<string, KvStep & { readonly revision: number }>();
+  readonly #written = new Map<string, { readonly step: KvStep; readonly revision: number }>();
 
   constructor(store: Store, call: StoreCall | undefined) {
     this.store = store;
@@ -52,7 +52,11 @@ export class Draft {
   /** Returns an entry as the transaction sees it. The store is asked once for each key. */
   read(key: string): Promise<KvEntry | undefined> {
     const own = this.#written.get(key);
-    if (own !== undefined) return Promise.resolve(own.value === null ? undefined : own as KvEntry);
+    if (own !== undefined) {
+      return Promise.resolve(
+        own.step.value === null ? undefined : { key, value: own.step.value!, revision: own.revision },
+      );
+    }
     if (!this.#reads.has(key)) {
       const count = this.#reads.size + 1;
       const load = async (kv: Kv, { progressed }: KvOptions): Promise<KvEntry | undefined> => {
@@ -76,7 +80,7 @@ export class Draft {
     if (step.revision !== undefined && step.revision !== current) throw conflictOf(step);
     this.#writes.push(write);
     const revision = step.value === null ? 0 : Number.MAX_SAFE_INTEGER - this.#writes.length;
-    this.#written.set(key, { ...combined(earlier, step), revision });
+    this.#written.set(key, { step: combined(earlier?.step, step), revision });
     return revision;
   }
 
@@ -148,9 +152,8 @@ export class Draft {
   /** Returns one step for each key. Deletes go first, because they free unique values. */
   #steps(): KvStep[] {
     const [deletes, others]: [KvStep[], KvStep[]] = [[], []];
-    for (const { revision: _, ...step } of this.#written.values()) {
-      const revision = this.#revisions.get(step.key);
-      (step.value === null ? deletes : others).push(revision === undefined ? step : { ...step, revision });
+    for (const { step } of this.#written.values()) {
+      (step.value === null ? deletes : others).push(withCondition(step, this.#revisions.get(step.key)));
     }
     for (const [key, revision] of this.#revisions) {
       if (!this.#written.has(key)) others.push({ key, revision });
@@ -182,4 +185,11 @@ export class Draft {
 function combined(earlier: KvStep | undefined, step: KvStep): KvStep {
   if (earlier === undefined || !step.keepTtl) return step;
   return earlier.value === null ? { ...step, keepTtl: false } : { ...earlier, value: step.value! };
+}
+
+/** Replaces the condition of a step, which may be a made-up revision, with the revision that was read from the store. */
+function withCondition(step: KvStep, revision: number | undefined): KvStep {
+  if (step.revision === revision) return step;
+  const { revision: _, ...write } = step;
+  return revision === undefined ? write : { ...write, revision };
 }

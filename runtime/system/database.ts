@@ -103,12 +103,19 @@ export function missingTables(database: SqlRunner, create: string): string[] {
   return wanted.filter((name) => !found.includes(name));
 }
 
+/** The statements of {@link writeAtomically}, which each commit of several entries runs. */
+const SAVEPOINTS = new WeakMap<SqlRunner, readonly [begin: SqlStatement, release: SqlStatement]>();
+
 /** Makes all changes of a function or none, inside or outside of a transaction. */
 export function writeAtomically(database: SqlRunner, write: () => void): void {
-  database.exec("SAVEPOINT muon");
+  if (!SAVEPOINTS.has(database)) {
+    SAVEPOINTS.set(database, [database.prepare("SAVEPOINT muon"), database.prepare("RELEASE muon")]);
+  }
+  const [begin, release] = SAVEPOINTS.get(database)!;
+  begin.run();
   try {
     write();
-    database.exec("RELEASE muon");
+    release.run();
   } catch (error) {
     try {
       database.exec("ROLLBACK TO muon; RELEASE muon");

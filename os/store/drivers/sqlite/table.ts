@@ -52,7 +52,8 @@ export const ALIVE = "(expires IS NULL OR expires>?)";
 /** Reads and writes entries. Writes must run in a transaction. */
 export class KvTable {
   readonly #get: SqlStatement;
-  readonly #revisionOf: SqlStatement;
+  readonly #differs: SqlStatement;
+  readonly #expiryOf: SqlStatement;
   readonly #database: SqlRunner;
   /** The statements of lists, by their expression for the value. */
   readonly #lists = new Map<string, SqlStatement>();
@@ -77,7 +78,11 @@ export class KvTable {
   constructor(database: SqlRunner, { cleansUp = true }: { readonly cleansUp?: boolean } = {}) {
     this.#cleansUp = cleansUp;
     this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${ALIVE}`);
-    this.#revisionOf = database.prepare(`SELECT revision, expires FROM kv WHERE key=? AND ${ALIVE}`);
+    // Most conditions hold, and a statement without a row is cheaper.
+    this.#differs = database.prepare(
+      `SELECT 1 WHERE coalesce((SELECT revision FROM kv WHERE key=? AND ${ALIVE}), 0)<>?`,
+    );
+    this.#expiryOf = database.prepare(`SELECT expires FROM kv WHERE key=? AND ${ALIVE}`);
     this.#database = database;
     this.#put = database.prepare(
       `INSERT INTO kv(key,revision,expires,value) VALUES(?,?,?,?)
@@ -129,15 +134,13 @@ export class KvTable {
   /** Performs all steps or none. */
   commit(steps: readonly KvStep[], now: number): number | undefined {
     for (const { key, revision } of steps) {
-      if (revision !== undefined && (this.#revisionOf.get(key, now)?.revision ?? 0) !== revision) {
-        return undefined;
-      }
+      if (revision !== undefined && this.#differs.get(key, now, revision)) return undefined;
     }
     // Without a watch, nothing else removes expired entries.
     if (this.#cleansUp && this.#commits % SWEEP === 0) this.expire(now);
     const revision = this.#next(now);
     for (const { key, value, ttl, keepTtl } of steps) {
-      const old = keepTtl && value ? this.#revisionOf.get(key, now) : undefined;
+      const old = keepTtl && value ? this.#expiryOf.get(key, now) : undefined;
       const expires = old !== undefined ? old.expires as number | null : ttl === undefined ? null : now + ttl;
       if (value === undefined) {
         if (ttl !== undefined) this.#extend.run(expires, key, now);
