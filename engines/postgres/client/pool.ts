@@ -86,6 +86,7 @@ export class PostgresPool {
     this.#sizing = new PoolSizing(options.size, {
       clock: login.clock,
       open: this.#open,
+      wanted: () => [...this.#borrowers].reduce((sum, { isSlow, max }) => isSlow ? sum : sum + max, 0),
       askForRoom: () => this.run(this.#roomCheck, ROOM),
       resized: () => this.#dispatch(),
     });

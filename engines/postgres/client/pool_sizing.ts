@@ -25,6 +25,8 @@ export interface PoolSize {
 interface SizedPool {
   readonly clock: Clock;
   readonly open: ReadonlySet<unknown>;
+  /** Returns how many statements its quick borrowers may run at once. */
+  readonly wanted: () => number;
   readonly askForRoom: () => Promise<Result<Room>>;
   readonly resized: () => void;
 }
@@ -70,13 +72,13 @@ export class PoolSizing {
   }
 
   async #askForRoom(): Promise<void> {
-    const { clock, open, askForRoom } = this.#pool;
+    const { clock, open, wanted, askForRoom } = this.#pool;
     this.#askAt = Infinity;
     // Without an answer, the pool keeps its size. The borrowers report what is wrong with the server.
     const room = await askForRoom().catch((): undefined => undefined);
     // The server has refused a connection meanwhile.
     if (this.#askAt !== Infinity) return;
-    const size = room && sizeWithin(room, { open: open.size, usual: this.#bounds.usual });
+    const size = room && sizeWithin(room, { open: open.size, usual: this.#bounds.usual, wanted: wanted() });
     this.#askAt = clock.now() + (size !== undefined && size > this.size ? 0 : ASK_EVERY);
     if (size !== undefined) this.#resize(size, RESIZED.briefly);
   }

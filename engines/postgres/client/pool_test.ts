@@ -78,11 +78,7 @@ test("a busy pool grows while the server has room, and shrinks when the server i
     while (isBusy) await borrower.run(50);
   });
   for (
-    const [used, pid, size] of [[0.6, 1, 3], [0.4, 1, 7], [0.6, 1, 7], [0.8, 1, 3], [0, "pooled", 4], [
-      0,
-      1,
-      7,
-    ]]
+    const [used, pid, size] of [[0.6, 1, 3], [0.4, 1, 7], [0.6, 1, 7], [0.8, 1, 3], [0, 1, 7]]
   ) {
     Object.assign(server, { used, pid });
     await clock.advance(7_000);
@@ -90,6 +86,23 @@ test("a busy pool grows while the server has room, and shrinks when the server i
   }
   isBusy = false;
   await after(5_100, ...work);
+  assert.equal(server.open.size, 3);
+});
+
+test("behind a pooler, a busy pool has a connection for all that its quick borrowers may run at once", async () => {
+  const { clock, server, share, after } = world();
+  server.pid = "pooled";
+  let isBusy = true;
+  const borrowers = [3, 1, 3, 1, 1].map((max) => share(max, { pipelines: false }));
+  const work = [...borrowers, share(3, { isSlow: true, pipelines: false })].flatMap((borrower) =>
+    Array.from({ length: 4 }, async () => {
+      while (isBusy) await borrower.run(50);
+    })
+  );
+  await clock.advance(7_000);
+  assert.equal(server.open.size, 9);
+  isBusy = false;
+  await after(6_000, ...work);
   assert.equal(server.open.size, 3);
 });
 

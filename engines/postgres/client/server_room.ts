@@ -33,10 +33,10 @@ export const ROOM: Statement = {
 /** Returns the size for a busy pool with `open` connections. It grows by only one, as other processes see the same room. */
 export function sizeWithin(
   room: Result<Room>,
-  { open, usual }: Readonly<Record<"open" | "usual", number>>,
+  { open, usual, wanted }: Readonly<Record<"open" | "usual" | "wanted", number>>,
 ): number {
   const { pid, used } = room[0]!;
-  // A pooler does not tell its own limit. Behind it, the connection for `LISTEN` is free.
-  if (pid !== room.state.pid) return usual + 1;
+  // A pooler guards the server itself, and carries only one statement at a time on each connection.
+  if (pid !== room.state.pid) return Math.max(usual, wanted);
   return Math.max(usual, used < USED.low ? open + 1 : used < USED.high ? open : 0);
 }
