@@ -146,7 +146,8 @@ export class Schedule implements Scheduler, RunsOnDemand {
   async runOnDemand(name: string, signal: AbortSignal): Promise<JobResult> {
     const job = this.#jobs.get(name);
     if (job === undefined) {
-      throw new MuonError("unavailable", "The service is still starting", { id: "muon.sync" });
+      // After `unavailable`, the caller could not know that nothing has run, and would ask no other node.
+      throw new MuonError("not_found", "The service is still starting", { id: "muon.sync" });
     }
     const { log, system: { clock } } = this.#context;
     const result = Promise.withResolvers<JobResult>();
