@@ -328,6 +328,7 @@ export class TableCore extends BucketCore {
   #refused({ can }: Db, error: unknown): void {
     if (can.unindexed === false) throw error;
     if (!(error instanceof MuonError && error.status === "failed_precondition")) throw error;
+    if (this.#shared.store.closed) return;
     this.#warnOnce("an index is missing, so queries read more rows", error.detail);
   }
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
-import { connect, type Context, createService, Method, Service } from "../../mod.ts";
+import { connect, type Context, createService, jsonLogger, Method, MuonError, Service } from "../../mod.ts";
 import { definePlugin, type PluginContext } from "../../plugin.ts";
 import type { Recent } from "../../runtime/model/span.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
@@ -244,4 +244,35 @@ test("readiness checks look at the indexes once a minute", async () => {
   assert.equal(looks, 1);
   await clock.advance(20_000);
   assert.equal(looks, 2);
+});
+
+test("an index that a closing store has cut off is not reported as missing", async () => {
+  const [began, building, lines] = [
+    Promise.withResolvers<void>(),
+    Promise.withResolvers<void>(),
+    [] as string[],
+  ];
+  class Slow extends MemoryKv {
+    override index() {
+      began.resolve();
+      return building.promise;
+    }
+  }
+  const mesh = await connect({
+    ...withStore({ db: "slow:" }, createVirtualSystem()),
+    plugins: [
+      definePlugin({
+        kind: "db",
+        name: "slow",
+        create: ({ system }) => new Slow(system, new KvMemory(system)),
+      }),
+    ],
+    log: jsonLogger((line) => lines.push(line)),
+  });
+  const counting = mesh.use(orders).count({});
+  await began.promise;
+  await mesh[Symbol.asyncDispose]();
+  building.reject(new MuonError("failed_precondition", "The store is closed"));
+  await counting;
+  assert.doesNotMatch(lines.join(), /an index is missing/);
 });
