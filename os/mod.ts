@@ -26,8 +26,8 @@ export type {
 export type { Condition, Field, ListField, Query } from "./store/query.ts";
 export { duplicateField } from "./store/unique.ts";
 export { type Row, type Table, table, type TableOptions } from "./db/table.ts";
-export { rewrite, type RewriteOptions, type RewriteProgress } from "./db/rewrite.ts";
-export { type Transaction, transaction, type TransactionBucket } from "./kv/transaction.ts";
+export { rewrite } from "./db/rewrite.ts";
+export { transaction } from "./kv/transaction.ts";
 export type { Fence } from "./store/fence.ts";
 export { Every, type EveryDecorator } from "./sync/every.ts";
 export type { EveryOptions, Tick } from "./sync/schedule.ts";
