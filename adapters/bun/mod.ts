@@ -26,6 +26,7 @@ import { bun } from "./api.ts";
 import { dialBun } from "./dial.ts";
 import { AvoidedOrigins } from "./avoided_origins.ts";
 import { serveBun } from "./host.ts";
+import { driveTimers } from "./hot_timers.ts";
 
 export type { SystemOptions } from "../machine/machine.ts";
 
@@ -49,12 +50,14 @@ const STDERR = 2;
 export function createSystem(options: SystemOptions = {}): System {
   const clock = options.clock ?? machineClock;
   const terminal = isTerminal() || hasParentTerminal((name) => process.env[name]);
+  const reloadsInPlace = process.execArgv.includes("--hot");
   const avoided = new AvoidedOrigins(clock);
   return machineSystem({
     runtime: "bun",
     version: bun.version,
     isTerminal: terminal,
-    reloadsInPlace: process.execArgv.includes("--hot"),
+    reloadsInPlace,
+    onStopSignal: reloadsInPlace ? driveTimers : undefined,
     // Recording the callers is slow, so it is done only in a terminal, for developers.
     callers: terminal ? "call" : undefined,
     files: machineFiles,

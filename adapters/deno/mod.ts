@@ -19,6 +19,7 @@ import {
   type SystemOptions,
 } from "../machine/machine.ts";
 import { outputWriter } from "../machine/output_writer.ts";
+import { inodeOf } from "../machine/paths.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
 import { dropIdleConnections, fetchWithDeno } from "./fetch.ts";
@@ -78,14 +79,22 @@ export function createSystem(options: SystemOptions = {}): System {
       await prepareWs();
       return (await importDial()).dialWs(url, dial);
     },
+    inodeOf: (path) => mayRead(path) ? inodeOf(path) : undefined,
     // Its test for spare files must not make Deno prompt.
-    loadDialers: Deno.permissions.querySync({ name: "read" }).state === "granted"
-      ? () => loadDialers(prepareWs)
-      : undefined,
+    loadDialers: mayRead(".") ? () => loadDialers(prepareWs) : undefined,
     fetchWith: fetchWithDeno,
     dropIdleConnections,
     openDenoKv: async (address) => (await import("./kv.ts")).openDenoKv(address),
   }, options);
+}
+
+function mayRead(path: string): boolean {
+  try {
+    return Deno.permissions.querySync({ name: "read", path }).state === "granted";
+  } catch {
+    // The working directory is gone, or this is no path.
+    return false;
+  }
 }
 
 /**

@@ -14,6 +14,7 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
 import type {
   Datagrams,
+  Inodes,
   ModuleLoading,
   PeerTlsOptions,
   Platform,
@@ -32,11 +33,13 @@ import { PARENT_TERMINAL } from "../../runtime/system/log.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "../net/tls_check.ts";
 import { containRejections, ignoreCutStreams } from "./unhandled_rejections.ts";
+import { inodeOf } from "./paths.ts";
 import { windowsFiles } from "./windows_files.ts";
 
 /** The part of the system that each runtime provides itself. */
 export type Own =
   & ModuleLoading
+  & Inodes
   & Pick<
     Platform,
     | "runtime"
@@ -65,6 +68,8 @@ export type Own =
     readonly importMapped?: (name: string) => Promise<Readonly<Record<string, unknown>> | undefined>;
     /** Whether this process was started with SIGHUP ignored. @default {false} */
     readonly hangupIgnored?: () => boolean;
+    /** Called before the listeners of a signal. @default {nothing} */
+    readonly onStopSignal?: (() => void) | undefined;
     /** Reads `/proc`. @default {with `node:fs`} */
     readonly procFiles?: ProcFiles;
   };
@@ -111,9 +116,9 @@ export function hasParentTerminal(env: Platform["env"]): boolean {
 }
 
 function machinePlatform(
-  { hangupIgnored = () => false, importMapped, procFiles, ...own }: Own,
+  { hangupIgnored = () => false, importMapped, onStopSignal, procFiles, ...own }: Own,
   options: SystemOptions,
-): Platform & IgnoresCutStreams {
+): Platform & IgnoresCutStreams & Inodes {
   const env = own.env ?? ((name: string) => process.env[name]);
   let outlivesTerminal: boolean | undefined;
   const writeError = own.writeError ?? outputWriter(2);
@@ -122,6 +127,7 @@ function machinePlatform(
   const surroundings = { env, writeError, isTerminal };
   acceptStopRequest(surroundings);
   return {
+    inodeOf,
     writeError,
     openLog(path) {
       const fd = standardOutputAt(path);
@@ -201,6 +207,7 @@ function machinePlatform(
       // Node and Deno do not keep what `nohup` has set: without a listener, SIGHUP would end the process.
       const listener = signal === "SIGHUP" && outlivesTerminal ? () => {} : () => {
         if (bunWatches()) process.once("beforeExit", () => process.exit());
+        onStopSignal?.();
         callback();
       };
       const events = signal === "SIGTERM"

@@ -50,3 +50,8 @@ export function watchPath(path: string, changed: (name?: string) => void): Dispo
     return { [Symbol.dispose]: () => {} };
   }
 }
+
+/** Returns the inode at a path; `undefined` if nothing is there. */
+export function inodeOf(path: string): number | undefined {
+  return process.getBuiltinModule("node:fs").statSync(path, { throwIfNoEntry: false })?.ino;
+}

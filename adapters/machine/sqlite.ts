@@ -11,11 +11,11 @@ import { messageOf } from "../../runtime/model/errors.ts";
 import { bindable, type SqlDatabase, sqlFailure, type SqlStatement } from "../../runtime/system/database.ts";
 import { hasCode } from "../../runtime/system/system_error.ts";
 import { isBunBefore } from "./old_bun.ts";
-import { watchPath } from "./paths.ts";
+import { inodeOf, watchPath } from "./paths.ts";
 import { Checkpoints } from "./sqlite_checkpoints.ts";
 import { type Connection, finalizingOnClose } from "./sqlite_finalizing.ts";
 
-const { accessSync, constants, closeSync, fdatasync, openSync, statSync, writeSync } = process
+const { accessSync, constants, closeSync, fdatasync, openSync, writeSync } = process
   .getBuiltinModule(
     "node:fs",
   );
@@ -188,10 +188,6 @@ function obstacleIn(folder: string): NodeJS.ErrnoException | undefined {
   } finally {
     for (const file of opened) closeSync(file);
   }
-}
-
-function inodeOf(path: string): number | undefined {
-  return statSync(path, { throwIfNoEntry: false })?.ino;
 }
 
 /** Opens a connection that holds a shared lock on a file. */

@@ -8,9 +8,6 @@
 import type { System } from "../system/platform.ts";
 import { sharedBy } from "../util/shared.ts";
 
-/** Time for the code after `run` before a process that has reloaded ends, in ms. */
-const LAST_STEPS = 500;
-
 /** A call of `run` or `runGateway`. */
 export interface HotRun {
   /** The same for the runs of one evaluation, which may start a service twice on purpose. */
@@ -32,13 +29,6 @@ export async function replaceEarlierRuns({ clock, platform }: System, run: HotRu
     evaluation !== run.evaluation && services.some((name) => run.services.includes(name))
   );
   runs.add(run);
-  if (earlier.length === 0) return;
-  // After a save with an error, Bun neither emits `beforeExit` nor runs background timers.
-  sharedBy(clock, "hot exit", () =>
-    platform.onSignal("SIGINT", async () => {
-      await Promise.all(Array.from(runs, ({ stop }) => stop()));
-      clock.after(LAST_STEPS, () => platform.exit(), { background: false });
-    }));
   for (const replaced of earlier) replaced.isReplaced = true;
   // They stay listed meanwhile, so that the run of a further save waits for their ports, too.
   await Promise.all(earlier.map(({ stop }) => stop()));

@@ -426,3 +426,9 @@ export interface ModuleLoading {
   /** Loads the code that opens connections, on a runtime that never repeats an import that has failed. @default {none} */
   readonly loadDialers?: (() => Promise<unknown> | "later") | undefined;
 }
+
+/** What muon's own platforms say about a file that is open. Its `identity` changes with each write on some volumes. */
+export interface Inodes {
+  /** Returns the inode at a path; `undefined` if nothing is there, or if Deno would prompt for a permission. */
+  readonly inodeOf?: (path: string) => number | undefined;
+}

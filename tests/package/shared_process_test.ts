@@ -45,7 +45,7 @@ const machine = await system();
 const loaded = Promise.withResolvers();
 const { loadDialers } = machine.platform;
 machine.platform.loadDialers = () => loadDialers().finally(loaded.resolve);
-const service = createService({ name: "shop", system: machine });
+const service = createService({ name: "shop", system: machine, registry: "memory", broker: "memory" });
 await service.start();
 await loaded.promise;
 renameSync("node_modules", "away");
@@ -54,7 +54,7 @@ console.log(health.status);
 await service.stop();`,
 );
 
-for (const runtime of ["deno run -A", "node"]) {
+for (const runtime of ["deno run -A", "deno run -NESW --allow-read=.", "node"]) {
   test(`${runtime}: a running service makes its first call while node_modules is gone`, async () => {
     assert.equal(await project.sh(`${runtime} reinstall.js`), "ok\n");
   });
@@ -87,15 +87,29 @@ const hotService = (code, prefix = "") => `
 import { createService } from "@muon/muon";
 ${prefix} createService({ name: "hot", afterStart: () => console.log("up ${code}") }).run();`;
 
-test("under bun --hot, Ctrl-C also ends the process after a save with a syntax error", async () => {
-  await project.write("mended.js", hotService(1));
-  await using bun = project.start("bun --hot mended.js");
+for (const isMended of [true, false]) {
+  test(`under bun --hot, Ctrl-C ends the process after a syntax error that ${isMended ? "is mended" : "stays"}`, async () => {
+    await project.write("mended.js", hotService(1));
+    await using bun = project.start("bun --hot mended.js");
+    await bun.ready(/up 1/);
+    await project.write("mended.js", "(((");
+    await until(() => bun.stderr.includes("((("));
+    if (isMended) await project.write("mended.js", hotService(2)).then(() => bun.ready(/up 2/));
+    assert.equal(await bun.stop("SIGINT"), isMended ? 0 : 130);
+  });
+}
+
+test("under bun --hot, the code after a reloaded run has as much time as without --hot", async () => {
+  await project.write("slow.js", hotService(1));
+  await using bun = project.start("bun --hot slow.js");
   await bun.ready(/up 1/);
-  await project.write("mended.js", "(((");
-  await until(() => bun.stderr.includes("((("));
-  await project.write("mended.js", hotService(2));
+  await project.write(
+    "slow.js",
+    `${hotService(2, "const run =")} run.then(() => setTimeout(console.log, 1000, "clean"));`,
+  );
   await bun.ready(/up 2/);
   assert.equal(await bun.stop("SIGINT"), 0);
+  assert.match(bun.stdout, /clean/);
 });
 
 test("under bun --hot, a save that has waited for await run starts nothing after Ctrl-C", async () => {

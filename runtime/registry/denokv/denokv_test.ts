@@ -457,3 +457,28 @@ for (const lost of [["-shm"], ["-wal"], [""], ["", "-wal", "-shm"]]) {
       assert.deepEqual(nodesOf(await second.getService("greeter")), ["a"]);
     }));
 }
+
+test(
+  "a named file is opened again once it is replaced, but not with a user's function ",
+  {
+    skip: NEEDS_POSIX,
+  },
+  async () => {
+    for (const [isOwn, opens] of [[true, 2], [false, 1]]) {
+      await onDisk(async ({ path, open }) => {
+        let count = 0;
+        const kv = (address) => (count++, openNpmKv(address));
+        const system = ownSystem();
+        const changes = isOwn && { openDenoKv: kv };
+        await using registry = open({
+          kv,
+          system: { ...system, platform: { ...system.platform, ...changes } },
+        });
+        await registry.register(greeter("1", "a"), { ttl: 60_000 });
+        for (const end of ["", "-wal", "-shm"]) await rm(path + end).then(() => writeFile(path + end, ""));
+        await registry.listServices();
+        assert.equal(count, opens);
+      });
+    }
+  },
+);

@@ -4,12 +4,15 @@
  * @module
  */
 
-import type { DenoKvEntry, DenoKvStore } from "../../system/kv_store.ts";
+import { type DenoKvEntry, type DenoKvStore, isRemoteKv } from "../../system/kv_store.ts";
 import { type Logger, redact, SILENT } from "../../system/log.ts";
-import type { System } from "../../system/platform.ts";
+import type { Inodes, System } from "../../system/platform.ts";
 import { PrivateDirectory } from "../private_directory.ts";
 import type { StoredValue } from "../stored/record_store.ts";
 import { KvAccess, type KvAccessOptions } from "./access.ts";
+
+/** A cleaner of the temporary directory deletes each of SQLite's files by its own age. */
+const ENDINGS = ["", "-wal", "-shm"];
 
 /** Options of `createDenoKvRegistry`. */
 export interface DenoKvRegistryOptions {
@@ -73,6 +76,14 @@ function placeOf(
   { system: { platform }, kv, address }: DenoKvRegistryOptions,
   { name, below, log }: Place & { readonly log: Logger },
 ): Pick<KvAccessOptions, "address" | "identify"> & { readonly prepare?: () => Promise<unknown> } {
+  const { inodeOf } = platform as Inodes;
+  // A user's own function is called only once.
+  if (address && !isRemoteKv(address) && kv === platform.openDenoKv && inodeOf !== undefined) {
+    const identityOf = (end: string): Promise<string | undefined> =>
+      // The store may work although this process may not look at its files.
+      Promise.resolve(address + end).then(inodeOf).then((inode) => inode?.toString(), () => undefined);
+    return { address, identify: () => Promise.all(ENDINGS.map(identityOf)) };
+  }
   if (address !== undefined || typeof kv !== "function") return { address: address ?? "(given)" };
   const { files, uid } = platform;
   const runtimeDirectory = below ?? platform.runtimeDirectory;
@@ -84,10 +95,9 @@ function placeOf(
   const path = `${runtimeDirectory}/muon/${name}`;
   const above = [runtimeDirectory, `${runtimeDirectory}/muon`];
   const directory = new PrivateDirectory({ registry: name, path, above, files, uid, log });
-  // A cleaner of the temporary directory deletes each of SQLite's files by its own age.
   const identify = (): Promise<(string | undefined)[]> =>
     Promise.all(
-      ["", "-wal", "-shm"].map(async (end) => (await files.stat(`${path}/registry.db${end}`))?.identity),
+      ENDINGS.map(async (end) => (await files.stat(`${path}/registry.db${end}`))?.identity),
     );
   return { address: `${path}/registry.db`, prepare: () => directory.prepare(), identify };
 }
