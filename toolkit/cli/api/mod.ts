@@ -74,7 +74,7 @@ export async function runGateway(
     services: ["muon api"],
     isInterrupted: () => io.signal.reason !== replaced.signal.reason,
     stop() {
-      if (hotRun.isReplaced) replaced.abort();
+      replaced.abort();
       return ended.promise;
     },
   };

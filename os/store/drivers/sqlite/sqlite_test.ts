@@ -128,3 +128,8 @@ test("a write creates no signal, and is left out if it is aborted before its tra
   await assert.rejects(late, /too late/);
   assert.deepEqual(await keysOf(store), ["wanted"]);
 });
+
+test("a condition never holds with NaN, which SQLite binds as NULL", async () => {
+  await using store = new SqliteKv(join(folder, "nan.db"), manualWall().system);
+  assert.equal(await store.commit([{ key: "a", value: new Uint8Array(1), revision: NaN }]), undefined);
+});

@@ -80,7 +80,7 @@ export class KvTable {
     this.#get = database.prepare(`SELECT value, revision FROM kv WHERE key=? AND ${ALIVE}`);
     // Most conditions hold, and a statement without a row is cheaper.
     this.#differs = database.prepare(
-      `SELECT 1 WHERE coalesce((SELECT revision FROM kv WHERE key=? AND ${ALIVE}), 0)<>?`,
+      `SELECT 1 WHERE coalesce((SELECT revision FROM kv WHERE key=? AND ${ALIVE}), 0) IS NOT ?`,
     );
     this.#expiryOf = database.prepare(`SELECT expires FROM kv WHERE key=? AND ${ALIVE}`);
     this.#database = database;
