@@ -16,7 +16,7 @@ import type { PostgresSession } from "../client/postgres.ts";
 import { deletedFrom, positionAt, startOf } from "./history.ts";
 import { headOf, MEMBER_TTL } from "./queue_sql.ts";
 import { type Result, storeResults } from "./results.ts";
-import { LOOK, messageOf, type MessageRow, type Origin, type Server } from "./server.ts";
+import { LOOK, messageOf, type MessageRow, type Origin, POLL, type Server } from "./server.ts";
 import { inMs, msOf, STEP } from "./tables.ts";
 
 /** How long the member that took the last events lets other idle ones go first, in ms. */
@@ -94,6 +94,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
   let renewed = clock.now();
   let yields = false;
   let waited = false;
+  let isPooled = false;
   /** While draining, events after this position are not taken. */
   let last: string | undefined;
 
@@ -191,8 +192,10 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
   /** Waits for a change after `seen`, for `within` ms, or until a look finds work that nobody has announced. */
   async function untilWork(seen: number, within: number, signal: AbortSignal): Promise<void> {
     const due = clock.now() + within;
+    // Another member may give its event back, and a pooler does not pass that notification on.
+    const look = isPooled && within <= lease ? POLL : LOOK;
     for (let mayHaveWork = false; !mayHaveWork;) {
-      const [untilDue, untilLook] = [due - clock.now(), untilBeat(clock, LOOK)];
+      const [untilDue, untilLook] = [due - clock.now(), untilBeat(clock, look)];
       await changes.after(seen, { within: Math.min(untilDue, untilLook), signal });
       if (untilDue <= untilLook || changes.count !== seen || signal.aborted) return;
       // The next take reports a server that is away.
@@ -215,6 +218,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
         const [at, seen] = [place, changes.count];
         const rows = await server.members.run(async (session) => {
           await server.listen(session);
+          isPooled = session.pooled;
           return await session.prepared<Taken>("SELECT * FROM muon_broker_take($1, $2, $3, $4, $5)", [
             ...[at.queue, at.id, Math.min(count, STEP), lease, last ?? Number.MAX_SAFE_INTEGER],
           ]);

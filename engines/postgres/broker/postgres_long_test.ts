@@ -17,6 +17,10 @@ import { startCluster } from "../../../tools/servers/clusters.ts";
 import { enableTls, psql } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
 import { open, postgresHarness } from "../test_support/brokers.ts";
+import { machineClock } from "../../../adapters/machine/clock.ts";
+import { sleep } from "../../../runtime/system/clock.ts";
+import { untilBeat } from "../../../runtime/system/beat.ts";
+import { LOOK } from "./server.ts";
 
 const { skip, url } = await serverOrSkip("postgres");
 const suite = { name: "postgres", skip, create: (settings) => postgresHarness(url, settings) };
@@ -36,6 +40,20 @@ testBroker({
   skip: withoutPooler,
   bounded: false,
   create: (settings) => postgresHarness(pooler.url, settings),
+});
+
+test("behind PgBouncer, a quick retry reaches another member between two of its looks", {
+  skip: withoutPooler,
+}, async () => {
+  await using harness = await postgresHarness(pooler.url, { attempts: 3, lease: 30_000 });
+  const [began, outcome, attempts] = [Promise.withResolvers(), Promise.withResolvers(), []];
+  await harness.there.subscribe("mail", () => (began.resolve(), outcome.promise), { queue: "q" });
+  await harness.here.publish("mail", messageOf("1"));
+  await began.promise;
+  await harness.other.subscribe("mail", ({ attempt }) => void attempts.push(attempt), { queue: "q" });
+  await sleep(machineClock, untilBeat(machineClock, LOOK) + LOOK + 50);
+  outcome.reject(new Error("no disk"));
+  await until(() => attempts.length > 0);
 });
 
 for (const fault of ["dies", "falls silent"]) {

@@ -20,7 +20,7 @@ import { CHANNEL, EMPTIED } from "./tables.ts";
 /** How often subscriptions look for events if none is announced, in ms. A publisher may die before it announces one. */
 export const LOOK = 1_000;
 /** How often a process without notifications asks which topics have grown, in ms. */
-const POLL = 100;
+export const POLL = 100;
 /** Longest id of a message, in characters. It must fit into an index. */
 const MAX_ID = 400;
 
