@@ -14,5 +14,5 @@ export type { By } from "./responses/shortcut.ts";
 export type { FieldValue } from "./store/query.ts";
 export type { OutputOf, Received, Signals, TaskType } from "./workflow/flow.ts";
 export type { RecordedLine, RecordedValues, Span, SpanKind } from "../runtime/model/span.ts";
-export type { RewriteProgress } from "./db/rewrite.ts";
+export type { RewriteOptions, RewriteProgress } from "./db/rewrite.ts";
 export type { Transaction, TransactionBucket } from "./kv/transaction.ts";

@@ -147,6 +147,21 @@ runGateway({ web: defineWeb({ app: new Hono().get("/", (c) => c.text("${code}"))
   assert.match(bun.stdout, /down 1.*down 2.*down 3/s);
 });
 
+test("under bun --hot, Ctrl-C ends a gateway whose stop needs a timer after a syntax error", async () => {
+  const [port] = await freePorts(1);
+  await project.write(
+    "halted.js",
+    `import { runGateway } from "@muon/muon/api"; runGateway({ afterStop: () => Bun.sleep(100) });`,
+  );
+  await using bun = project.start(`bun --hot halted.js --api_address 127.0.0.1:${port}`);
+  await until(async () => await (await fetch(`http://127.0.0.1:${port}`)).text() !== "", {
+    despiteErrors: true,
+  });
+  await project.write("halted.js", "(((");
+  await until(() => bun.stderr.includes("((("));
+  assert.equal(await bun.stop("SIGINT"), 130);
+});
+
 const NO_FILES = `
 import { closeSync, openSync } from "node:fs";
 import { createService, system } from "@muon/muon";

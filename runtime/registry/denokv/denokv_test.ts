@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, relative } from "node:path";
 import process from "node:process";
 import { describe, test } from "node:test";
 import { openDenoKv } from "../../../adapters/deno/kv.ts";
@@ -459,12 +459,12 @@ for (const lost of [["-shm"], ["-wal"], [""], ["", "-wal", "-shm"]]) {
 }
 
 test(
-  "a named file is opened again once it is replaced, but not with a user's function ",
+  "a named file is opened again once it is replaced, but not with a user's function or a relative path ",
   {
     skip: NEEDS_POSIX,
   },
   async () => {
-    for (const [isOwn, opens] of [[true, 2], [false, 1]]) {
+    for (const [isOwn, isRelative, opens] of [[true, false, 2], [false, false, 1], [true, true, 1]]) {
       await onDisk(async ({ path, open }) => {
         let count = 0;
         const kv = (address) => (count++, openNpmKv(address));
@@ -472,6 +472,7 @@ test(
         const changes = isOwn && { openDenoKv: kv };
         await using registry = open({
           kv,
+          address: isRelative ? relative(".", path) : path,
           system: { ...system, platform: { ...system.platform, ...changes } },
         });
         await registry.register(greeter("1", "a"), { ttl: 60_000 });

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { type DenoKvEntry, type DenoKvStore, isRemoteKv } from "../../system/kv_store.ts";
+import type { DenoKvEntry, DenoKvStore } from "../../system/kv_store.ts";
 import { type Logger, redact, SILENT } from "../../system/log.ts";
 import type { Inodes, System } from "../../system/platform.ts";
 import { PrivateDirectory } from "../private_directory.ts";
@@ -77,8 +77,8 @@ function placeOf(
   { name, below, log }: Place & { readonly log: Logger },
 ): Pick<KvAccessOptions, "address" | "identify"> & { readonly prepare?: () => Promise<unknown> } {
   const { inodeOf } = platform as Inodes;
-  // A user's own function is called only once.
-  if (address && !isRemoteKv(address) && kv === platform.openDenoKv && inodeOf !== undefined) {
+  // A user's own function is called only once, and a relative path may name another file later.
+  if (address && kv === platform.openDenoKv && inodeOf && /^([a-z]:)?[\\/]/i.test(address)) {
     const identityOf = (end: string): Promise<string | undefined> =>
       // The store may work although this process may not look at its files.
       Promise.resolve(address + end).then(inodeOf).then((inode) => inode?.toString(), () => undefined);

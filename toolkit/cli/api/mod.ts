@@ -79,7 +79,10 @@ export async function runGateway(
     },
   };
   const machine = code.system ?? await system();
-  if ((machine.platform as ModuleLoading).reloadsInPlace) await replaceEarlierRuns(machine, hotRun);
+  const { reloadsInPlace } = machine.platform as ModuleLoading;
+  // The platform must see Ctrl-C too, to end a process whose timers a failed save has halted.
+  const listener = reloadsInPlace ? machine.platform.onSignal("SIGINT", () => {}) : undefined;
+  if (reloadsInPlace) await replaceEarlierRuns(machine, hotRun);
   const exitCode = await run(entry, args, io, how).catch((error) => fail(io, error));
   const errors: unknown[] = [];
   if (running !== undefined) {
@@ -87,6 +90,7 @@ export async function runGateway(
     await runStopHooks("afterStop", { service: undefined, options: { afterStop }, deadline, errors });
     for (const error of errors) running.log.error("afterStop has failed", { error });
   }
+  listener?.[Symbol.dispose]();
   ended.resolve();
   if (hotRun.isReplaced) return new Promise(() => {});
   process.exit(errors.length > 0 ? 1 : exitCode);
