@@ -6,6 +6,7 @@
 
 import { age, count, number } from "./format.js";
 import { html } from "./preact.js";
+import { Table } from "./table.js";
 
 /** @import { State } from "./state.js" */
 
@@ -29,30 +30,25 @@ export function Backlog({ state: { backlog, time } }) {
         : queues.length === 0
         ? html`<p class="empty">No topic has a queue.</p>`
         : html`
-          <table>
-            <thead>
-              <tr>
-                <th>Topic</th>
-                <th>Queue</th>
-                <th class="number">Members</th>
-                <th class="number">Waiting</th>
-                <th class="number">Oldest</th>
-              </tr>
-            </thead>
-            <tbody>
-              ${queues.map(({ topic, queue, members, waiting, oldest }) =>
-                html`
-                  <tr key=${`${topic} ${queue}`}>
-                    <td><b>${topic}</b></td>
-                    <td>${queue || "–"}</td>
-                    <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
-                    <td class="number">${number(waiting)}</td>
-                    <td class="number">${since(oldest)}</td>
-                  </tr>
-                `
-              )}
-            </tbody>
-          </table>
+          <${Table} columns=${[
+            "Topic",
+            "Queue",
+            ["Members", "number"],
+            ["Waiting", "number"],
+            ["Oldest", "number"],
+          ]}>
+            ${queues.map(({ topic, queue, members, waiting, oldest }) =>
+              html`
+                <tr key=${`${topic} ${queue}`}>
+                  <td><b>${topic}</b></td>
+                  <td>${queue || "–"}</td>
+                  <td class=${`number ${members === 0 && waiting > 0 ? "broken" : ""}`}>${members}</td>
+                  <td class="number">${number(waiting)}</td>
+                  <td class="number">${since(oldest)}</td>
+                </tr>
+              `
+            )}
+          <//>
         `}
       ${notes.map((note) => html`<p class="empty" key=${note}>${note}</p>`)}
     </section>
@@ -60,30 +56,25 @@ export function Backlog({ state: { backlog, time } }) {
       <section class="panel">
         <header><h2>Outboxes</h2></header>
         ${lanes.length > 0 && html`
-          <table>
-            <thead>
-              <tr>
-                <th>Outbox</th>
-                <th>For broker</th>
-                <th class="number">Waiting</th>
-                <th class="number">Oldest</th>
-                <th class="number wide">For later</th>
-              </tr>
-            </thead>
-            <tbody>
-              ${lanes.map(({ name, broker, waiting, oldest, scheduled }) =>
-                html`
-                  <tr key=${`${name} ${broker}`}>
-                    <td><b>${name}</b></td>
-                    <td>${broker}</td>
-                    <td class="number">${number(waiting)}</td>
-                    <td class="number">${since(oldest)}</td>
-                    <td class="number wide">${number(scheduled)}</td>
-                  </tr>
-                `
-              )}
-            </tbody>
-          </table>
+          <${Table} columns=${[
+            "Outbox",
+            "For broker",
+            ["Waiting", "number"],
+            ["Oldest", "number"],
+            ["For later", "number wide"],
+          ]}>
+            ${lanes.map(({ name, broker, waiting, oldest, scheduled }) =>
+              html`
+                <tr key=${`${name} ${broker}`}>
+                  <td><b>${name}</b></td>
+                  <td>${broker}</td>
+                  <td class="number">${number(waiting)}</td>
+                  <td class="number">${since(oldest)}</td>
+                  <td class="number wide">${number(scheduled)}</td>
+                </tr>
+              `
+            )}
+          <//>
         `}
         ${outboxes.filter(({ refused, problem }) => refused > 0 || problem !== undefined).map((
           { name, refused, problem },

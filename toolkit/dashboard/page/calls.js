@@ -10,6 +10,7 @@ import { LogTable } from "./logs.js";
 import { Payload } from "./payload.js";
 import { html, useRef, useState } from "./preact.js";
 import { latestTraces, memberOf, withoutPrefix } from "./state.js";
+import { Table } from "./table.js";
 import { handlerPart, rowsOf } from "./waterfall.js";
 import { shortId, Why } from "./why.js";
 
@@ -93,44 +94,39 @@ export function CallTable({ state, traces, chosen, isNarrow = false }) {
     `;
   }
   return html`
-    <table>
-      <thead>
-        <tr>
-          <th>Time</th>
-          <th>Call</th>
-          ${!isNarrow && html`<th class="wide strip">Where the time went</th>`}
-          <th class="number">Took</th>
-          <th>Result</th>
-        </tr>
-      </thead>
-      <tbody>
-        ${traces.map((trace) => {
-          const rows = rowsOf(trace);
-          const [{ span, ms, status, detail }] = rows;
-          return html`
-            <tr key=${trace.id} class=${trace === chosen ? "chosen" : ""}>
-              <td class="time">${clock(span.start)}</td>
-              <td class="call">
-                <a class="row" href=${`#/calls/${trace.id}`} aria-current=${trace === chosen
-                  ? "true"
-                  : undefined}>
-                  <span>${withoutPrefix(state, span.service)} </span>${memberOf(state, span)}
-                </a>
+    <${Table} columns=${[
+      "Time",
+      "Call",
+      !isNarrow && ["Where the time went", "wide strip"],
+      ["Took", "number"],
+      "Result",
+    ]}>
+      ${traces.map((trace) => {
+        const rows = rowsOf(trace);
+        const [{ span, ms, status, detail }] = rows;
+        return html`
+          <tr key=${trace.id} class=${trace === chosen ? "chosen" : ""}>
+            <td class="time">${clock(span.start)}</td>
+            <td class="call">
+              <a class="row" href=${`#/calls/${trace.id}`} aria-current=${trace === chosen
+                ? "true"
+                : undefined}>
+                <span>${withoutPrefix(state, span.service)} </span>${memberOf(state, span)}
+              </a>
+            </td>
+            ${!isNarrow && html`
+              <td class="wide strip">
+                <${Strip} rows=${rows} />
               </td>
-              ${!isNarrow && html`
-                <td class="wide strip">
-                  <${Strip} rows=${rows} />
-                </td>
-              `}
-              <td class="number">${duration(ms)}</td>
-              <td>
-                <${Status} status=${status} detail=${detail} isMistake=${span.isMistake} />
-              </td>
-            </tr>
-          `;
-        })}
-      </tbody>
-    </table>
+            `}
+            <td class="number">${duration(ms)}</td>
+            <td>
+              <${Status} status=${status} detail=${detail} isMistake=${span.isMistake} />
+            </td>
+          </tr>
+        `;
+      })}
+    <//>
   `;
 }
 

@@ -8,6 +8,7 @@ import { Backlog } from "./backlog.js";
 import { clock, number } from "./format.js";
 import { Later } from "./later.js";
 import { html, useState } from "./preact.js";
+import { Table } from "./table.js";
 
 /** @import { State } from "./state.js" */
 
@@ -24,39 +25,34 @@ export function Events({ state }) {
       ${topics.length === 0
         ? html`<p class="empty">No service publishes events or subscribes to them.</p>`
         : html`
-          <table>
-            <thead>
-              <tr>
-                <th>Topic</th>
-                <th class="wide">Published by</th>
-                <th>Handled by</th>
-                <th class="number">Events</th>
-                <th class="number">Failed</th>
-                <th class="wide">An event</th>
-              </tr>
-            </thead>
-            <tbody>
-              ${topics.map(({ topic, publishers, handlers, rate, errors, type }) =>
-                html`
-                  <tr key=${topic}>
-                    <td class="topic"><b>${breakable(topic)}</b></td>
-                    <td class="wide">${publishers.length === 0 ? "no service yet" : links(publishers)}</td>
-                    <td>
-                      ${handlers.length === 0 ? "no service" : links(handlers.map(({ service }) => service))}
-                      ${handlers.some(({ queue }) => queue !== "") && html`
-                        <small> queue ${[...new Set(handlers.map(({ queue }) => queue).filter(Boolean))].join(
-                          ", ",
-                        )}</small>
-                      `}
-                    </td>
-                    <td class="number">${number(rate)}/s</td>
-                    <td class=${`number ${errors > 0 ? "broken" : ""}`}>${number(errors)}/s</td>
-                    <td class="wide signature">${type}</td>
-                  </tr>
-                `
-              )}
-            </tbody>
-          </table>
+          <${Table} columns=${[
+            "Topic",
+            ["Published by", "wide"],
+            "Handled by",
+            ["Events", "number"],
+            ["Failed", "number"],
+            ["An event", "wide"],
+          ]}>
+            ${topics.map(({ topic, publishers, handlers, rate, errors, type }) =>
+              html`
+                <tr key=${topic}>
+                  <td class="topic"><b>${breakable(topic)}</b></td>
+                  <td class="wide">${publishers.length === 0 ? "no service yet" : links(publishers)}</td>
+                  <td>
+                    ${handlers.length === 0 ? "no service" : links(handlers.map(({ service }) => service))}
+                    ${handlers.some(({ queue }) => queue !== "") && html`
+                      <small> queue ${[...new Set(handlers.map(({ queue }) => queue).filter(Boolean))].join(
+                        ", ",
+                      )}</small>
+                    `}
+                  </td>
+                  <td class="number">${number(rate)}/s</td>
+                  <td class=${`number ${errors > 0 ? "broken" : ""}`}>${number(errors)}/s</td>
+                  <td class="wide signature">${type}</td>
+                </tr>
+              `
+            )}
+          <//>
         `}
     </section>
     <${Backlog} state=${state} />
@@ -112,32 +108,27 @@ function Letters({ state: { letters } }) {
         : left.length === 0
         ? html`<p class="empty">None. Events that no handler can process appear here.</p>`
         : html`
-          <table class="letters">
-            <thead>
-              <tr>
-                <th>Time</th>
-                <th>Topic</th>
-                <th class="wide">Queue</th>
-                <th>Why</th>
-                <th class="wide">Event</th>
-                <th><span class="hidden">Actions</span></th>
-              </tr>
-            </thead>
-            <tbody>
-              ${left.map(({ time, topic, queue, reason, event, ...ids }) =>
-                html`
-                  <tr key=${`${idOf(ids)} ${queue} ${time}`}>
-                    <td class="time">${clock(time)}</td>
-                    <td class="topic">${topic}</td>
-                    <td class="wide topic">${queue}</td>
-                    <td class="broken">${reason}</td>
-                    <td class="wide signature">${breakable(event)}</td>
-                    <td><button type="button" onClick=${() => again(idOf(ids))}>Deliver again</button></td>
-                  </tr>
-                `
-              )}
-            </tbody>
-          </table>
+          <${Table} class="letters" columns=${[
+            "Time",
+            "Topic",
+            ["Queue", "wide"],
+            "Why",
+            ["Event", "wide"],
+            [html`<span class="hidden">Actions</span>`],
+          ]}>
+            ${left.map(({ time, topic, queue, reason, event, ...ids }) =>
+              html`
+                <tr key=${`${idOf(ids)} ${queue} ${time}`}>
+                  <td class="time">${clock(time)}</td>
+                  <td class="topic">${topic}</td>
+                  <td class="wide topic">${queue}</td>
+                  <td class="broken">${reason}</td>
+                  <td class="wide signature">${breakable(event)}</td>
+                  <td><button type="button" onClick=${() => again(idOf(ids))}>Deliver again</button></td>
+                </tr>
+              `
+            )}
+          <//>
         `}
     </section>
   `;

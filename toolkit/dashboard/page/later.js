@@ -7,6 +7,7 @@
 import { ask } from "./asked.js";
 import { age } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
+import { Table } from "./table.js";
 
 /** @import { LaterList, ListedLater } from "../../../runtime/model/event.ts" */
 
@@ -44,21 +45,16 @@ export function Later({ now }) {
       ${events.length === 0
         ? html`<p class="empty">${list === undefined ? "Searching…" : "No event for later was found."}</p>`
         : html`
-          <table class="letters">
-            <thead>
-              <tr>
-                <th>Due</th>
-                <th>Topic</th>
-                <th>Id</th>
-                <th class="wide">Kept in</th>
-                <th class="wide">Event</th>
-                <th><span class="hidden">Actions</span></th>
-              </tr>
-            </thead>
-            <tbody>
-              ${events.map((one) => html`<${Row} key=${JSON.stringify(one)} listed=${one} now=${now} />`)}
-            </tbody>
-          </table>
+          <${Table} class="letters" columns=${[
+            "Due",
+            "Topic",
+            "Id",
+            ["Kept in", "wide"],
+            ["Event", "wide"],
+            [html`<span class="hidden">Actions</span>`],
+          ]}>
+            ${events.map((one) => html`<${Row} key=${JSON.stringify(one)} listed=${one} now=${now} />`)}
+          <//>
         `}
       ${events.length === LISTED &&
         html`<p class="empty">These are the next ${LISTED}. Find others by id or topic.</p>`}

@@ -7,6 +7,7 @@
 import { useHeld } from "./calls.js";
 import { clock } from "./format.js";
 import { html, useState } from "./preact.js";
+import { Table } from "./table.js";
 
 /** @import { Line } from "../model.ts" */
 /** @import { State } from "./state.js" */
@@ -61,35 +62,24 @@ export function LogTable({ state, lines }) {
   const names = lines.map(({ time, node }) => `${time} ${node}`);
   const keys = names.map((name, at) => `${name} ${at - names.indexOf(name)}`);
   return html`
-    <table class="log">
-      <thead>
-        <tr>
-          <th>Time</th>
-          <th>Level</th>
-          <th>Service</th>
-          <th class="wide">Node</th>
-          <th>Message</th>
-        </tr>
-      </thead>
-      <tbody>
-        ${lines.map(({ time, level, service, node, message, fields, trace }, at) =>
-          html`
-            <tr key=${keys[at]}>
-              <td class="time">${clock(time)}</td>
-              <td class=${level === "error" ? "broken" : ""}>${level}</td>
-              <td>${service.slice(state.prefix.length)}</td>
-              <td class="wide">${node}</td>
-              <td>
-                ${trace !== undefined && state.traces.has(trace)
-                  ? html`<a href=${`#/calls/${trace}`}>${message}</a>`
-                  : message}
-                <${Fields} fields=${fields} />
-              </td>
-            </tr>
-          `
-        )}
-      </tbody>
-    </table>
+    <${Table} class="log" columns=${["Time", "Level", "Service", ["Node", "wide"], "Message"]}>
+      ${lines.map(({ time, level, service, node, message, fields, trace }, at) =>
+        html`
+          <tr key=${keys[at]}>
+            <td class="time">${clock(time)}</td>
+            <td class=${level === "error" ? "broken" : ""}>${level}</td>
+            <td>${service.slice(state.prefix.length)}</td>
+            <td class="wide">${node}</td>
+            <td>
+              ${trace !== undefined && state.traces.has(trace)
+                ? html`<a href=${`#/calls/${trace}`}>${message}</a>`
+                : message}
+              <${Fields} fields=${fields} />
+            </td>
+          </tr>
+        `
+      )}
+    <//>
   `;
 }
 

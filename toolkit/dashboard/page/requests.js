@@ -9,6 +9,7 @@ import { useHeld } from "./calls.js";
 import { clock, duration } from "./format.js";
 import { html, useState } from "./preact.js";
 import { withoutPrefix } from "./state.js";
+import { Table } from "./table.js";
 
 /** @import { RecordedRequest } from "../../../runtime/model/span.ts" */
 /** @import { State } from "./state.js" */
@@ -44,21 +45,16 @@ export function Requests({ state }) {
         : held.length === 0
         ? html`<p class="empty">No request fits.</p>`
         : html`
-          <table ...${hold}>
-            <thead>
-              <tr>
-                <th class="wide">Time</th>
-                <th>Request</th>
-                <th>Status</th>
-                <th>Account</th>
-                <th class="wide">Method</th>
-                <th class="number wide">Took</th>
-              </tr>
-            </thead>
-            <tbody>
-              ${held.map((request) => html`<${Row} key=${request.id} state=${state} request=${request} />`)}
-            </tbody>
-          </table>
+          <${Table} ...${hold} columns=${[
+            ["Time", "wide"],
+            "Request",
+            "Status",
+            "Account",
+            ["Method", "wide"],
+            ["Took", "number wide"],
+          ]}>
+            ${held.map((request) => html`<${Row} key=${request.id} state=${state} request=${request} />`)}
+          <//>
         `}
     </section>
   `;

@@ -6,6 +6,7 @@
 
 import { html, useEffect, useState } from "./preact.js";
 import { nodesOf } from "./state.js";
+import { Table } from "./table.js";
 
 /** @import { ServiceView } from "../model.ts" */
 /** @import { State } from "./state.js" */
@@ -31,26 +32,18 @@ export function Routes({ state, service: { name, methods } }) {
       <header>
         <h2>Routes</h2>
       </header>
-      <table>
-        <thead>
-          <tr>
-            <th>Route</th>
-            <th>Served by</th>
-          </tr>
-        </thead>
-        <tbody>
-          ${rows.map(({ verb, path, member }, at) =>
-            html`
-              <tr key=${at}>
-                <td><code><b>${verb}</b> ${path}</code></td>
-                <td>${member === ""
-                  ? "service.app"
-                  : html`<a href=${`#/services/${name}/${member}`}>${member}</a>`}</td>
-              </tr>
-            `
-          )}
-        </tbody>
-      </table>
+      <${Table} columns=${["Route", "Served by"]}>
+        ${rows.map(({ verb, path, member }, at) =>
+          html`
+            <tr key=${at}>
+              <td><code><b>${verb}</b> ${path}</code></td>
+              <td>${member === ""
+                ? "service.app"
+                : html`<a href=${`#/services/${name}/${member}`}>${member}</a>`}</td>
+            </tr>
+          `
+        )}
+      <//>
     </section>
   `;
 }

@@ -11,6 +11,7 @@ import { html, useEffect, useState } from "./preact.js";
 import { Resources } from "./resources.js";
 import { Routes } from "./routes.js";
 import { nodesOf, pointsOf, summary, workOf } from "./state.js";
+import { Table } from "./table.js";
 
 /** @import { MethodDetails, VersionDetails } from "../model.ts" */
 /** @import { State } from "./state.js" */
@@ -97,42 +98,37 @@ function Methods({ state, name, methods, chosen }) {
       <header><h2>Methods</h2></header>
       ${methods.length === 0 && html`<p class="empty">It has no methods that are known.</p>`}
       ${methods.length > 0 && html`
-        <table>
-          <thead>
-            <tr>
-              <th>Method</th>
-              <th class="wide">Last ${covered(state.history)}</th>
-              <th class="number">Calls</th>
-              <th class="number wide">Median</th>
-              <th class="number wide">Slowest 1%</th>
-              <th class="number">Failed</th>
-            </tr>
-          </thead>
-          <tbody>
-            ${methods.map((method) => {
-              const points = pointsOf(state, `${name} ${method.endpoint}`);
-              const { rate, share, p50, p99 } = summary(points);
-              return html`
-                <tr key=${method.endpoint} class=${method === chosen ? "chosen" : ""}>
-                  <td>
-                    <a class="row signature" href=${`#/services/${name}/${method.member}`}
-                      aria-current=${method === chosen ? "true" : undefined}>
-                      <b>${method.member}</b>(${method.takes === "any" ? "" : method.takes})
-                    </a>
-                    <small>${[method.description, STREAMS[method.kind]].filter(Boolean).join(" · ")}</small>
-                  </td>
-                  <td class="wide">
-                    <${Spark} points=${points} label="Calls a second" />
-                  </td>
-                  <td class="number">${number(rate)}/s</td>
-                  <td class="number wide">${duration(p50)}</td>
-                  <td class="number wide">${duration(p99)}</td>
-                  <td class=${`number ${share >= 0.01 ? "broken" : ""}`}>${percent(share)}</td>
-                </tr>
-              `;
-            })}
-          </tbody>
-        </table>
+        <${Table} columns=${[
+          "Method",
+          [`Last ${covered(state.history)}`, "wide"],
+          ["Calls", "number"],
+          ["Median", "number wide"],
+          ["Slowest 1%", "number wide"],
+          ["Failed", "number"],
+        ]}>
+          ${methods.map((method) => {
+            const points = pointsOf(state, `${name} ${method.endpoint}`);
+            const { rate, share, p50, p99 } = summary(points);
+            return html`
+              <tr key=${method.endpoint} class=${method === chosen ? "chosen" : ""}>
+                <td>
+                  <a class="row signature" href=${`#/services/${name}/${method.member}`}
+                    aria-current=${method === chosen ? "true" : undefined}>
+                    <b>${method.member}</b>(${method.takes === "any" ? "" : method.takes})
+                  </a>
+                  <small>${[method.description, STREAMS[method.kind]].filter(Boolean).join(" · ")}</small>
+                </td>
+                <td class="wide">
+                  <${Spark} points=${points} label="Calls a second" />
+                </td>
+                <td class="number">${number(rate)}/s</td>
+                <td class="number wide">${duration(p50)}</td>
+                <td class="number wide">${duration(p99)}</td>
+                <td class=${`number ${share >= 0.01 ? "broken" : ""}`}>${percent(share)}</td>
+              </tr>
+            `;
+          })}
+        <//>
       `}
     </section>
   `;
@@ -155,38 +151,33 @@ function Nodes({ state, name }) {
       <header>
         <h2>Nodes</h2>
       </header>
-      <table>
-        <thead>
-          <tr>
-            <th>Node</th>
-            <th>Version</th>
-            <th class="wide">Address</th>
-            <th class="wide">Labels</th>
-            <th class="number wide">Running calls</th>
-            <th class="number">Up</th>
-            <th>State</th>
-          </tr>
-        </thead>
-        <tbody>
-          ${nodes.map((node) =>
-            html`
-              <tr key=${node.id}>
-                <td><code title=${node.id}>${node.short}</code></td>
-                <td>${node.version}</td>
-                <td class="wide"><code>${node.address}</code></td>
-                <td class="wide">${Object.entries(node.labels).map(([key, value]) => `${key}=${value}`).join(
-                  " ",
-                )}</td>
-                <td class="number wide">${node.inflight ?? "–"}</td>
-                <td class="number">${node.started === undefined
-                  ? "–"
-                  : age(state.time / 1_000 - node.started)}</td>
-                <${NodeState} node=${node} />
-              </tr>
-            `
-          )}
-        </tbody>
-      </table>
+      <${Table} columns=${[
+        "Node",
+        "Version",
+        ["Address", "wide"],
+        ["Labels", "wide"],
+        ["Running calls", "number wide"],
+        ["Up", "number"],
+        "State",
+      ]}>
+        ${nodes.map((node) =>
+          html`
+            <tr key=${node.id}>
+              <td><code title=${node.id}>${node.short}</code></td>
+              <td>${node.version}</td>
+              <td class="wide"><code>${node.address}</code></td>
+              <td class="wide">${Object.entries(node.labels).map(([key, value]) => `${key}=${value}`).join(
+                " ",
+              )}</td>
+              <td class="number wide">${node.inflight ?? "–"}</td>
+              <td class="number">${node.started === undefined
+                ? "–"
+                : age(state.time / 1_000 - node.started)}</td>
+              <${NodeState} node=${node} />
+            </tr>
+          `
+        )}
+      <//>
       ${nodes.filter(({ unready }) => unready !== undefined).map(({ id, short, unready }) =>
         html`<p key=${id} class="broken failing"><code>${short}</code> is not ready: ${unready}</p>`
       )}

@@ -9,6 +9,7 @@ import { Bulk, VERBS } from "./bulk.js";
 import { date, period } from "./format.js";
 import { html, useState } from "./preact.js";
 import { awaited, linkTo, Run, stateTag } from "./run.js";
+import { Table } from "./table.js";
 
 /** @import { BulkAction, FailureGroup, RunCriteria, RunPage } from "../../../os/workflow/inspect/messages.ts" */
 /** @import { WorkflowOverview } from "../../inspect/workflows.ts" */
@@ -46,18 +47,15 @@ function Overview(wanted) {
     all.find(({ service, workflow }) => service === wanted.service && workflow === wanted.workflow) ?? all[0];
   return html`
     <section class="panel">
-      <table>
-        <thead>
-          <tr>
-            <th>Workflow</th>
-            <th class="number">Version</th>
-            <th class="number">Blocked</th>
-            <th class="number">Failed</th>
-            <th class="number">Oldest due</th>
-          </tr>
-        </thead>
-        <tbody>${all.map((one) => workflowRow(one, one === chosen))}</tbody>
-      </table>
+      <${Table} columns=${[
+        "Workflow",
+        ["Version", "number"],
+        ["Blocked", "number"],
+        ["Failed", "number"],
+        ["Oldest due", "number"],
+      ]}>
+        ${all.map((one) => workflowRow(one, one === chosen))}
+      <//>
     </section>
     ${chosen &&
       html`<${Runs} key=${linkTo(chosen.service, chosen.workflow)} overview=${chosen} recount=${refresh} />`}
@@ -213,17 +211,9 @@ function Runs({ overview, recount }) {
           close=${() => setBulk(undefined)} />
       `}
       ${rows.length === 0 ? html`<p class="empty">${none}</p>` : html`
-        <table>
-          <thead>
-            <tr>
-              <th>Run</th>
-              <th>State</th>
-              <th>Started</th>
-              <th class="wide">Details</th>
-            </tr>
-          </thead>
-          <tbody>${rows}</tbody>
-        </table>
+        <${Table} columns=${["Run", "State", "Started", ["Details", "wide"]]}>
+          ${rows}
+        <//>
       `}
       <div class="actions">
         ${cursors.length > 0 && html`<button type="button" onClick=${back}>Back</button>`}

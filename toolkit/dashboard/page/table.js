@@ -1,0 +1,27 @@
+/**
+ * The tables of the pages.
+ *
+ * @module
+ */
+
+import { html } from "./preact.js";
+
+/**
+ * Shows its children as the rows of a table. A column is a heading, a heading with its classes, or `false` to leave it out.
+ *
+ * @param {{ columns: (string | [heading: unknown, classes?: string] | false)[], children: unknown }} props
+ */
+export function Table({ columns, children, ...attributes }) {
+  const headings = columns.filter((column) => column !== false).map((column) => {
+    const [heading, classes] = typeof column === "string" ? [column] : column;
+    return html`<th class=${classes}>${heading}</th>`;
+  });
+  return html`
+    <table ...${attributes}>
+      <thead>
+        <tr>${headings}</tr>
+      </thead>
+      <tbody>${children}</tbody>
+    </table>
+  `;
+}
