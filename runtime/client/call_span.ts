@@ -20,18 +20,11 @@ import {
 } from "../model/span.ts";
 import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import { isHostPort } from "../system/host_port.ts";
-import type { CallParent } from "./client_core.ts";
+import type { CallPlan } from "./client_core.ts";
 import { transportOfAddress, withoutScheme } from "./direct_address.ts";
-import type { Target } from "./target.ts";
 
 /** What {@link spanOf} needs to know about a call. */
-export interface StartedCall {
-  /** Endpoint that is called. */
-  readonly target: Target;
-  /** Options that the caller passed. */
-  readonly options: CallOptions | undefined;
-  /** The call whose handler makes this one. */
-  readonly parent: CallParent | undefined;
+export interface StartedCall extends Pick<CallPlan, "target" | "options" | "parent"> {
   /** The service that makes it. */
   readonly caller: HasEdition | undefined;
 }

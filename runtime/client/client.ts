@@ -7,7 +7,6 @@
 
 import { captureContext, clockInContext } from "../system/async_context.ts";
 import type { CallOptions } from "../model/call.ts";
-import type { Codecs } from "../codec/codecs.ts";
 import type { HasEdition } from "../model/edition.ts";
 import { cutStream, IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
@@ -15,11 +14,10 @@ import type { Candidate, PickContext } from "../model/selection.ts";
 import type { Interceptor, Invocation } from "../model/interceptor.ts";
 import { interceptPassed, type PassedValue, takeOptions } from "../model/passed_value.ts";
 import { type Logger, SILENT } from "../system/log.ts";
-import type { RunInContext, System } from "../system/platform.ts";
-import { fixedPolicy, type PolicyProvider } from "../model/policy_provider.ts";
+import type { RunInContext } from "../system/platform.ts";
+import { fixedPolicy } from "../model/policy_provider.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { AskOptions } from "../selector/readiness_probes.ts";
-import type { Selector } from "../selector/selector.ts";
 import { TimerWheel } from "../util/timer_wheel.ts";
 import { traceIdOf, traces } from "../model/trace.ts";
 import type { CallHandler, Transport } from "../transport/transport.ts";
@@ -39,11 +37,7 @@ import { wantedNamespaces } from "./wanted_namespaces.ts";
 export type { CallParent } from "./client_core.ts";
 
 /** Options of {@link RpcClient}. */
-export interface RpcClientOptions {
-  /** Clock, random numbers and platform. */
-  readonly system: System;
-  /** Picks a node for each attempt. */
-  readonly selector: Selector;
+export interface RpcClientOptions extends Pick<ClientCore, "system" | "selector" | "codecs" | "policy"> {
   /** Picks nodes for addresses with `dns+`. @default {the platform resolves their names when it connects} */
   readonly balanced?: BalancedAddresses | undefined;
   /** The namespace in which the selector finds nodes; `-` for none. @default {calls may run in any} */
@@ -54,12 +48,8 @@ export interface RpcClientOptions {
   readonly declared?: DeclaredResults | undefined;
   /** Transports, in order of preference. */
   readonly transports: readonly Transport[];
-  /** Codecs for inputs and responses, by content type. */
-  readonly codecs: Codecs;
   /** Content type of inputs, if a call does not set one. @default {the connection's own, or "application/cbor"} */
   readonly contentType?: string;
-  /** Timeouts and retries. */
-  readonly policy: PolicyProvider;
   /** Interceptors that run once for each call, outermost first. @default {[]} */
   readonly interceptors?: readonly Interceptor[];
   /** Interceptors that run for each attempt of a call, outermost first. @default {[]} */

@@ -4,8 +4,7 @@
  * @module
  */
 
-import type { BrokerAbilities, Delivery, DeliveryResult, SubscribeOptions } from "../broker/broker.ts";
-import type { Codecs } from "../codec/codecs.ts";
+import type { BrokerAbilities, Delivery, DeliveryResult } from "../broker/broker.ts";
 import { EVENT_TIMEOUT } from "../events/event_carrier.ts";
 import { eventHandler } from "../events/event_handler.ts";
 import { SubscriptionStats } from "../events/event_stats.ts";
@@ -18,26 +17,17 @@ import {
   membersOf,
   sharedOptions,
 } from "../events/queue_handlers.ts";
-import type { Recorder } from "../tracing/recorder.ts";
 import { postponesEvents } from "../server/interceptor_needs.ts";
 import type { Handled } from "../server/served.ts";
-import type { Logger } from "../system/log.ts";
-import type { System } from "../system/platform.ts";
+import type { MeshesOptions } from "./meshes.ts";
 import type { EdgeOptions } from "./options.ts";
+import type { Announced } from "./push_wire.ts";
 import { outgoingOf, type Visit } from "./visit.ts";
 
 /** The methods of a service that share a topic and a queue, or one method without a queue. */
-export interface EdgeSubscription {
+export interface EdgeSubscription extends Announced {
   /** Name of the service. */
   readonly service: string;
-  /** Its first method. With the service, this names the subscription. */
-  readonly member: string;
-  /** The topic, or a pattern. */
-  readonly topic: string;
-  /** What it asks of the broker. */
-  readonly options: SubscribeOptions;
-  /** How long its handlers may take together, in ms. */
-  readonly timeout: number;
   /** Counts its events. */
   readonly stats: SubscriptionStats;
   /**
@@ -49,17 +39,9 @@ export interface EdgeSubscription {
 }
 
 /** What handlers of events run with. */
-export interface EventParts {
+export interface EventParts extends Pick<MeshesOptions, "system" | "log" | "codecs" | "recorder"> {
   /** The options of the service. */
   readonly options: EdgeOptions;
-  /** Clock and random numbers. */
-  readonly system: System;
-  /** Log. */
-  readonly log: Logger;
-  /** Decode events. */
-  readonly codecs: Codecs;
-  /** Records spans. */
-  readonly recorder: Recorder | undefined;
 }
 
 /** Returns the subscriptions of some services. */

@@ -17,7 +17,6 @@ import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Resource } from "../model/resource.ts";
 import type { PluginDefinition } from "../plugin/plugin.ts";
-import type { Registry } from "../registry/registry.ts";
 import type { ProbeResults } from "../selector/readiness_probes.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { placeName } from "../events/broker_name.ts";
@@ -26,12 +25,11 @@ import { MeshCore } from "../mesh/mesh_core.ts";
 import { OWN_PARTS } from "../mesh/own_parts.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import { fetchOf } from "../system/fetch.ts";
-import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { createHttpTransport } from "../transport/http/http.ts";
 import { isPromise } from "../util/async.ts";
 import { LazyBroker } from "./lazy_broker.ts";
-import { Lookups } from "./lookups.ts";
+import { Lookups, type LookupsOptions } from "./lookups.ts";
 import { OS_ADDRESS, OsLink } from "./os_link.ts";
 import { type Place, placeOf } from "./place.ts";
 import type { Choice, EdgeSettings } from "./settings.ts";
@@ -48,21 +46,15 @@ const GREETINGS = 1_000;
 const plainCaller: Resource<Caller> = { name: "caller", open: ({ caller }) => caller };
 
 /** Options of {@link Meshes}. */
-export interface MeshesOptions {
+export interface MeshesOptions extends Pick<LookupsOptions, "registry" | "problem" | "log"> {
   /** Options and variables. */
   readonly settings: EdgeSettings;
   /** Clock, random numbers and the platform. */
   readonly system: System;
-  /** Log. */
-  readonly log: Logger;
   /** Encode and decode values. */
   readonly codecs: Codecs;
   /** Records spans. */
   readonly recorder: Recorder | undefined;
-  /** The registry; `undefined`: there is none. */
-  readonly registry: Registry | undefined;
-  /** Why the chosen registry could not be created. */
-  readonly problem: string | undefined;
   /** The services of this module. */
   readonly services: readonly ServiceDefinition[];
   /** Returns the records of the services of this module. */

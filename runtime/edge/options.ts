@@ -39,6 +39,7 @@ export interface EdgeOptions extends
     | "uses"
     | "checks"
     | "eventRetry"
+    | "reconnectStreams"
   > {
   /**
    * What anybody may call. With `"routes"`, only the `http` routes of methods are open. All else needs a service binding,
@@ -53,12 +54,6 @@ export interface EdgeOptions extends
    * @default {`public` says what is served}
    */
   readonly web?: Web;
-  /**
-   * Whether an `EventSource` on a route connects again after muon has ended its stream, as at a deployment.
-   *
-   * @default {only with `web`}
-   */
-  readonly reconnectStreams?: boolean;
   /**
    * Registries, brokers, stores and providers that variables and options can choose by name. A transport among them is
    * served beside `http`.

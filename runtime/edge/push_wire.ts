@@ -18,11 +18,11 @@ const KEYS = { text: "muon.push", signature: "muon.push.signature" } as const;
 export interface Announced {
   /** The topic, or a pattern. */
   readonly topic: string;
-  /** Its first method. */
+  /** Its first method. With the service, this names the subscription. */
   readonly member: string;
   /** What it asks of the broker. */
   readonly options: SubscribeOptions;
-  /** How long its handlers may take, in ms. */
+  /** How long its handlers may take together, in ms. */
   readonly timeout: number;
 }
 

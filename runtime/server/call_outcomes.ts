@@ -13,14 +13,13 @@ import type { SpanEnd, SpanRecorder } from "../model/span.ts";
 import { TRACEPARENT } from "../model/trace.ts";
 import { withCauses } from "../system/causes.ts";
 import type { Clock } from "../system/clock.ts";
-import type { Entropy } from "../system/entropy.ts";
 import { alsoReporting } from "../system/error_reports.ts";
-import type { Logger } from "../system/log.ts";
 import type { IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { CallLog, type LoggedCall } from "./call_log.ts";
 import type { EndpointLookup } from "./endpoint_lookup.ts";
 import { isOfInnerCall } from "./reply_error.ts";
 import { ServerCall } from "./server_call.ts";
+import type { ServerOptions } from "./server_options.ts";
 import type { TableEntry } from "./table.ts";
 
 const NO_HTTP_EXCEPTION =
@@ -35,16 +34,7 @@ export const SLACK = 10;
 const MAX_NAME = 200;
 
 /** Options of {@link CallOutcomes}. */
-export interface CallOutcomesOptions {
-  /** Clock. */
-  readonly clock: Clock;
-  /** Log. */
-  readonly log: Logger;
-  /** Random numbers for the trace ids of log lines. */
-  readonly entropy: Entropy;
-  /** Records the calls that fail or are slow. @default {nothing is recorded} */
-  readonly recorder?: SpanRecorder | undefined;
-}
+export type CallOutcomesOptions = Pick<ServerOptions, "clock" | "log" | "entropy" | "recorder">;
 
 /** How a call has succeeded, if not with one output. */
 export interface Success {

@@ -20,6 +20,7 @@ import type { Logger } from "../system/log.ts";
 import type { IncomingCall, RequestHeader } from "../transport/transport.ts";
 import { didYouMean } from "../util/suggest.ts";
 import { debugEntries, type DebugInfo } from "./debug.ts";
+import type { ServerOptions } from "./server_options.ts";
 import { type ServiceEntry, serviceEntry, type TableEntry } from "./table.ts";
 
 /** Loads the code for protobuf. */
@@ -61,12 +62,7 @@ export class EndpointLookup {
   readonly #loadProtobuf: LoadProtobuf;
 
   constructor(
-    { codecs, clock, debug, log }: {
-      readonly log: Logger;
-      readonly codecs: Codecs;
-      readonly clock: Clock;
-      readonly debug: DebugInfo;
-    },
+    { codecs, clock, debug, log }: Pick<ServerOptions, "codecs" | "clock" | "debug" | "log">,
     loadProtobuf: LoadProtobuf,
   ) {
     this.#loadProtobuf = loadProtobuf;

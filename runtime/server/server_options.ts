@@ -9,29 +9,21 @@ import type { ServiceDefinition } from "../model/definition.ts";
 import type { MuonError } from "../model/errors.ts";
 import type { Interceptor } from "../model/interceptor.ts";
 import type { SpanRecorder } from "../model/span.ts";
-import type { Clock } from "../system/clock.ts";
 import type { Entropy } from "../system/entropy.ts";
-import type { Logger } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import type { InScope } from "../system/scopes.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { DebugInfo } from "./debug.ts";
 import type { CallQueue } from "./overload/call_queue.ts";
 import type { RunningStreams } from "./running_streams.ts";
-import type { Outgoing } from "./server_call.ts";
+import type { ServerCallHost } from "./server_call.ts";
 
 /** Options of `createServer`. */
-export interface ServerOptions {
-  /** Clock. */
-  readonly clock: Clock;
+export interface ServerOptions extends Pick<ServerCallHost, "clock" | "outgoing" | "log"> {
   /** Captures async contexts. Calls run in the one in which the server was created. @default {none} */
   readonly platform?: Pick<Platform, "captureContext">;
   /** Decode inputs and encode outputs. */
   readonly codecs: Codecs;
-  /** Makes the calls of handlers, and publishes their events. */
-  readonly outgoing: Outgoing;
-  /** Log. */
-  readonly log: Logger;
   /** Run around every handler, outermost first. @default {[]} */
   readonly interceptors?: readonly Interceptor[];
   /** Runs each call, with the logging of its error, in a new async context. @default {none} */

@@ -22,7 +22,7 @@ import { tlsReader } from "./tls_renewal.ts";
 import { checkOthers } from "./wait_for.ts";
 
 /** Options of the parts of a service. */
-export interface ServiceRuntimeOptions {
+export interface ServiceRuntimeOptions extends Pick<Declared, "handled" | "routes"> {
   /** Clock, random numbers and platform. */
   readonly system: System;
   /** The registry, selector, transports, broker and codecs. Those that muon created are closed with the parts. */
@@ -39,10 +39,6 @@ export interface ServiceRuntimeOptions {
   readonly readTls?: () => ServiceTls | Promise<ServiceTls>;
   /** Key and certificate to listen with; `undefined`: no TLS. */
   readonly tls: TlsOptions | undefined;
-  /** Definitions and the objects that implement them. */
-  readonly handled: readonly Handled[];
-  /** The user's own routes. */
-  readonly routes: readonly Routes[];
   /** Whether another server hands over requests. @default {false} */
   readonly hasFetchHandler?: boolean;
   /** Returns the state of the service, for `Debug.Health`, `/healthz` and `/readyz`. */

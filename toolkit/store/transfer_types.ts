@@ -5,17 +5,11 @@
  */
 
 import type { DbField } from "../../os/store/db.ts";
-import type { Kv } from "../../os/store/kv.ts";
+import type { Kv, KvEntry } from "../../os/store/kv.ts";
 import type { System } from "../../runtime/system/platform.ts";
 
 /** An entry on its way. */
-export interface Copied {
-  /** Its key. */
-  readonly key: string;
-  /** Its value. */
-  readonly value: Uint8Array;
-  /** The revision that it had. */
-  readonly revision: number;
+export interface Copied extends KvEntry {
   /** When it expires, in ms since the epoch; `undefined`: never. */
   readonly expires: number | undefined;
 }

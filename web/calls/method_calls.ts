@@ -4,14 +4,18 @@
  * @module
  */
 
-import type { Clock } from "../../plugin.ts";
 import { isEventSource, withRetryIfEndless } from "../../runtime/rest/reconnect.ts";
 import type { Page } from "../../runtime/system/cors.ts";
 import { ENDLESS_HEADER } from "../client/route_form.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
 import type { Answer, Arrival, Visit } from "../../runtime/rest/front_door.ts";
-import { refuse, RestServer, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import {
+  refuse,
+  RestServer,
+  type RestServerOptions,
+  withoutInternal,
+} from "../../runtime/rest/rest_server.ts";
 import type { RouteMatch } from "../../runtime/rest/route_table.ts";
 import type { BareRequest, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
@@ -30,21 +34,12 @@ import { ownVersions, queryOf, readTyped, typedHeaders } from "./typed_call.ts";
 import type { ReadNote } from "./typed_input.ts";
 
 /** Options of {@link MethodCalls}. */
-export interface MethodCallsOptions {
+export interface MethodCallsOptions extends Omit<RestServerOptions<never>, "accept"> {
   readonly backend: Backend;
   readonly admission: Pick<Admission, "admit">;
-  readonly clock: Clock;
   readonly limits: Required<Limits>;
   /** Whether a stream or a WebSocket may have its token in `?access_token=`. */
   readonly readsQueryToken: boolean;
-  /** Whether an `EventSource` connects again after muon has ended its stream. @default {false} */
-  readonly reconnectStreams?: boolean | undefined;
-  /** Whether a field must not have different values in the path, the query and the body. @default {false} */
-  readonly refusesConflicts?: boolean | undefined;
-  /** Whether the routes also serve the typed client. @default {false} */
-  readonly servesTypedCalls?: boolean | undefined;
-  /** The path below which methods are served. @default {none} */
-  readonly prefix?: string | undefined;
 }
 
 /** Who has sent a request. */

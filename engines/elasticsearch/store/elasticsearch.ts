@@ -25,14 +25,10 @@ import { ElasticClient, parseElasticAddress, type Version } from "./client.ts";
 import { aliasOf, documentOf, searchOf, versionOf } from "./format.ts";
 import { onlyStep, placeOf, prefixOf, tablesWith } from "../../../os/store/drivers/rows.ts";
 import { Documents, type Hit, SEARCH, type Write } from "./documents.ts";
-import { Indexes } from "./indexes.ts";
+import { Indexes, type IndexesOptions } from "./indexes.ts";
 import { Sweeper } from "./sweeper.ts";
 
-interface Options {
-  /** What the names of all aliases begin with. */
-  readonly prefix: string;
-  /** Whether a search first makes all writes visible. */
-  readonly refreshes: boolean;
+interface Options extends Pick<IndexesOptions, "prefix" | "refreshes"> {
   readonly system: System;
   readonly log: Logger;
 }

@@ -4,11 +4,10 @@
  * @module
  */
 
-import type { JobHost } from "../../../runtime/mesh/jobs.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
-import { type EngineParts, getsFormat3, judgesErrors, onFaultOf } from "../parts.ts";
+import { getsFormat3, judgesErrors, onFaultOf } from "../parts.ts";
 import { decode, ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
 import { type Outcome, Replay } from "../replay/replay.ts";
 import type { Step } from "../replay/tasks.ts";
@@ -16,7 +15,7 @@ import type { Head, StoredSignal, UnreadSignal } from "../store/head.ts";
 import { spending } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
 import type { Journal } from "../store/run_store.ts";
-import { Attempt } from "./attempt.ts";
+import { Attempt, type AttemptScope } from "./attempt.ts";
 import type { Errand } from "./calls.ts";
 import { type CallFault, perform } from "./children.ts";
 import { concluded } from "./conclusion.ts";
@@ -30,11 +29,7 @@ import { blockOf, isDeliberate } from "./uncaught_faults.ts";
 import { Wakeup } from "./wakeup.ts";
 
 /** What an {@link Execution} needs from its worker. */
-export interface ExecutionOptions {
-  /** What all parts of the engine share. */
-  readonly parts: EngineParts;
-  /** The method, and what the context of a step needs. */
-  readonly host: JobHost;
+export interface ExecutionOptions extends Pick<AttemptScope, "parts" | "host"> {
   /** Whether the run should be parked as soon as its running steps have ended. */
   readonly isStopping: () => boolean;
 }

@@ -9,7 +9,6 @@ import type { MuonError } from "../../../runtime/model/errors.ts";
 import { hasUnknownOutcome, isOwnError } from "../../../runtime/model/own_errors.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
 import { isFailure } from "../../responses/failures.ts";
-import type { EngineParts } from "../parts.ts";
 import { explained, type Explanation } from "../replay/explanation.ts";
 import { reasonOf, type TaskFact } from "../replay/facts.ts";
 import type { Replay, Uncaught } from "../replay/replay.ts";
@@ -17,23 +16,16 @@ import { isStep, labelOf } from "../replay/tasks.ts";
 import { entriesIn, errorsIn, replayed, rewritten } from "../retry/rewriting.ts";
 import type { Head } from "../store/head.ts";
 import type { Entry, Journal } from "../store/run_store.ts";
+import type { Family } from "./children.ts";
 import { activeHead, blockedHead } from "./heads.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 
 /** A run whose method has thrown a fault, and whose running steps are recorded. */
-export interface FaultedRun {
-  /** What all parts of its engine share. */
-  readonly parts: EngineParts;
+export interface FaultedRun extends Pick<Family, "parts" | "id" | "head" | "now"> {
   /** The user's code. */
   readonly method: WorkflowMethod;
-  /** Its stored id. */
-  readonly id: string;
-  /** Its head. */
-  readonly head: Head;
   /** Has the errors. */
   readonly replay: Replay;
-  /** The present time, in ms since the epoch. */
-  readonly now: number;
 }
 
 /** How to block a run. */

@@ -8,8 +8,8 @@
 import type { Clock } from "../../system/clock.ts";
 import { MuonError } from "../../model/errors.ts";
 import type { Logger } from "../../system/log.ts";
-import type { FileInfo, Files } from "../../system/platform.ts";
-import { MOVE_REGISTRY, PrivateDirectory } from "../private_directory.ts";
+import type { FileInfo } from "../../system/platform.ts";
+import { MOVE_REGISTRY, PrivateDirectory, type PrivateDirectoryOptions } from "../private_directory.ts";
 import { groupOfName, MAX_RECORD } from "../stored/format.ts";
 import type { RecordStore, StoredValue } from "../stored/record_store.ts";
 import { Sweeper } from "./sweeper.ts";
@@ -25,17 +25,10 @@ const END = ".json";
 const OWN = /~[0-9a-f]{16}\.json(\..*\.tmp)?$|^(renewals|endpoints|events|@.*)$/;
 
 /** Options of {@link RecordDirectory}. */
-export interface RecordDirectoryOptions {
-  /** Where it is. */
-  readonly path: string;
+export interface RecordDirectoryOptions
+  extends Pick<PrivateDirectoryOptions, "path" | "above" | "files" | "uid"> {
   /** The directory that the user knows, for messages. @default {`path`} */
   readonly address?: string;
-  /** Directories above it that muon makes and that must be the user's own, outermost first. */
-  readonly above: readonly string[];
-  /** The machine's files. */
-  readonly files: Files;
-  /** Id of the user; `undefined` where the system has none. */
-  readonly uid: number | undefined;
   /** Time. */
   readonly clock: Clock;
   /** Logs what is removed, and a directory that cannot be watched. */

@@ -13,28 +13,18 @@ import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { untilAborted } from "../../util/async.ts";
 import { unimplementedStream } from "./inbound.ts";
-import { OutboundCall, type OutboundHost } from "./outbound.ts";
+import { OutboundCall, type OutboundHost, type OutboundOptions } from "./outbound.ts";
 
 /** Options of {@link MucpConnection}. */
-export interface MucpConnectionOptions {
+export interface MucpConnectionOptions extends OutboundOptions {
   /** The node that is called. */
   readonly peer: Peer;
-  /** URL of the requests. */
-  readonly url: string;
-  /** Makes the requests. */
-  readonly fetch: typeof globalThis.fetch;
   /** Counts the open requests of `fetch`. */
   readonly room: RequestRoom;
-  /** Largest response that is accepted, in bytes. */
-  readonly maxMessage: number;
-  /** Most metadata that is sent with a call, in bytes. Nodes do not tell their own limit. */
-  readonly maxMetadata: number;
   /** Clock for deadlines. */
   readonly clock: Clock;
   /** Timers for deadlines. */
   readonly wheel: TimerWheel;
-  /** Whether calls use the envelopes of Go Micro's first generation. */
-  readonly firstGeneration: boolean;
   /** Returns a number for each call, and a stream id that no other call has. */
   readonly ids: () => { readonly id: string; readonly stream: string };
 }
@@ -46,26 +36,16 @@ export interface MucpConnectionOptions {
 export class MucpConnection implements Connection, OutboundHost {
   readonly contentType = "application/json";
   readonly peer: Peer;
-  readonly url: string;
-  readonly fetch: typeof globalThis.fetch;
-  readonly maxMessage: number;
-  readonly maxMetadata: number;
-  readonly firstGeneration: boolean;
   readonly closed: Promise<MuonError | undefined>;
-  readonly #options: MucpConnectionOptions;
+  readonly options: MucpConnectionOptions;
   readonly #calls = new Set<OutboundCall>();
   readonly #close: (why: MuonError | undefined) => void;
   #accepting = true;
   #unreachable: MuonError | undefined;
 
   constructor(options: MucpConnectionOptions) {
-    this.#options = options;
+    this.options = options;
     this.peer = options.peer;
-    this.url = options.url;
-    this.fetch = options.fetch;
-    this.maxMessage = options.maxMessage;
-    this.maxMetadata = options.maxMetadata;
-    this.firstGeneration = options.firstGeneration;
     const { promise, resolve } = Promise.withResolvers<MuonError | undefined>();
     this.closed = promise;
     this.#close = resolve;
@@ -76,7 +56,7 @@ export class MucpConnection implements Connection, OutboundHost {
   }
 
   get load(): number {
-    return this.#options.room.load;
+    return this.options.room.load;
   }
 
   get accepting(): boolean {
@@ -84,10 +64,10 @@ export class MucpConnection implements Connection, OutboundHost {
   }
 
   unary(head: RequestHeader, body: Uint8Array, sink: ReplySink): CallHandle {
-    const { clock, wheel, ids } = this.#options;
+    const { clock, wheel, ids } = this.options;
     const call = new OutboundCall(this, head, sink);
     this.#calls.add(call);
-    this.#options.room.open++;
+    this.options.room.open++;
     if (!this.#accepting) {
       void Promise.resolve().then(() => call.fail(this.#closedError()));
       return call;
@@ -106,8 +86,8 @@ export class MucpConnection implements Connection, OutboundHost {
   }
 
   leave(call: OutboundCall, unreachable: MuonError | undefined): void {
-    this.#options.wheel.cancel(call);
-    if (this.#calls.delete(call)) this.#options.room.open--;
+    this.options.wheel.cancel(call);
+    if (this.#calls.delete(call)) this.options.room.open--;
     if (unreachable !== undefined) {
       this.#accepting = false;
       this.#unreachable = unreachable;

@@ -40,18 +40,24 @@ import {
 } from "./headers.ts";
 import { unimplementedStream } from "./inbound.ts";
 
-/** What a call needs from its connection. */
-export interface OutboundHost {
-  /** Makes requests over HTTP/1.1 connections that stay open, one request at a time on each. */
-  readonly fetch: typeof globalThis.fetch;
+/** How the calls of a connection make their requests. */
+export interface OutboundOptions {
   /** URL of the requests. */
   readonly url: string;
+  /** Makes requests over HTTP/1.1 connections that stay open, one request at a time on each. */
+  readonly fetch: typeof globalThis.fetch;
   /** Largest response that is accepted, in bytes. */
   readonly maxMessage: number;
-  /** Most metadata that is sent with a call, in bytes. */
+  /** Most metadata that is sent with a call, in bytes. Nodes do not tell their own limit. */
   readonly maxMetadata: number;
   /** Whether calls use the envelopes of Go Micro's first generation. */
   readonly firstGeneration: boolean;
+}
+
+/** What a call needs from its connection. */
+export interface OutboundHost {
+  /** Where requests go, and their limits. */
+  readonly options: OutboundOptions;
   /** Removes a call that is over. `unreachable` is set if nothing responds at the node's address. */
   leave(call: OutboundCall, unreachable: MuonError | undefined): void;
 }
@@ -108,7 +114,7 @@ export class OutboundCall extends WheelTimer implements CallHandle {
     body: Uint8Array<ArrayBuffer>,
     ids: { readonly id: string; readonly stream: string },
   ): Promise<void> {
-    const { fetch, url, maxMessage, maxMetadata, firstGeneration } = this.#host;
+    const { fetch, url, maxMessage, maxMetadata, firstGeneration } = this.#host.options;
     try {
       const { kind, endpoint, contentType, metadata } = this.#head;
       if (kind !== undefined && kind !== "unary") throw notProcessed(unimplementedStream(endpoint));

@@ -19,8 +19,6 @@ import { ProtocolError } from "./reader.ts";
 export interface CallingSession extends InboxContext {
   /** Timers for the deadlines. */
   readonly wheel: TimerWheel;
-  /** When the last message arrived, in ms on the steady clock. */
-  readonly now: number;
   /** Whether the peer's HELLO has arrived. */
   readonly greeted: boolean;
   /** Whether new calls wait until the peer sends something. */

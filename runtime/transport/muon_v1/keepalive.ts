@@ -4,25 +4,13 @@
  * @module
  */
 
-import type { Clock } from "../../system/clock.ts";
-import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
+import { WheelTimer } from "../../util/timer_wheel.ts";
+import type { CallingSession } from "./client_stream.ts";
 import type { WireOptions } from "./limits.ts";
-import type { Sender } from "./sender.ts";
 
 /** The connection that a {@link Keepalive} watches. */
-export interface KeepaliveContext {
-  /** The clock. */
-  readonly clock: Clock;
-  /** Runs the timer. */
-  readonly wheel: TimerWheel;
-  /** Time between PINGs, and timeout for HELLO. */
-  readonly options: WireOptions;
-  /** Sends PING. */
-  readonly sender: Sender;
-  /** Whether the peer's HELLO has arrived. */
-  readonly greeted: boolean;
-  /** When the last message arrived, in ms on the steady clock. */
-  readonly now: number;
+export interface KeepaliveContext
+  extends Pick<CallingSession, "clock" | "wheel" | "options" | "sender" | "greeted" | "now"> {
   /**
    * Makes new calls wait until the peer sends something, if {@link Keepalive.doubtful}. Returns whether they start to
    * wait now.

@@ -130,7 +130,7 @@ export interface InboxContext {
   readonly received: number;
   /** The clock. */
   readonly clock: Clock;
-  /** When the last one arrived, in ms on the steady clock. */
+  /** When the last message arrived, in ms on the steady clock. */
   readonly now: number;
   /** Shortest round trip to the peer so far, in ms. @default {0} */
   readonly fastest?: number;

@@ -14,7 +14,7 @@ import { tooLarge, tooMany, unrun } from "./errors.ts";
 import * as frames from "./frames.ts";
 import { KeysIn, RoutesIn } from "./header_table.ts";
 import type { Keepalive } from "./keepalive.ts";
-import { SLACK, type WireOptions } from "./limits.ts";
+import { SLACK } from "./limits.ts";
 import type { Progress } from "./progress.ts";
 import { ProtocolError, type Reader } from "./reader.ts";
 import type { Serving } from "./server_calls.ts";
@@ -22,8 +22,6 @@ import { InboundCall, type ServingSession } from "./server_stream.ts";
 
 /** The connection, as its {@link Receiver} uses it. */
 export interface ReceivingSession extends ServingSession {
-  /** Limits of this side. */
-  readonly options: WireOptions;
   /** The calls that this side made. */
   readonly outgoing: Outgoing;
   /** Asks and answers PROGRESS. */
@@ -32,8 +30,6 @@ export interface ReceivingSession extends ServingSession {
   readonly greeted: boolean;
   /** Whether this side accepts no more calls. */
   readonly leaving: boolean;
-  /** When the last message arrived, in ms on the steady clock. */
-  readonly now: number;
   /** Whether an id belongs to a call that this side made. */
   owns(id: number): boolean;
   /** Handles HELLO. */

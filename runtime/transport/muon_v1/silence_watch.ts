@@ -4,12 +4,12 @@
  * @module
  */
 
-import { type Clock, sleep } from "../../system/clock.ts";
+import { sleep } from "../../system/clock.ts";
 import { untilAborted } from "../../util/async.ts";
 import { type TimerWheel, WheelTimer } from "../../util/timer_wheel.ts";
 import type { Connection, Finding, Silence } from "../transport.ts";
 import type { Outgoing } from "./client_calls.ts";
-import type { Sender } from "./sender.ts";
+import type { InboxContext } from "./receive_stream.ts";
 
 /** Time for which calls wait without a message from the peer before it gets a PING, in ms, plus one round trip. */
 export const QUIET = 500;
@@ -24,17 +24,9 @@ const SLOWEST_LINK = 32;
 const UNTIMED = new Uint8Array(8);
 
 /** The connection that a {@link SilenceWatch} watches. */
-export interface WatchedSession {
-  /** The clock. */
-  readonly clock: Clock;
-  /** Sends PING. */
-  readonly sender: Sender;
+export interface WatchedSession extends Pick<InboxContext, "clock" | "sender" | "received" | "now"> {
   /** The calls that this side made. */
   readonly outgoing: Outgoing;
-  /** Number of messages received. */
-  readonly received: number;
-  /** When the last message arrived, in ms on the steady clock. */
-  readonly now: number;
   /** Shortest round trip so far, in ms. */
   readonly fastest: number;
 }

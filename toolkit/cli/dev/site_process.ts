@@ -16,7 +16,7 @@ import { messageOf } from "../../../runtime/model/errors.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import { API_FLAGS } from "../api/flags.ts";
 import type { ApiLine } from "../api/serve.ts";
-import { ServiceProcess } from "./service_process.ts";
+import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 import { SitePort } from "./site_port.ts";
 import type { DevEvent } from "./supervisor.ts";
 import { isInstalled } from "./paths.ts";
@@ -24,13 +24,9 @@ import { findPackage } from "./program.ts";
 import { type GatewayNews, HANDOVER, NEWS_MARK, WITH_REQUESTS } from "../api/handover.ts";
 
 /** Options of {@link SiteProcess}. */
-export interface SiteProcessOptions {
+export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtimeArgs"> {
   /** The flags of the gateway, with a fixed port. */
   readonly flags: ApiLine["flags"];
-  /** Variables beside those of this process. */
-  readonly env: Readonly<Record<string, string>>;
-  /** Arguments of the runtime, as the services get them. */
-  readonly runtimeArgs: readonly string[];
   /** Gets what the site itself prints. */
   readonly write: (text: string) => void;
   /** Gets each request that the gateway has responded to. */

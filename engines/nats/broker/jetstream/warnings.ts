@@ -7,8 +7,8 @@
 import type { ConsumerInfo, StreamInfo } from "@nats-io/jetstream";
 import type { Clock } from "../../../../runtime/system/clock.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
-import type { Nats } from "../../client/nats.ts";
 import { oldestOf } from "./queues.ts";
+import type { Source } from "./reservation.ts";
 import { consumerWarnings, type StreamSettings } from "./settings.ts";
 import { type JetStream, nameOf, NANOS } from "./streams.ts";
 
@@ -21,13 +21,7 @@ const UNCONFIRMED = {
 } as const;
 
 /** Options of {@link QueueWarnings}. */
-export interface QueueWarningsOptions {
-  /** The topic. */
-  readonly topic: string;
-  /** Name of the queue. */
-  readonly queue: string | undefined;
-  /** The connection. */
-  readonly nats: Nats;
+export interface QueueWarningsOptions extends Pick<Source, "topic" | "queue" | "nats"> {
   /** JetStream on the connection. */
   readonly jetstream: JetStream;
   /** Checks muon's own streams. */
