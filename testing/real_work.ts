@@ -4,12 +4,11 @@
  * @module
  */
 
+import { MAX_DELAY } from "../runtime/system/clock.ts";
+
 // Read at the import, as a test may replace the timers later.
 // deno-lint-ignore muon/globals
 const { setTimeout: setRealTimer, clearTimeout: clearRealTimer } = globalThis;
-
-/** The longest delay that a real timer takes, in ms. */
-const MAX_DELAY = 2 ** 31 - 1;
 
 /** Counts promises until they settle. */
 export class RealWork {

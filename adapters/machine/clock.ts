@@ -5,9 +5,8 @@
  */
 
 import { clearTimeout, setTimeout } from "node:timers";
-import { type Clock, LEFTOVERS, type Timer } from "../../runtime/system/clock.ts";
+import { type Clock, LEFTOVERS, MAX_DELAY, type Timer } from "../../runtime/system/clock.ts";
 
-const LONGEST = 2 ** 31 - 1;
 // The global, as `node:perf_hooks` is slow to load. It is kept, as the fake timers of test runners replace it.
 const { performance } = globalThis;
 // Cached, as reading it is slow on Deno.
@@ -21,8 +20,8 @@ export const machineClock: Clock = (globalThis as { [CLOCK]?: Clock })[CLOCK] ??
   now: () => ORIGIN + performance.now(),
   wall: () => Date.now(),
   after(ms, callback, options): Timer {
-    if (!(ms >= 0 && ms <= LONGEST)) {
-      throw new RangeError(`Timer delay must be from 0 to ${LONGEST} ms: current value is ${ms}`);
+    if (!(ms >= 0 && ms <= MAX_DELAY)) {
+      throw new RangeError(`Timer delay must be from 0 to ${MAX_DELAY} ms: current value is ${ms}`);
     }
     if (options !== undefined && LEFTOVERS in options) {
       // A timer that must outlast its mesh. Deno's sanitizers do not report the timeout of a signal.

@@ -4,9 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../../runtime/system/clock.ts";
-
-const LONGEST = 2 ** 31 - 1;
+import { type Clock, MAX_DELAY, type Timer } from "../../runtime/system/clock.ts";
 
 /**
  * The clock for runtimes that have only the web's globals. On workerd, time stands still while code runs, against
@@ -17,8 +15,8 @@ export const webClock: Clock = {
   now: () => performance.timeOrigin + performance.now(),
   wall: () => Date.now(),
   after(ms, callback, options): Timer {
-    if (!(ms >= 0 && ms <= LONGEST)) {
-      throw new RangeError(`Timer delay must be from 0 to ${LONGEST} ms: current value is ${ms}`);
+    if (!(ms >= 0 && ms <= MAX_DELAY)) {
+      throw new RangeError(`Timer delay must be from 0 to ${MAX_DELAY} ms: current value is ${ms}`);
     }
     // A number on the web. On Bun and Node an object, which can be told not to keep the process running.
     const timeout = setTimeout(callback, ms) as number | { unref?(): void };

@@ -13,7 +13,7 @@ import {
 } from "../../runtime/edge/push_wire.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import { type Clock, MAX_DELAY } from "../../runtime/system/clock.ts";
 import { EDGE_PROOF, type EdgeKey } from "../../runtime/system/edge_key.ts";
 import { neverConnected } from "../../runtime/system/fetch.ts";
 import type { Logger } from "../../runtime/system/log.ts";
@@ -24,8 +24,6 @@ import { text } from "../../runtime/util/bytes.ts";
 const MARGIN = 10_000;
 /** How long an address counts as down before it is asked again, in ms. The pause doubles up to the longest. */
 const PAUSE = { first: 100, longest: 5_000 };
-/** The longest delay of a timer, in ms. */
-const LONGEST = 2 ** 31 - 1;
 const RESPONSE = { limit: 1_048_576, what: "answer", id: "muon.event" } as const;
 const RESULTS: readonly unknown[] = ["up", "handled", "unknown", "retry", "dead_letter", "failed"];
 
@@ -126,7 +124,7 @@ export class EdgeSite {
   async #send(request: PushRequest, { timeout, signal }: Sending): Promise<PushResponse> {
     const { fetch, key, clock } = this.#context;
     const late = new AbortController();
-    const ms = Math.min(timeout + MARGIN, LONGEST);
+    const ms = Math.min(timeout + MARGIN, MAX_DELAY);
     const timer = clock.after(ms, () => late.abort(new Error(`the edge has not responded within ${ms} ms`)));
     try {
       const response = await fetch(this.#url, {

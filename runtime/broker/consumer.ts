@@ -37,7 +37,7 @@ import { redact } from "../system/redact.ts";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { type RetryPolicy, retryPolicyOf } from "../model/policy.ts";
 import { traceOfEvent } from "../model/trace.ts";
-import { sleep } from "../system/clock.ts";
+import { MAX_DELAY, sleep } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
 import { untilAborted } from "../util/async.ts";
@@ -66,8 +66,6 @@ const PAUSE = { backoff: 100, maxBackoff: 2_000 };
 const REFUSED_PAUSE = { backoff: 100, maxBackoff: 30_000 };
 /** How long a subscription that closes waits for its server, in ms. What it has not handed over then comes after the lease. */
 const GRACE = 3_000;
-/** Longest delay before a redelivery, in ms. */
-const MAX_DELAY = 2 ** 31 - 1;
 /** Delay before a message comes again that can neither become a dead letter nor be held until it can, in ms. */
 const PARKED = 3_600_000;
 /** Maximum length of the reason in a dead letter. */

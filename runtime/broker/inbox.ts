@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Timer } from "../system/clock.ts";
+import { MAX_DELAY, type Timer } from "../system/clock.ts";
 import { redact } from "../system/redact.ts";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { retryPolicyOf } from "../model/policy.ts";
@@ -18,9 +18,6 @@ export * from "./inbox_options.ts";
 
 /** Default number of deliveries at the same time. */
 export const CONCURRENCY = 64;
-
-/** Maximum delay of a timer, in ms. */
-const MAX_DELAY = 2 ** 31 - 1;
 
 /** Why a delivery failed, and the delay in ms that the handler asked for. */
 interface Failure {

@@ -4,12 +4,10 @@
  * @module
  */
 
-import type { Clock, Timer } from "../system/clock.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../system/clock.ts";
 import type { Message, ScheduledState } from "./broker.ts";
 import type { ScheduledMessage } from "./scheduled.ts";
 
-/** Longest delay of a timer, in ms. */
-const MAX_DELAY = 2 ** 31 - 1;
 /** Pause while no subscriber has room for a message that is due, in ms. */
 const FULL = 100;
 

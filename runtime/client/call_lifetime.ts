@@ -6,13 +6,11 @@
 
 import { endedContext } from "../model/ended_context.ts";
 import type { MuonError } from "../model/errors.ts";
+import { MAX_DELAY } from "../system/clock.ts";
 import { WheelTimer } from "../util/timer_wheel.ts";
 import type { CallPlan } from "./client_core.ts";
 import { canceled } from "./pending_call.ts";
 import { SignalCalls } from "./signal_calls.ts";
-
-/** Longest delay that a timer supports, in ms. */
-const MAX_TIMER = 2 ** 31 - 1;
 
 /** The call that a {@link CallLifetime} ends. */
 export interface EndableCall {
@@ -61,7 +59,7 @@ export class CallLifetime extends WheelTimer {
     const latest = this.#plan.parent?.deadline;
     if (latest !== undefined) timeout = Math.min(timeout, Math.ceil(latest - this.began));
     if (timeout === this.timeout) return;
-    this.timeout = timeout === Infinity ? timeout : Math.min(timeout, MAX_TIMER);
+    this.timeout = timeout === Infinity ? timeout : Math.min(timeout, MAX_DELAY);
     this.deadline = timeout === Infinity ? undefined : this.began + this.timeout;
     if (this.watched) this.watch();
   }

@@ -6,15 +6,13 @@
 
 import type { Context } from "../model/context.ts";
 import { MuonError, valueText } from "../model/errors.ts";
-import { LEFTOVERS, leftoversOf, type Timer, type TimerOptions } from "../system/clock.ts";
+import { LEFTOVERS, leftoversOf, MAX_DELAY, type Timer, type TimerOptions } from "../system/clock.ts";
 import type { System } from "../system/platform.ts";
 import { isPromise } from "../util/async.ts";
 import { SignalCalls } from "./signal_calls.ts";
 
 /** How long a detached context lasts by default, in ms. */
 export const DETACH_TIMEOUT = 5_000;
-/** The longest delay of a timer, in ms. */
-const LONGEST = 2 ** 31 - 1;
 
 /** The results of {@link counted}. */
 const countedResources = new WeakSet<object>();
@@ -48,9 +46,9 @@ export class Detachment extends SignalCalls {
     { timeout = DETACH_TIMEOUT, waitUntil, isOrphaned }: DetachmentOptions,
     { clock, platform }: System,
   ) {
-    if (typeof timeout !== "number" || !(timeout > 0 && timeout <= LONGEST)) {
+    if (typeof timeout !== "number" || !(timeout > 0 && timeout <= MAX_DELAY)) {
       throw new RangeError(
-        `timeout of detach must be a number of ms above 0, up to ${LONGEST}: current value is ${
+        `timeout of detach must be a number of ms above 0, up to ${MAX_DELAY}: current value is ${
           valueText(timeout)
         }`,
       );

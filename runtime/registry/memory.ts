@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Clock, Timer } from "../system/clock.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../system/clock.ts";
 import { MuonError } from "../model/errors.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
@@ -17,9 +17,6 @@ import type { Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 import { definePlugin, type Plugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
 import { nameIn } from "../system/namespace.ts";
-
-/** The longest delay a {@link Clock} takes. */
-const MAX_DELAY = 2 ** 31 - 1;
 
 interface Entry {
   /** The record with this node alone. */

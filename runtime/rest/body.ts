@@ -7,7 +7,7 @@
 import { MuonError } from "../model/errors.ts";
 import type { Limits } from "../model/policy.ts";
 import type { Shape } from "../model/schema/json_shape.ts";
-import type { Clock } from "../system/clock.ts";
+import { type Clock, MAX_DELAY } from "../system/clock.ts";
 import type { BareRequest } from "../system/host.ts";
 import { readSized } from "../util/body.ts";
 import { EMPTY, looseText } from "../util/bytes.ts";
@@ -21,8 +21,6 @@ import { readMultipart } from "./multipart.ts";
 const JSON_TYPE = /^application\/(?:[\w.-]+\+)?json\s*(?:;|$)/i;
 const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(?:;|$)/i;
 const MULTIPART_TYPE = /^multipart\/form-data\s*(?:;|$)/i;
-/** Longest delay that a timer supports, in ms. */
-const MAX_TIMER = 2 ** 31 - 1;
 
 /** A bridge from `node:http` cannot tell these causes apart. */
 const CUT_OFF = "the body ended too early, or a parser in front of muon, such as express.json(), has read it";
@@ -144,7 +142,7 @@ export function received(request: SharedRequest, how: BodyLimits): Promise<Uint8
       reject(
         refusal("deadline_exceeded", `the body did not arrive within ${bodyTimeout} ms (limit bodyTimeout)`),
       );
-    const timer = bodyTimeout > MAX_TIMER ? undefined : clock.after(bodyTimeout, late);
+    const timer = bodyTimeout > MAX_DELAY ? undefined : clock.after(bodyTimeout, late);
     readSized(request, request.headers.get("content-length"), { limit: maxMessage, what: "input", id: ID })
       .then(
         resolve,

@@ -6,6 +6,9 @@
 
 import { warnOfNames } from "../util/unknown_options.ts";
 
+/** The longest delay that a timer takes, in ms: almost 25 days. */
+export const MAX_DELAY: number = 2 ** 31 - 1;
+
 /** A timer that can be cancelled. */
 export interface Timer {
   /** Cancels the timer; does nothing once it has fired. */
@@ -141,7 +144,7 @@ export function sleepUntilPoll(
     const cancel = (): void => timers.forEach((timer) => timer.cancel());
     const timers = [clock.after(Math.min(poll, due), end, { background, routine: poll < due })];
     if (poll < due && due <= (clock.slack?.() ?? 0)) {
-      timers.push(clock.after(Math.min(due, 2 ** 31 - 1), end));
+      timers.push(clock.after(Math.min(due, MAX_DELAY), end));
     }
     return { cancel };
   }, signal);

@@ -6,7 +6,7 @@
 
 import { FairLoop } from "../../../runtime/broker/fair_loop.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
-import type { Timer } from "../../../runtime/system/clock.ts";
+import { MAX_DELAY, type Timer } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
 import { PushIterator } from "../../../runtime/util/push_iterator.ts";
@@ -34,9 +34,6 @@ interface Kept {
   readonly until: number;
   readonly timer: Timer | undefined;
 }
-
-/** The longest timer, in ms. */
-const LONGEST = 2 ** 31 - 1;
 
 /** The entries that several stores share. */
 export class KvMemory {
@@ -132,7 +129,7 @@ export class KvMemory {
   #expireAt(key: string, until: number): Timer | undefined {
     if (until === Infinity) return undefined;
     const { clock } = this.#system;
-    return clock.after(Math.min(LONGEST, Math.max(0, until - clock.now())), () => {
+    return clock.after(Math.min(MAX_DELAY, Math.max(0, until - clock.now())), () => {
       const kept = this.#kept.get(key);
       if (kept === undefined || kept.until !== until) return;
       if (until > clock.now()) {

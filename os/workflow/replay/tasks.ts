@@ -10,6 +10,7 @@ import type { Context } from "../../../runtime/model/context.ts";
 import { timeoutProblem } from "../../../runtime/model/definition.ts";
 import { valueText } from "../../../runtime/model/errors.ts";
 import { checkNames, type RetryPolicy, retryPolicyOf } from "../../../runtime/model/policy.ts";
+import { MAX_DELAY } from "../../../runtime/system/clock.ts";
 import type { ChildOptions, ChildRun, OpenTask, Signals, StepAttempt, StepOptions } from "../flow.ts";
 import { RUN_ID } from "../schemas.ts";
 import { encodeValue } from "./facts.ts";
@@ -87,9 +88,6 @@ export interface Call {
 /** What a run does under a name. */
 export type Task = Step | Pause | Call;
 
-/** The longest delay of a timer, in ms: almost 25 days. */
-const LONGEST_TIMER = 2 ** 31 - 1;
-
 /** Whether a task is a step or an undo. */
 export function isStep(task: Task): task is Step {
   return task.type === "step" || task.type === "undo";
@@ -136,7 +134,7 @@ export function stepOf(name: string, work: Step["work"], options: StepOptions<un
     retry,
     retryAfter,
     hasOwnAttempts: options.retry?.attempts !== undefined,
-    timeout: timeout > LONGEST_TIMER ? Infinity : timeout,
+    timeout: timeout > MAX_DELAY ? Infinity : timeout,
     failures: 0,
   };
 }

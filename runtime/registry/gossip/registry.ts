@@ -7,7 +7,7 @@
 import { MuonError } from "../../model/errors.ts";
 import { sameRecord, type ServiceRecord } from "../../model/record/record.ts";
 import { mergeRecords } from "../../model/record/record_set.ts";
-import { type Timer, waitAtMost } from "../../system/clock.ts";
+import { MAX_DELAY, type Timer, waitAtMost } from "../../system/clock.ts";
 import { isLoopback } from "../../system/host_port.ts";
 import type { Logger } from "../../system/log.ts";
 import { formatPeer, type PeerAddress, type Peers } from "../../system/peers.ts";
@@ -75,7 +75,6 @@ const UDP_WARNINGS = 600_000;
 const NO_UDP =
   "gossip over UDP does not get through, so changes of services arrive late: open the gossip ports of both members for UDP, " +
   "and check --gossip_advertise";
-const MAX_TIMER = 2 ** 31 - 1;
 
 type Lookup = { readonly signal?: AbortSignal | undefined };
 
@@ -182,7 +181,7 @@ export class RingRegistry implements GossipRegistry {
       old?.expiry.cancel();
       this.#own.set(key, {
         record,
-        expiry: this.#timers.after(Math.min(ttl, MAX_TIMER), () => void this.#withdraw(key)),
+        expiry: this.#timers.after(Math.min(ttl, MAX_DELAY), () => void this.#withdraw(key)),
       });
       if (this.#warnedOfLoopback || !isOnLoopback(record) || isLoopback(this.#swim.self.ip)) continue;
       this.#warnedOfLoopback = true;

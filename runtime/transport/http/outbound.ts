@@ -5,7 +5,7 @@
  */
 
 import { readBody } from "../../util/body.ts";
-import type { Clock, Timer } from "../../system/clock.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../../system/clock.ts";
 import { MuonError, type Where, withMetadata } from "../../model/errors.ts";
 import type { Limits } from "../../model/policy.ts";
 import type { RequestHeader } from "../transport.ts";
@@ -15,8 +15,6 @@ import { answerMetadata, isGzip } from "./headers.ts";
 import { mediaType } from "./media_type.ts";
 import type { HttpRequest, KnownServer } from "./request.ts";
 import { GRPC_WEB } from "./stream_protocol.ts";
-
-const LONGEST = 2 ** 31 - 1;
 
 /** What a call needs from its connection. */
 export interface OutboundHost extends KnownServer {
@@ -69,7 +67,7 @@ export abstract class Outbound {
   protected setTimer(): void {
     const { timeout } = this.head;
     if (timeout <= 0) return;
-    this.timer = this.connection.clock.after(Math.min(timeout, LONGEST), () =>
+    this.timer = this.connection.clock.after(Math.min(timeout, MAX_DELAY), () =>
       this.cancel(
         new MuonError("deadline_exceeded", `no answer within ${timeout} ms`, {
           id: "muon.http",

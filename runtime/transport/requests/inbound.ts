@@ -7,7 +7,7 @@
 import { MuonError, withMetadata } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
-import type { Clock, Timer } from "../../system/clock.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../../system/clock.ts";
 import type { Peer } from "../../system/host.ts";
 import { iterateUntil, single } from "../../util/async.ts";
 import { tooLarge } from "../../util/body.ts";
@@ -17,8 +17,6 @@ import { rejected } from "../../util/lazy_promise.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 import { MessageQueue } from "./messages.ts";
 import type { TransportRequest, TransportResponse } from "./request_transport.ts";
-
-const MAX_TIMER = 2 ** 31 - 1;
 
 /** What an {@link InboundCall} is made of, beside its request. */
 export interface InboundCallOptions {
@@ -69,7 +67,7 @@ export class InboundCall implements IncomingCall {
     this.#response.promise.catch(() => {});
     if (timeout > 0) {
       this.deadline = this.arrived + timeout;
-      this.#timer = clock.after(Math.min(timeout, MAX_TIMER), () => {
+      this.#timer = clock.after(Math.min(timeout, MAX_DELAY), () => {
         this.stop(
           new MuonError("deadline_exceeded", `No response within ${timeout} ms`, { id: "muon.transport" }),
         );

@@ -7,7 +7,7 @@
 import { MuonError } from "../../model/errors.ts";
 import { Metadata } from "../../model/metadata.ts";
 import type { Limits } from "../../model/policy.ts";
-import type { Clock, Timer } from "../../system/clock.ts";
+import { type Clock, MAX_DELAY, type Timer } from "../../system/clock.ts";
 import { iterateUntil } from "../../util/async.ts";
 import { tooLarge } from "../../util/body.ts";
 import { isBytes, plainBytes } from "../../util/bytes.ts";
@@ -15,8 +15,6 @@ import { LazyPromise, rejected } from "../../util/lazy_promise.ts";
 import type { CallHandle, ClientStream, ReplySink, RequestHeader } from "../transport.ts";
 import { MessageQueue } from "./messages.ts";
 import type { MessageBody, TransportRequest, TransportResponse } from "./request_transport.ts";
-
-const MAX_TIMER = 2 ** 31 - 1;
 
 /** What a call needs from its connection. */
 export interface OutboundHost {
@@ -116,7 +114,7 @@ export class OutboundCall implements CallHandle, ClientStream {
       const { timeout } = this.head;
       if (timeout > 0 && this.#sink?.timed !== true) {
         const late = () => this.#fail(tooLate(timeout));
-        this.#timer = this.#connection.clock.after(Math.min(timeout, MAX_TIMER), late);
+        this.#timer = this.#connection.clock.after(Math.min(timeout, MAX_DELAY), late);
       }
       if (this.#signal?.aborted) return this.#abort();
       this.#signal?.addEventListener("abort", this.#abort, { once: true });
