@@ -4,6 +4,7 @@
  * @module
  */
 
+import { SharedWork } from "../../../os/store/drivers/rows.ts";
 import { loadMysql, MysqlLink } from "../client/mysql.ts";
 import { type MysqlAddress, readMysqlAddress } from "../client/address.ts";
 import { Connector, type Mysql, type Query } from "../client/connection.ts";
@@ -80,7 +81,7 @@ export class MysqlKv implements Db, WithOrigin {
   readonly #unique: SqlUnique;
   readonly #watches: Watches;
   readonly #changes: MysqlWatches;
-  readonly #indexing = new Map<string, Promise<void>>();
+  readonly #indexing = new SharedWork<void>();
   readonly #warned = new Set<string>();
   #packet = 0;
 
@@ -218,11 +219,7 @@ export class MysqlKv implements Db, WithOrigin {
   index(table: string, field: string): Promise<void> {
     // MariaDB has no index for lists, and that of MySQL refuses rows with long items or items of another type.
     if (listOf(field) !== undefined) return Promise.resolve();
-    const id = `${table}/${field}`;
-    const indexing = this.#indexing.get(id) ??
-      this.#search.index(table, field).finally(() => this.#indexing.delete(id));
-    this.#indexing.set(id, indexing);
-    return indexing;
+    return this.#indexing.run(`${table}/${field}`, () => this.#search.index(table, field));
   }
 
   [Symbol.asyncDispose](): Promise<void> {

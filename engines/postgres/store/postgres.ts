@@ -4,6 +4,7 @@
  * @module
  */
 
+import { SharedWork } from "../../../os/store/drivers/rows.ts";
 import {
   loadPostgres,
   type Postgres,
@@ -103,7 +104,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly #unique: SqlUnique;
   readonly #watches: Watches;
   readonly #changes: SharedWatches;
-  readonly #indexing = new Map<string, Promise<void>>();
+  readonly #indexing = new SharedWork<void>();
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexed = new Set<string>();
   readonly #warned = new Set<string>();
@@ -220,11 +221,7 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   index(table: string, field: string): Promise<void> {
-    const id = `${table}/${field}`;
-    const indexing = this.#indexing.get(id) ??
-      this.#index(table, field).finally(() => this.#indexing.delete(id));
-    this.#indexing.set(id, indexing);
-    return indexing;
+    return this.#indexing.run(`${table}/${field}`, () => this.#index(table, field));
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -210,13 +210,5 @@ function apart(record: ServiceRecord): ServiceRecord[] {
 }
 
 function byTopic(known: Iterable<readonly Subscriber[]>): Map<string, Subscriber[]> {
-  const topics = new Map<string, Subscriber[]>();
-  for (const subscribers of known) {
-    for (const subscriber of subscribers) {
-      const at = topics.get(subscriber.topic);
-      if (at === undefined) topics.set(subscriber.topic, [subscriber]);
-      else at.push(subscriber);
-    }
-  }
-  return topics;
+  return Map.groupBy([...known].flat(), ({ topic }) => topic);
 }

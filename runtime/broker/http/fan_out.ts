@@ -31,13 +31,7 @@ export interface GroupMessage {
 
 /** Groups subscriptions. One member of each group receives a message. */
 export function groupsOf(subscribers: readonly Subscriber[]): Group[] {
-  const groups = new Map<string, Subscriber[]>();
-  for (const subscriber of subscribers) {
-    const key = subscriber.queue === undefined ? `b ${subscriber.id}` : `q ${subscriber.queue}`;
-    const group = groups.get(key);
-    if (group === undefined) groups.set(key, [subscriber]);
-    else group.push(subscriber);
-  }
+  const groups = Map.groupBy(subscribers, ({ id, queue }) => queue === undefined ? `b ${id}` : `q ${queue}`);
   return [...groups.values()];
 }
 

@@ -161,13 +161,7 @@ export class RecordWatch implements AsyncDisposable {
       this.#say(name, applyChange(this.#view.get(name) ?? [], event));
       return;
     }
-    const services = new Map<string, ServiceRecord[]>();
-    for (const record of event.services) {
-      if (record.nodes.length === 0) continue;
-      const versions = services.get(record.name);
-      if (versions === undefined) services.set(record.name, [record]);
-      else versions.push(record);
-    }
+    const services = Map.groupBy(event.services.filter(({ nodes }) => nodes.length > 0), ({ name }) => name);
     for (const name of [...this.#view.keys()]) {
       if (services.has(name)) continue;
       this.#view.delete(name);

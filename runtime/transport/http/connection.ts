@@ -56,7 +56,6 @@ export class HttpConnection implements Connection, OutboundHost {
   readonly #calls = new Set<Outbound>();
   readonly #timeouts = new SilentTimeouts();
   readonly #closed = new LazyPromise<MuonError | undefined>();
-  readonly #idle = new LazyPromise<void>();
   /** Largest message that the server accepts, in bytes; `undefined` if it did not say. */
   readonly #maxMessage: number | undefined;
   /** Most metadata that the server accepts, in bytes. If it did not say, the limit of this process applies. */
@@ -258,7 +257,7 @@ export class HttpConnection implements Connection, OutboundHost {
   async drain(signal?: AbortSignal): Promise<void> {
     this.#stop(undefined);
     if (this.#calls.size === 0 || signal?.aborted) return;
-    await untilAborted(this.#idle.promise, signal).catch(() => {});
+    await untilAborted(this.closed, signal).catch(() => {});
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -304,7 +303,6 @@ export class HttpConnection implements Connection, OutboundHost {
 
   #settle(): void {
     if (this.#accepting || this.#calls.size > 0) return;
-    this.#idle.resolve();
     this.#closed.resolve(this.#why);
   }
 }

@@ -7,6 +7,7 @@
 import { MuonError } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
+import { rejected } from "../../util/lazy_promise.ts";
 import type { TimerWheel } from "../../util/timer_wheel.ts";
 import type { Clock } from "../../system/clock.ts";
 import type { RequestRoom } from "../request_room.ts";
@@ -125,16 +126,13 @@ class RefusedStream implements ClientStream {
 
   constructor(error: MuonError) {
     this.#error = error;
-    const refused = Promise.reject(error);
-    refused.catch(() => {});
+    const refused = rejected(error);
     this.header = this.trailer = this.streaming = refused;
     this.messages = { [Symbol.asyncIterator]: () => ({ next: () => refused }) };
   }
 
   send(_body: Uint8Array): Promise<void> {
-    const refused = Promise.reject(this.#error);
-    refused.catch(() => {});
-    return refused;
+    return rejected(this.#error);
   }
 
   end(): void {}

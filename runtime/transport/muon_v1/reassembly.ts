@@ -4,7 +4,7 @@
  * @module
  */
 
-import { EMPTY } from "../../util/bytes.ts";
+import { concat, EMPTY } from "../../util/bytes.ts";
 
 /** Smallest part that is kept without a copy, in bytes. */
 const LONG = 4_096;
@@ -44,15 +44,7 @@ export class Reassembly {
   /** Returns the message. A message with a single part is not copied again. */
   take(): Uint8Array {
     this.#settle();
-    const parts = this.#long;
-    if (parts.length === 1) return parts[0]!;
-    const whole = new Uint8Array(this.length);
-    let at = 0;
-    for (const part of parts) {
-      whole.set(part, at);
-      at += part.length;
-    }
-    return whole;
+    return concat(this.#long);
   }
 
   #settle(): void {
