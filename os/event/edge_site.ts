@@ -13,7 +13,7 @@ import {
 } from "../../runtime/edge/push_wire.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
-import { type Clock, MAX_DELAY } from "../../runtime/system/clock.ts";
+import { abortAfter, type Clock, MAX_DELAY } from "../../runtime/system/clock.ts";
 import { EDGE_PROOF, type EdgeKey } from "../../runtime/system/edge_key.ts";
 import { neverConnected } from "../../runtime/system/fetch.ts";
 import type { Logger } from "../../runtime/system/log.ts";
@@ -123,29 +123,22 @@ export class EdgeSite {
 
   async #send(request: PushRequest, { timeout, signal }: Sending): Promise<PushResponse> {
     const { fetch, key, clock } = this.#context;
-    const late = new AbortController();
     const ms = Math.min(timeout + MARGIN, MAX_DELAY);
-    const timer = clock.after(ms, () => late.abort(new Error(`the edge has not responded within ${ms} ms`)));
-    try {
-      const response = await fetch(this.#url, {
-        method: PUSH.method,
-        headers: { "content-type": "application/json", [EDGE_PROOF]: await key.proofFor(this.#address) },
-        body: JSON.stringify(request),
-        redirect: "manual",
-        signal: AbortSignal.any([signal, late.signal]),
-      });
-      const body = text(await readBody(response, RESPONSE));
-      const json: unknown = response.headers.get("content-type")?.includes("json")
-        ? JSON.parse(body)
-        : undefined;
-      // A proxy or a parked domain may respond with 200 to anything.
-      if (response.ok && isObject(json) && RESULTS.includes(json.result)) return json as PushResponse;
-      const said = isObject(json) && typeof json.message === "string"
-        ? `: ${json.message.slice(0, 300)}`
-        : "";
-      throw new Error(`the edge has responded with HTTP ${response.status}${said}`);
-    } finally {
-      timer.cancel();
-    }
+    using late = abortAfter(clock, ms, `the edge has not responded within ${ms} ms`);
+    const response = await fetch(this.#url, {
+      method: PUSH.method,
+      headers: { "content-type": "application/json", [EDGE_PROOF]: await key.proofFor(this.#address) },
+      body: JSON.stringify(request),
+      redirect: "manual",
+      signal: AbortSignal.any([signal, late.signal]),
+    });
+    const body = text(await readBody(response, RESPONSE));
+    const json: unknown = response.headers.get("content-type")?.includes("json")
+      ? JSON.parse(body)
+      : undefined;
+    // A proxy or a parked domain may respond with 200 to anything.
+    if (response.ok && isObject(json) && RESULTS.includes(json.result)) return json as PushResponse;
+    const said = isObject(json) && typeof json.message === "string" ? `: ${json.message.slice(0, 300)}` : "";
+    throw new Error(`the edge has responded with HTTP ${response.status}${said}`);
   }
 }

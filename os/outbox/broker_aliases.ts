@@ -12,7 +12,7 @@ import { failureOf } from "../../runtime/engine_support/errors.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../runtime/model/resource.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
+import { type Clock, rejectAfter } from "../../runtime/system/clock.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { fnv1a64 } from "../../runtime/util/fnv.ts";
@@ -163,14 +163,10 @@ export class BrokerAliases {
   }
 
   #ask(broker: OwnBroker, ms: number): Promise<string | undefined> {
-    const late = Promise.withResolvers<never>();
-    const timer = this.#options.clock.after(
-      ms,
-      () =>
-        late.reject(new MuonError("deadline_exceeded", "The broker does not respond", { id: "muon.outbox" })),
-    );
+    const late = (): MuonError =>
+      new MuonError("deadline_exceeded", "The broker does not respond", { id: "muon.outbox" });
     this.#asking ??= broker.id().finally(() => this.#asking = undefined);
-    return Promise.race([this.#asking, late.promise]).finally(() => timer.cancel());
+    return rejectAfter(this.#options.clock, ms, this.#asking, late);
   }
 }
 

@@ -12,7 +12,7 @@ import { MuonError } from "../model/errors.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { type Channel, channelOf } from "../registry/muon/channel.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { Clock } from "../system/clock.ts";
+import { abortAfter, type Clock } from "../system/clock.ts";
 
 /** Stands for the URL of the registry in records. */
 export const OS_ADDRESS = "os.invalid:80";
@@ -85,8 +85,7 @@ export class OsLink {
   async find(name: string): Promise<ServiceRecord[] | undefined> {
     if (this.channel === undefined || !/^muon\.[a-z]+$/.test(name)) return undefined;
     await this.#checkNamespace(name);
-    const late = new AbortController();
-    const timer = this.#clock.after(TIMEOUT, () => late.abort());
+    using late = abortAfter(this.#clock, TIMEOUT);
     const headers = { "content-type": "application/json" };
     try {
       const init = { method: "POST", headers, body: "{}", redirect: "manual", signal: late.signal } as const;
@@ -104,8 +103,6 @@ export class OsLink {
           cause,
         },
       );
-    } finally {
-      timer.cancel();
     }
     const node = { id: name, address: OS_ADDRESS, metadata: { muon: "connect", server: "muon" } };
     return [{ name, version: "", metadata: {}, endpoints: [], nodes: [node] }];

@@ -7,7 +7,7 @@
 
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
-import type { Clock } from "../system/clock.ts";
+import { abortAfter, type Clock } from "../system/clock.ts";
 import { untilAborted } from "../util/async.ts";
 
 /** The key in the metadata of a subscription's record that names the broker which keeps its events. */
@@ -39,8 +39,7 @@ export function finderOfOthers(
   let subscribers: Promise<readonly (DurableSubscriber & { readonly topic: string })[]> = Promise.resolve([]);
   let readAt = -Infinity;
   const read = async (before: typeof subscribers): typeof subscribers => {
-    const late = new AbortController();
-    const timer = clock.after(PATIENCE, () => late.abort());
+    using late = abortAfter(clock, PATIENCE);
     try {
       const records = await untilAborted(servicesOf(registry, late.signal), late.signal);
       // A durable subscriber also gets the events from while it restarts.
@@ -53,8 +52,6 @@ export function finderOfOthers(
     } catch {
       // The parts that need the registry log its failure.
       return await before;
-    } finally {
-      timer.cancel();
     }
   };
   return async (topic, maxAge) => {

@@ -5,7 +5,7 @@
  */
 
 import { captureContext } from "../system/async_context.ts";
-import type { Timer } from "../system/clock.ts";
+import { abortAfter, type Timer } from "../system/clock.ts";
 import { MuonError } from "../model/errors.ts";
 import { untilAborted } from "../util/async.ts";
 import { type Logger, SILENT } from "../system/log.ts";
@@ -413,8 +413,7 @@ class RegistrySelector implements Selector {
     if (clock.now() - this.#namesAt < NAMES_FRESH) return;
     const { signal } = this.#controller;
     // The failed call waits for this.
-    const late = new AbortController();
-    const timer = clock.after(NAMES_WAIT, () => late.abort(new Error(`no response within ${NAMES_WAIT} ms`)));
+    using late = abortAfter(clock, NAMES_WAIT, `no response within ${NAMES_WAIT} ms`);
     try {
       const services = await untilAborted(
         registry.listServices({ signal }),
@@ -427,8 +426,6 @@ class RegistrySelector implements Selector {
     } catch (error) {
       this.#names = undefined;
       this.#log.debug("services cannot be listed", { registry: registry.name, error });
-    } finally {
-      timer.cancel();
     }
   }
 

@@ -4,7 +4,7 @@
  * @module
  */
 
-import type { Timer } from "../system/clock.ts";
+import { abortAfter, type Timer } from "../system/clock.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { UNLISTED } from "../model/record/foreign_nodes.ts";
 import { untilAborted } from "../util/async.ts";
@@ -123,8 +123,7 @@ export class ServiceWatch implements AsyncDisposable {
   async #refresh(): Promise<void> {
     const { service, registry, clock, log } = this.#options;
     const watched = this.#watched;
-    const late = new AbortController();
-    const timer = clock.after(REFRESH, () => late.abort(new Error(`no response within ${REFRESH} ms`)));
+    using late = abortAfter(clock, REFRESH, `no response within ${REFRESH} ms`);
     try {
       const signal = AbortSignal.any([late.signal, this.#controller.signal]);
       const read = await untilAborted(Promise.resolve(registry.getService(service, { signal })), signal);
@@ -132,8 +131,6 @@ export class ServiceWatch implements AsyncDisposable {
       if (watched === this.#watched) this.#add(usableRecords(read, { from: registry, log }));
     } catch (error) {
       log.debug("the nodes of a service cannot be read again", { service, registry: registry.name, error });
-    } finally {
-      timer.cancel();
     }
   }
 

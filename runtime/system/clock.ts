@@ -162,6 +162,29 @@ export async function waitAtMost(
   await Promise.race([work, late.promise]).finally(() => timer.cancel());
 }
 
+/** Returns the outcome of some work, or rejects with `late()` after `ms`. Leaves no timer behind. */
+export function rejectAfter<T>(clock: Clock, ms: number, work: Promise<T>, late: () => Error): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = clock.after(ms, () => reject(late()));
+    work.then(resolve, reject).finally(() => timer.cancel());
+  });
+}
+
+/**
+ * Returns a signal that is aborted after `ms`, unless it is disposed before. Its timer keeps no process alive.
+ *
+ * @param message The text of the reason. @default {the reason is an `AbortError`}
+ */
+export function abortAfter(
+  clock: Clock,
+  ms: number,
+  message?: string,
+): Disposable & { readonly signal: AbortSignal } {
+  const controller = new AbortController();
+  const timer = clock.after(ms, () => controller.abort(message && new Error(message)));
+  return { signal: controller.signal, [Symbol.dispose]: () => timer.cancel() };
+}
+
 function untilTimer(setTimer: (done: () => void) => Timer, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     if (signal?.aborted) return reject(signal.reason);

@@ -11,6 +11,7 @@ import { until } from "../../runtime/mesh/phases.ts";
 import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import { localStoreId } from "../../runtime/service/one_host.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
+import { abortAfter } from "../../runtime/system/clock.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { COMMON_FLAGS, Io } from "./command.ts";
@@ -112,13 +113,11 @@ async function withRecords(
   line: Line,
   check: (records: readonly ServiceRecord[], signal: AbortSignal) => unknown,
 ): Promise<void> {
-  const deadline = new AbortController();
-  const timer = line.system.clock.after(line.flags.timeout ?? PATIENCE, () => deadline.abort());
+  using deadline = abortAfter(line.system.clock, line.flags.timeout ?? PATIENCE);
   const signal = AbortSignal.any([io.signal, deadline.signal]);
   const checking = line.registry()
     .then((registry) => allServices(registry, signal))
     .then((services) => check(services.flatMap(({ records }) => records), signal));
   // A note is only advice, so the command must also work without the registry.
   await until(signal, checking).catch(() => {});
-  timer.cancel();
 }

@@ -5,7 +5,7 @@
  */
 
 import { type Failure, reasonOf } from "../../../runtime/engine_support/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { abortAfter, type Clock } from "../../../runtime/system/clock.ts";
 import { toBase64, utf8 } from "../../../runtime/util/bytes.ts";
 import type { OAuthClient } from "./address.ts";
 import { KafkaError } from "./connections.ts";
@@ -61,8 +61,7 @@ export class AccessTokens {
     const { clock, fetch } = this.#options;
     const { url, id, secret, scope } = this.#client;
     const login = toBase64(utf8(`${encodeURIComponent(id)}:${encodeURIComponent(secret)}`));
-    const late = new AbortController();
-    const timer = clock.after(TIMEOUT, () => late.abort());
+    using late = abortAfter(clock, TIMEOUT);
     try {
       const response = await fetch(url, {
         method: "POST",
@@ -75,8 +74,6 @@ export class AccessTokens {
     } catch (error) {
       const reason = late.signal.aborted ? `no response within ${TIMEOUT / 1_000} s` : reasonOf(error);
       throw this.#error("unreachable", reason);
-    } finally {
-      timer.cancel();
     }
   }
 

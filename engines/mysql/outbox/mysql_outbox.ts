@@ -10,7 +10,7 @@ import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { ANY_BROKER } from "../../../runtime/model/event.ts";
 import { checkFormat, markerIn } from "../../../runtime/model/stored_format.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { type Clock, rejectAfter } from "../../../runtime/system/clock.ts";
 import type { MysqlPool } from "../../../os/outbox/orm/layer_types.ts";
 import { clientOf } from "../../../os/outbox/orm/layers.ts";
 import type { EventName } from "../../../os/outbox/outbox_entries.ts";
@@ -140,13 +140,9 @@ export class MysqlOutbox extends SqlOutbox implements MysqlWriterHost {
 
   /** The pool may have no connection left. */
   async createTablesAside(): Promise<void> {
-    const late = Promise.withResolvers<never>();
     const message = "The outbox has no tables yet, and gets no connection to create them. List it in uses";
-    const timer = this.#clock.after(
-      PATIENCE,
-      () => late.reject(new MuonError("unavailable", message, { id: "muon.outbox" })),
-    );
-    await Promise.race([this.repair(), late.promise]).finally(() => timer.cancel());
+    const late = (): MuonError => new MuonError("unavailable", message, { id: "muon.outbox" });
+    await rejectAfter(this.#clock, PATIENCE, this.repair(), late);
   }
 
   async lastChangeOf(timer: EventName): Promise<string | undefined> {

@@ -6,7 +6,7 @@
 
 import { hostAndPort, type Server } from "../../../runtime/engine_support/address.ts";
 import { EngineError, reasonOf } from "../../../runtime/engine_support/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
+import { abortAfter, type Clock } from "../../../runtime/system/clock.ts";
 
 /** How long nsqlookupd may take to respond, in ms. */
 const TIMEOUT = 5_000;
@@ -59,20 +59,15 @@ async function ask(
   topic: string | undefined,
   { fetch, clock }: LookupOptions,
 ): Promise<readonly Server[]> {
-  const late = new AbortController();
-  const timer = clock.after(TIMEOUT, () => late.abort(new Error("it does not respond")));
-  try {
-    const path = topic === undefined ? "nodes" : `lookup?topic=${topic}`;
-    const url = `http${server.secure ? "s" : ""}://${hostAndPort(server)}/${path}`;
-    const response = await fetch(url, { signal: late.signal });
-    const { producers, message } = Object(await response.json());
-    if (message === "TOPIC_NOT_FOUND") return [];
-    if (!Array.isArray(producers)) {
-      throw new Error(`it responds with status ${response.status}, and no producers`);
-    }
-    return producers.map(({ broadcast_address: host, tcp_port: port }) => ({ host, port, secure: false }))
-      .filter(({ host, port }) => typeof host === "string" && host !== "" && port > 0 && port < 65_536);
-  } finally {
-    timer.cancel();
+  using late = abortAfter(clock, TIMEOUT, "it does not respond");
+  const path = topic === undefined ? "nodes" : `lookup?topic=${topic}`;
+  const url = `http${server.secure ? "s" : ""}://${hostAndPort(server)}/${path}`;
+  const response = await fetch(url, { signal: late.signal });
+  const { producers, message } = Object(await response.json());
+  if (message === "TOPIC_NOT_FOUND") return [];
+  if (!Array.isArray(producers)) {
+    throw new Error(`it responds with status ${response.status}, and no producers`);
   }
+  return producers.map(({ broadcast_address: host, tcp_port: port }) => ({ host, port, secure: false }))
+    .filter(({ host, port }) => typeof host === "string" && host !== "" && port > 0 && port < 65_536);
 }

@@ -9,7 +9,7 @@ import { type Address, parseAddress, type Server } from "../../../runtime/engine
 import { EngineError, type Failure } from "../../../runtime/engine_support/errors.ts";
 import { type Socket, writeTogether } from "../../../runtime/engine_support/node_streams.ts";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
-import { type Clock, sleep } from "../../../runtime/system/clock.ts";
+import { type Clock, rejectAfter, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import type { DialTlsOptions } from "../../../runtime/system/platform.ts";
@@ -207,10 +207,7 @@ export class RabbitMq implements AsyncDisposable {
 
   /** Rejects if a request takes longer than 15 seconds. */
   inTime<T>(request: Promise<T>): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const timer = this.#options.clock.after(RESPONSE, () => reject(new Error("it does not respond")));
-      request.then(resolve, reject).finally(() => timer.cancel());
-    });
+    return rejectAfter(this.#options.clock, RESPONSE, request, () => new Error("it does not respond"));
   }
 
   /** Returns an error for a failed operation. `doing` completes "cannot …". */

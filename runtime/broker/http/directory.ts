@@ -4,7 +4,7 @@
  * @module
  */
 
-import { sleep } from "../../system/clock.ts";
+import { abortAfter, sleep } from "../../system/clock.ts";
 import { isError, messageOf, MuonError } from "../../model/errors.ts";
 import { untilAborted } from "../../util/async.ts";
 import type { Logger } from "../../system/log.ts";
@@ -100,8 +100,7 @@ export class Directory implements AsyncDisposable {
     this.#pause = began - this.#nextLook > PAUSE.longest
       ? PAUSE.first
       : Math.min(2 * this.#pause, PAUSE.longest);
-    const late = new AbortController();
-    const timer = clock.after(LOOK, () => late.abort(new Error(`no response within ${LOOK} ms`)));
+    using late = abortAfter(clock, LOOK, `no response within ${LOOK} ms`);
     try {
       const signal = AbortSignal.any([late.signal, this.#abort.signal]);
       const asked = Promise.resolve(registry.getService(BROKER_SERVICE, { signal }));
@@ -110,7 +109,6 @@ export class Directory implements AsyncDisposable {
     } catch (error) {
       log.debug("subscriptions cannot be read again", { registry: registry.name, error });
     } finally {
-      timer.cancel();
       const now = clock.now();
       // A slow registry is read less often.
       this.#nextLook = now + Math.max(this.#pause, 10 * (now - began));

@@ -6,7 +6,7 @@
  */
 
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
-import type { Clock } from "../../../../runtime/system/clock.ts";
+import { type Clock, rejectAfter } from "../../../../runtime/system/clock.ts";
 import type { DenoKvStore } from "../../../../runtime/system/kv_store.ts";
 
 /** How long a request may take, in ms. An operation of a bucket waits as long. */
@@ -96,11 +96,8 @@ export class KvConnection {
   }
 
   #within<T>(response: Promise<T>, timeout: number): Promise<T> {
-    return new Promise((resolve, reject) => {
-      const message = `no response within ${timeout} ms. If this was a write, it may still happen`;
-      const timer = this.#options.clock.after(timeout, () => reject(unavailable(new Silence(message))));
-      response.then(resolve, reject).finally(() => timer.cancel());
-    });
+    const message = `no response within ${timeout} ms. If this was a write, it may still happen`;
+    return rejectAfter(this.#options.clock, timeout, response, () => unavailable(new Silence(message)));
   }
 
   #replace(client: Client): void {
