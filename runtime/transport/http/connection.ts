@@ -16,7 +16,7 @@ import type { RequestRoom } from "../request_room.ts";
 import type { CallHandle, ClientStream, Connection, ReplySink, RequestHeader } from "../transport.ts";
 import { SilentTimeouts } from "../silent_timeouts.ts";
 import { untilAborted } from "../../util/async.ts";
-import { ERROR_BODY, errorOfBody } from "./errors.ts";
+import { ERROR_BODY, errorOfBody, unprocessed } from "./errors.ts";
 import { NAMESPACES, writeMetadata } from "./headers.ts";
 import type { Outbound, OutboundHost } from "./outbound.ts";
 import { HttpStream } from "./outbound_stream.ts";
@@ -276,15 +276,12 @@ export class HttpConnection implements Connection, OutboundHost {
   #refusal(head: RequestHeader, enveloped: boolean): MuonError | undefined {
     if (!this.#accepting) {
       const why = this.#why === undefined ? "it is closed" : this.#why.detail;
-      return new MuonError("unavailable", `no call is made to ${this.peer.address} any more: ${why}`, {
-        id: "muon.http",
-        notProcessed: true,
-      });
+      return unprocessed("unavailable", `no call is made to ${this.peer.address} any more: ${why}`);
     }
     const { metadata, contentType } = head;
     if (enveloped && envelopedType(contentType, this.protocol) === undefined) {
       const detail = `there are no streams of "${contentType}" over HTTP`;
-      return new MuonError("invalid_argument", detail, { id: "muon.http", notProcessed: true });
+      return unprocessed("invalid_argument", detail);
     }
     if (metadata.size === 0) return undefined;
     try {

@@ -280,3 +280,8 @@ function jsonIn(bytes: Uint8Array): unknown {
 function isStatus(value: unknown): value is Status {
   return typeof value === "string" && (STATUSES as readonly string[]).includes(value);
 }
+
+/** Returns the error for a call that no handler has got. */
+export function unprocessed(status: Status, detail: string): MuonError {
+  return new MuonError(status, detail, { id: "muon.http", notProcessed: true });
+}

@@ -10,6 +10,7 @@ import type { BareHeaders } from "../../system/host.ts";
 import { isReservedHeader, Metadata, NEXT_COOKIE, SET_COOKIE } from "../../model/metadata.ts";
 import { isTrace, TRACEPARENT } from "../../model/trace.ts";
 import { countedBytes } from "../metadata_limit.ts";
+import { unprocessed } from "./errors.ts";
 
 /**
  * Headers of HTTP, Connect and HTTP clients, which are not metadata. Common names of the families below are listed too,
@@ -63,10 +64,9 @@ export function isTransport(name: string): boolean {
 export function writeMetadata(metadata: Metadata, into: Record<string, string>): void {
   for (const [key, value] of metadata) {
     if (isTransport(key)) {
-      throw new MuonError(
+      throw unprocessed(
         "invalid_argument",
         `metadata "${key}" cannot travel over HTTP, where the header of that name has another meaning: rename it`,
-        { id: "muon.http", notProcessed: true },
       );
     }
     into[key] = encodeValue(value);
@@ -173,10 +173,9 @@ export class CallHeaders {
     // Encoded metadata is never smaller. If it is within the limit, there is no need to measure the decoded one.
     const size = this.#size > limit ? countedBytes(Metadata.trusted(entries)) : 0;
     if (size > limit) {
-      const error = new MuonError(
+      const error = unprocessed(
         "resource_exhausted",
         `the metadata has ${size} bytes: at most ${limit} are taken (limit maxMetadata)`,
-        { id: "muon.http", notProcessed: true },
       );
       throw withReason(error, "metadata_too_large");
     }
@@ -218,12 +217,11 @@ export function qualityOf(header: string | null, contentType: string | undefined
 export function timeoutOf(header: string | null): number | undefined {
   if (header === null) return undefined;
   if (!/^\d{1,10}$/.test(header)) {
-    throw new MuonError(
+    throw unprocessed(
       "invalid_argument",
       `Connect-Timeout-Ms must be a whole number of ms, at most ten digits: current value is ${
         JSON.stringify(header.slice(0, 40))
       }`,
-      { id: "muon.http", notProcessed: true },
     );
   }
   return Number(header);

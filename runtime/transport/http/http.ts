@@ -9,7 +9,6 @@
 import { fetchOf, separateFetchOf } from "../../system/fetch.ts";
 import { authorityOf } from "../../system/host_port.ts";
 import type { DialTlsOptions, System } from "../../system/platform.ts";
-import { MuonError } from "../../model/errors.ts";
 import { type Limits, limitsOf } from "../../model/policy.ts";
 import { warnOfNames } from "../../util/unknown_options.ts";
 import { authorityUrlOf } from "../node_authority.ts";
@@ -17,6 +16,7 @@ import { tlsFor } from "../node_tls.ts";
 import { extraRoom, RequestRoom, SHARED_REQUESTS } from "../request_room.ts";
 import type { DialOptions, Transport } from "../transport.ts";
 import { HttpConnection } from "./connection.ts";
+import { unprocessed } from "./errors.ts";
 import { HttpServer } from "./server.ts";
 import { GRPC_WEB } from "./stream_protocol.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
@@ -100,7 +100,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
       if (host !== undefined && (options.fetch !== undefined || platform.fetchWith === undefined)) {
         const detail =
           `The fetch of this client cannot send the Host ${host} to another address: call ${host} itself`;
-        throw new MuonError("unimplemented", detail, { id: "muon.http", notProcessed: true });
+        throw unprocessed("unimplemented", detail);
       }
       const headers = host === undefined ? more : async () => ({ ...await more?.(), host });
       const scheme = node.metadata.secure === "true" ? "https" : "http";

@@ -8,7 +8,7 @@ import { type Reading, readSized } from "../../util/body.ts";
 import { gunzip } from "../../util/compression.ts";
 import { type Clock, QuietPeriod } from "../../system/clock.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../../system/cors.ts";
-import { MuonError, type Status, withReason } from "../../model/errors.ts";
+import { MuonError, withReason } from "../../model/errors.ts";
 import { isPromise } from "../../util/async.ts";
 import type { BareAnswer, BareRequest, Peer, RequestHead } from "../../system/host.ts";
 import type { Limits } from "../../model/policy.ts";
@@ -17,6 +17,7 @@ import { pathOfUrl } from "../../system/request_path.ts";
 import { STOPPED } from "../muon_v1/errors.ts";
 import type { CallHandler, RequestHeader, ServedProtocol } from "../transport.ts";
 import { parseTimeout } from "../grpc/wire.ts";
+import { unprocessed } from "./errors.ts";
 import { CallHeaders, isGzip, timeoutOf } from "./headers.ts";
 import { envelopedType, plainType } from "./media_type.ts";
 import { HttpCall } from "./inbound.ts";
@@ -150,7 +151,7 @@ export class HttpServer implements ServedProtocol {
     const asked = { request, peer, route, given, arrived, headers };
     if (!allowed) return this.#refuse(asked, this.#cors.refusal(page, "muon.http"));
     if (this.#draining) {
-      const error = refusal("unavailable", "this node stops and takes no further calls");
+      const error = unprocessed("unavailable", "this node stops and takes no further calls");
       return this.#refuse(asked, withReason(error, "stopping"));
     }
     if (request.method === "POST") return this.#post(asked);
@@ -161,7 +162,7 @@ export class HttpServer implements ServedProtocol {
         ...(origin === null ? {} : this.#cors.preflight(request.headers)),
       });
     }
-    const error = refusal(
+    const error = unprocessed(
       "unimplemented",
       `${route.endpoint} is called with POST: the method is ${request.method}`,
     );
@@ -268,7 +269,7 @@ export class HttpServer implements ServedProtocol {
     const { version, grpcTimeout } = given;
     if (version !== null && version !== "1") {
       const shown = JSON.stringify(version.slice(0, 40));
-      throw refusal("invalid_argument", `Connect-Protocol-Version must be 1: current value is ${shown}`);
+      throw unprocessed("invalid_argument", `Connect-Protocol-Version must be 1: current value is ${shown}`);
     }
     const timeout = grpcTimeout === null ? timeoutOf(given.timeout) : parseTimeout(grpcTimeout);
     const head: RequestHeader = {
@@ -357,7 +358,7 @@ export class HttpServer implements ServedProtocol {
     const problem = given === null
       ? "the content type is missing"
       : `unsupported content type ${JSON.stringify(given.slice(0, 200))}`;
-    const error = refusal("invalid_argument", `${problem}: this node accepts ${this.#acceptPost}`);
+    const error = unprocessed("invalid_argument", `${problem}: this node accepts ${this.#acceptPost}`);
     return this.#refuse(asked, error, { status: 415, headers: { "accept-post": this.#acceptPost } });
   }
 
@@ -388,10 +389,6 @@ export class HttpServer implements ServedProtocol {
       connectError: errorWriterFor(request.method, given),
     });
   }
-}
-
-function refusal(status: Status, detail: string): MuonError {
-  return new MuonError(status, detail, { id: "muon.http", notProcessed: true });
 }
 
 /** Whether the headers announce a body. Servers create an empty body if there is none. */
