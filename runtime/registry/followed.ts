@@ -8,10 +8,11 @@
 import { MuonError } from "../model/errors.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import { mergeRecords } from "../model/record/record_set.ts";
-import { type Clock, sleep } from "../system/clock.ts";
+import { sleep } from "../system/clock.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import { untilAborted } from "../util/async.ts";
 import { RecordHub } from "./hub.ts";
+import type { PolledRegistryOptions } from "./polled.ts";
 import { checkDeregistration, checkRegistration } from "./registration.ts";
 import type { RegisterOptions, Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 
@@ -48,11 +49,7 @@ export interface FollowedBackend extends Pick<Registry, "name" | "address" | "we
 }
 
 /** Options of {@link createFollowedRegistry}. */
-export interface FollowedRegistryOptions {
-  /** The namespace that the backend keeps to. @default {none} */
-  readonly namespace?: string | undefined;
-  /** Time. */
-  readonly clock: Clock;
+export interface FollowedRegistryOptions extends Pick<PolledRegistryOptions, "namespace" | "clock"> {
   /** Time between two reads of a service that is not followed, and before another attempt, in ms. @default {1000} */
   readonly poll?: number | undefined;
   /**

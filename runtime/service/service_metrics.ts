@@ -6,27 +6,17 @@
 
 import { subscriptionMetrics } from "../events/event_stats.ts";
 import { jobMetrics, type JobStats } from "../mesh/jobs.ts";
-import type { MeshCore } from "../mesh/mesh_core.ts";
 import { serverMetrics } from "../server/metrics.ts";
 import type { OpsOptions } from "../server/ops.ts";
-import type { Server } from "../server/server.ts";
 import { type Clock, outsideOfTime } from "../system/clock.ts";
 import { gauge } from "../util/metrics_text.ts";
-import { type Backlog, Count } from "./backlog.ts";
-import type { Subscriptions } from "./subscriptions.ts";
+import { Count } from "./backlog.ts";
+import type { ServiceParts } from "./service_parts.ts";
 
 /** The parts of a service that count something. */
-export interface CountingParts {
+export interface CountingParts extends Pick<ServiceParts, "server" | "mesh" | "subscriptions" | "backlog"> {
   /** Limits the wait for the counts of workflows. */
   readonly clock: Clock;
-  /** Counts incoming calls. */
-  readonly server: Server;
-  /** Counts outgoing calls, published events and dead letters. */
-  readonly mesh: MeshCore;
-  /** Count handled events. */
-  readonly subscriptions: Subscriptions;
-  /** Counts waiting events. */
-  readonly backlog: Backlog;
   /** Count the runs of jobs. */
   readonly jobs: readonly JobStats[];
 }

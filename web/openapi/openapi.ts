@@ -19,7 +19,7 @@ import { type GatewayHandler, servingGet } from "../routing/handler.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
 import { requestOf } from "./openapi_request.ts";
 import { checkErrorStatuses, ERROR_BODY, errorResponses, type OpenApiErrors } from "./openapi_errors.ts";
-import { successResponses } from "./openapi_responses.ts";
+import { type RespondingMethod, successResponses } from "./openapi_responses.ts";
 import { Components } from "./openapi_schemas.ts";
 import { knownGuards, Security } from "./openapi_security.ts";
 
@@ -47,11 +47,8 @@ const IDEMPOTENCY_KEY: Schema = {
 };
 
 /** A method with its schemas. A schema is `undefined` if there is no such value. */
-interface Operation {
-  readonly method: ExposedMethod;
-  readonly described: EndpointDescription | undefined;
+interface Operation extends Omit<RespondingMethod, "verb"> {
   readonly input: Schema | undefined;
-  readonly output: Schema | undefined;
 }
 
 /** Returns the document for the methods of a gateway. The catalog knows their schemas. */

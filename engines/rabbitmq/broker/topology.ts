@@ -7,18 +7,16 @@
 import type { Options } from "amqplib";
 import type { EnvelopeRule } from "../../../runtime/broker/native.ts";
 import { messageOf } from "../../../runtime/model/errors.ts";
-import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Entropy } from "../../../runtime/system/entropy.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { codeOf, CODES, type RabbitMq } from "../client/rabbitmq.ts";
 import type { Management } from "./management.ts";
 import type { Names } from "./names.ts";
-import type { QueueWriter } from "./queue_writer.ts";
-import type { Sender } from "./sender.ts";
+import type { QueueWriter, QueueWriterOptions } from "./queue_writer.ts";
 
 /** What the parts of a broker share. */
-export interface Site {
+export interface Site extends QueueWriterOptions {
   /** The connection for all but publishing, which a server that is low on memory blocks. */
   readonly rabbit: RabbitMq;
   /** The connection for publishing. */
@@ -31,12 +29,8 @@ export interface Site {
   readonly maxMessage: number;
   /** Which bodies are read as Go Micro's envelope. */
   readonly envelope?: EnvelopeRule | undefined;
-  /** Sends to a queue by its name. */
-  readonly direct: Sender;
   /** The names on the server. */
   readonly names: Names;
-  /** Clock. */
-  readonly clock: Clock;
   /** The end of the turn. */
   readonly platform: Pick<Platform, "endOfTurn">;
   /** Source of ids. */

@@ -8,14 +8,14 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { digest } from "../../responses/digest.ts";
 import type { RunState } from "../flow.ts";
 import { explained } from "../replay/explanation.ts";
-import { encodeError, ERROR_ID, type Fact, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
+import { encodeError, ERROR_ID, reasonOf, type RunFact, type TaskFact } from "../replay/facts.ts";
 import type { Replay } from "../replay/replay.ts";
 import { isPause, isStep, labelOf, type Step, type Task } from "../replay/tasks.ts";
-import { dueAt, endedHead, type Head, type UnreadSignal } from "../store/head.ts";
+import { dueAt, endedHead, type Head } from "../store/head.ts";
 import type { Attempt } from "./attempt.ts";
 import { type Errand, nextErrand } from "./calls.ts";
 import type { CallFault } from "./children.ts";
-import { activeHead, blockedHead, restartedHead } from "./heads.ts";
+import { activeHead, blockedHead, type Recording, restartedHead } from "./heads.ts";
 import { noEffectAdvice, otherFailedSteps } from "./no_effect_advice.ts";
 import { beginningOf, endedPauses } from "./pauses.ts";
 
@@ -59,13 +59,9 @@ export interface Conclusion extends Ending {
 }
 
 /** What to do. If it has no facts, no head, no errand and no block, the owner waits. */
-export interface Decision {
+export interface Decision extends Recording {
   /** The steps to begin. */
   readonly begin?: readonly Step[];
-  /** The facts to record. */
-  readonly facts?: readonly Fact[];
-  /** The signal that the last fact takes. Its data is still to be read. */
-  readonly taken?: UnreadSignal | undefined;
   /** The work for children that leads to the next facts. */
   readonly errand?: Errand;
   /** The head with which the owner leaves the run: parked, blocked, restarted or ended. */

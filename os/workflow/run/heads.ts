@@ -11,9 +11,9 @@ import { dueAt, type Head, type UnreadSignal } from "../store/head.ts";
 
 /** The facts of a commit. */
 export interface Recording {
-  /** @default {none} */
+  /** The facts to record. @default {none} */
   readonly facts?: readonly Fact[];
-  /** The signal that the last fact takes. */
+  /** The signal that the last fact takes. Its data is still to be read. */
   readonly taken?: UnreadSignal | undefined;
 }
 

@@ -20,17 +20,11 @@ import { parseTimeout } from "../grpc/wire.ts";
 import { unprocessed } from "./errors.ts";
 import { CallHeaders, isGzip, timeoutOf } from "./headers.ts";
 import { envelopedType, plainType } from "./media_type.ts";
-import { HttpCall } from "./inbound.ts";
+import { HttpCall, type HttpCallOptions } from "./inbound.ts";
 import { GREETING, type Route, routeOf } from "./paths.ts";
 import { inputOfQuery } from "./query.ts";
 import { errorWriterFor, formOf, type KnownType, knownType } from "./response_form.ts";
-import {
-  ALLOW,
-  errorResponse,
-  type ErrorResponseOptions,
-  type HeaderRecord,
-  webResponse,
-} from "./responses.ts";
+import { ALLOW, errorResponse, type ErrorResponseOptions, webResponse } from "./responses.ts";
 import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
 import { LAST_EVENT } from "./text_stream.ts";
 
@@ -60,15 +54,9 @@ const PASCAL_CASE = /^\p{Lu}.*\.\p{Lu}/u;
 const ACCEPT_OF_MUON = /, application\/(connect|grpc-web)/;
 
 /** A request, and what the server has read from its head. */
-interface Asked {
-  readonly request: BareRequest;
-  readonly peer: Peer;
+interface Asked extends Pick<HttpCallOptions, "request" | "peer" | "arrived" | "headers"> {
   readonly route: Route;
   readonly given: CallHeaders;
-  /** When it arrived, in ms on the steady clock. */
-  readonly arrived: number;
-  /** Headers of CORS for its response. */
-  readonly headers: HeaderRecord | undefined;
 }
 
 /** Server of the protocol `connect`, which also serves gRPC-Web. */
