@@ -7,6 +7,7 @@
 import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { RecordedLine } from "../../runtime/model/span.ts";
+import { LOG_LEVELS } from "../../runtime/system/logger.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { followLines } from "../nodes/follow_lines.ts";
@@ -22,15 +23,13 @@ import {
 import { BOOLEAN, checked, fields, numberIn, oneOf, optional, TEXT, TRACE_ID } from "../service/fields.ts";
 import type { LogBatch, LogQuery, Logs } from "./log.ts";
 
-/** The levels, from the lowest. */
-export const LEVELS: readonly RecordedLine["level"][] = ["debug", "info", "warn", "error"];
 /** Lines in a batch. With 8,000 characters each, they fit into one message. */
 const BATCH = 100;
 
 /** Schema of a {@link LogQuery}. */
 export const LOG_QUERY: StandardSchemaV1<LogQuery> = fields<LogQuery>({
   service: optional(TEXT),
-  level: optional(oneOf(LEVELS)),
+  level: optional(oneOf(LOG_LEVELS)),
   since: optional(numberIn(0, 1e14)),
   trace: optional(TRACE_ID),
   follow: optional(BOOLEAN),
@@ -38,7 +37,7 @@ export const LOG_QUERY: StandardSchemaV1<LogQuery> = fields<LogQuery>({
 
 /** Whether a line has the level and the time that a query asks for. */
 export function matches(line: RecordedLine, { level = "debug", since }: LogQuery): boolean {
-  return LEVELS.indexOf(line.level) >= LEVELS.indexOf(level) &&
+  return LOG_LEVELS.indexOf(line.level) >= LOG_LEVELS.indexOf(level) &&
     (since === undefined || line.time >= isoTime(Math.floor(since)));
 }
 

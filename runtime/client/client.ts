@@ -34,8 +34,6 @@ import { PendingCall } from "./pending_call.ts";
 import { checkOptions, type Target } from "./target.ts";
 import { wantedNamespaces } from "./wanted_namespaces.ts";
 
-export type { CallParent } from "./client_core.ts";
-
 /** Options of {@link RpcClient}. */
 export interface RpcClientOptions extends Pick<ClientCore, "system" | "selector" | "codecs" | "policy"> {
   /** Picks nodes for addresses with `dns+`. @default {the platform resolves their names when it connects} */

@@ -23,10 +23,10 @@ interface Choice extends Asking {
 }
 
 const COLUMNS = [
-  { title: "EVENT" },
-  { title: "TOPIC" },
+  "EVENT",
+  "TOPIC",
   { title: "DUE IN", right: true },
-  { title: "KEPT IN" },
+  "KEPT IN",
   { title: "CONTENT", flexible: true },
 ];
 

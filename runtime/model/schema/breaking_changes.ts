@@ -11,8 +11,6 @@
 import type { ErrorDescription } from "./description.ts";
 import { below, Comparison, type Difference, type JsonSchemaObject } from "./schema_comparison.ts";
 
-export type { JsonSchemaObject } from "./schema_comparison.ts";
-
 /** Description of a service, such as a response of `Debug.Describe`. */
 export interface DescribedService {
   /** Endpoints of the service. */

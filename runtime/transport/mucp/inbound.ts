@@ -7,6 +7,7 @@
 import { MuonError } from "../../model/errors.ts";
 import type { Peer } from "../../system/host.ts";
 import { Metadata } from "../../model/metadata.ts";
+import { rejected } from "../../util/lazy_promise.ts";
 import { WheelTimer } from "../../util/timer_wheel.ts";
 import type { CallWatcher, IncomingCall, RequestHeader } from "../transport.ts";
 
@@ -90,9 +91,7 @@ export class InboundCall extends WheelTimer implements IncomingCall {
   send(_body: Uint8Array): Promise<void> | undefined {
     const error = this.#aborted ?? unimplementedStream(this.head.endpoint);
     this.fail(error);
-    const refused = Promise.reject(error);
-    refused.catch(() => {});
-    return refused;
+    return rejected(error);
   }
 
   end(trailer: Metadata = Metadata.EMPTY): void {

@@ -77,7 +77,7 @@ export const JSON_RPC: RpcEnvelope = {
 function unreadableCall(cause: unknown): MuonError {
   return new MuonError(
     "invalid_argument",
-    `cannot read the call: ${reasonOf(cause)}; without Micro-Endpoint the body must be JSON-RPC 1.0, as ` +
+    `cannot read the call: ${messageOf(cause)}; without Micro-Endpoint the body must be JSON-RPC 1.0, as ` +
       `{"method":"Greeter.Hello","params":[{}],"id":1}`,
     { id: "muon.mucp", notProcessed: true, cause },
   );
@@ -87,12 +87,8 @@ function unreadableAnswer(cause: unknown): MuonError {
   return new MuonError(
     "internal",
     `cannot read the response as JSON-RPC 1.0, the format of Go Micro nodes whose record names no protocol: ${
-      reasonOf(cause)
+      messageOf(cause)
     }`,
     { id: "muon.mucp", cause },
   );
-}
-
-function reasonOf(cause: unknown): string {
-  return messageOf(cause);
 }

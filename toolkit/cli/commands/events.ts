@@ -183,7 +183,7 @@ function show(io: Io, { letters, handlers, publishers, backlog, now }: {
   if (topics.length === 0) io.out("No service subscribes to a topic.\n");
   else {
     const columns = [
-      { title: "TOPIC" },
+      "TOPIC",
       { title: "PUBLISHED BY", flexible: true },
       { title: "HANDLED BY", flexible: true },
       { title: "EVENTS", right: true },
@@ -204,10 +204,12 @@ function show(io: Io, { letters, handlers, publishers, backlog, now }: {
   if (letters === undefined) return;
   const total = letters.topics.reduce((sum, { count }) => sum + count, 0);
   if (total === 0) return;
-  const columns = [{ title: "EVENT" }, { title: "TOPIC" }, { title: "QUEUE" }, {
-    title: "REASON",
-    flexible: true,
-  }];
+  const columns = [
+    "EVENT",
+    "TOPIC",
+    "QUEUE",
+    { title: "REASON", flexible: true },
+  ];
   const rows = letters.latest.map(({ id, uniqueId, topic, queue, reason }) => {
     // With an id that different events share, --again and --discard would take them all.
     const isShared = letters.latest.some((other) => other.id === id && other.uniqueId !== uniqueId);

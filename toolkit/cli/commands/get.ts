@@ -87,10 +87,12 @@ function showService(io: Io, record: Described, further: boolean): void {
       .map(([key, value]) => `${key}=${value}`)
       .join(" "),
   ]);
-  const columns = [{ title: "NODE" }, { title: "ADDRESS" }, { title: "SPEAKS" }, {
-    title: "LABELS",
-    flexible: true,
-  }];
+  const columns = [
+    "NODE",
+    "ADDRESS",
+    "SPEAKS",
+    { title: "LABELS", flexible: true },
+  ];
   io.out(`${table(columns, rows, { io, indent: "  " })}\n`);
   if (isUnlisted(record) && record.describe === null) io.out(`  ${style.dim(clean(whyUnlisted(record)))}\n`);
   for (const endpoint of methodsOf([record])) {
@@ -127,10 +129,12 @@ function showUsage(io: Io, record: Described, { node, resources, error }: Usage)
     ]
       .map((row, at) => [at === 0 ? name : "", ...row]);
   });
-  const columns = [{ title: "USES" }, { title: "NAME" }, { title: "VALUE", flexible: true }, {
-    title: "NOTE",
-    flexible: true,
-  }];
+  const columns = [
+    "USES",
+    "NAME",
+    { title: "VALUE", flexible: true },
+    { title: "NOTE", flexible: true },
+  ];
   io.out(`\n${table(columns, rows, { io, indent: "  " })}`);
   if (record.nodes.length > 1) io.out(`  ${dim(`as reported by ${clean(node!)}`)}\n`);
   // In the table, such a long explanation would be cut, or would widen every row.

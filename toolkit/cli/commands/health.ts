@@ -54,10 +54,10 @@ export default defineCommand({
           millis(ms),
         ]);
         const columns = [
-          { title: "SERVICE" },
-          { title: "VERSION" },
-          { title: "NODE" },
-          { title: "ADDRESS" },
+          "SERVICE",
+          "VERSION",
+          "NODE",
+          "ADDRESS",
           { title: "STATUS", flexible: true },
           { title: "MS", right: true },
         ];

@@ -55,8 +55,8 @@ function write(io: Io, services: readonly KnownService[], registry: Registry): v
     { text: methodsOf(records).map(memberOf).join(" "), colour: "dim" as const },
   ]);
   const columns = [
-    { title: "SERVICE" },
-    { title: "VERSION" },
+    "SERVICE",
+    "VERSION",
     { title: "NODES", right: true },
     { title: "METHODS", flexible: true },
   ];

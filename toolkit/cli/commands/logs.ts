@@ -1,8 +1,9 @@
 /** `muon logs` */
-import { LEVELS, matches } from "../../../os/log/nodes.ts";
+import { matches } from "../../../os/log/nodes.ts";
 import { followLines } from "../../../os/nodes/follow_lines.ts";
 import { linesOf, type NodeLine } from "../../../os/nodes/recordings.ts";
 import type { Node, ServiceRecord } from "../../../plugin.ts";
+import { LOG_LEVELS } from "../../../runtime/system/logger.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { accessOf, readRecordings, reportUnread } from "../recordings.ts";
@@ -26,9 +27,9 @@ export default defineCommand({
   needs: "mesh",
   async run(io, line) {
     const { level = "debug", since, follow } = line.flags;
-    const least = LEVELS.find((known) => known === level);
+    const least = LOG_LEVELS.find((known) => known === level);
     if (least === undefined) {
-      throw wrongUse(`There is no level ${level}; it is one of ${LEVELS.join(", ")}`, "muon help logs");
+      throw wrongUse(`There is no level ${level}; it is one of ${LOG_LEVELS.join(", ")}`, "muon help logs");
     }
     const query = { level: least, since: since === undefined ? undefined : line.system.clock.wall() - since };
     const print = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {

@@ -37,8 +37,8 @@ export default defineCommand({
           rowsOf(answer, ids.get(answer.node)!).map((row) => hasMemory ? [...row, memoryOf(answer)] : row)
         );
         const columns = [
-          { title: "SERVICE" },
-          { title: "NODE" },
+          "SERVICE",
+          "NODE",
           { title: "METHOD", flexible: true },
           ...["CALLS", "ERRORS", "NOW", "P50 MS", "P99 MS", "UP"].map((title) => ({ title, right: true })),
           ...(hasMemory ? [{ title: "MEMORY", right: true }] : []),

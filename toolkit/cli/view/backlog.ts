@@ -33,7 +33,7 @@ export function backlogText(
 ): string {
   const since = (time: number | undefined) => time === undefined ? "–" : ago(Math.max(0, now - time) / 1_000);
   const columns = (names: string, numbers: string) => [
-    ...names.split(",").map((title) => ({ title })),
+    ...names.split(","),
     ...numbers.split(",").map((title) => ({ title, right: true })),
   ];
   const section = (heads: ReturnType<typeof columns>, rows: readonly string[][]) =>

@@ -31,15 +31,16 @@ const LEAST = 8;
  *
  * @example
  * ```ts
- * table([{ title: "NAME" }, { title: "NODES", right: true }], [["greeter", "2"]], { io });
+ * table(["NAME", { title: "NODES", right: true }], [["greeter", "2"]], { io });
  * ```
  */
 export function table(
-  columns: readonly Column[],
+  heads: readonly (string | Column)[],
   rows: readonly (readonly Cell[])[],
   { io, indent = "" }: { readonly io: Pick<Io, "width" | "colour">; readonly indent?: string },
 ): string {
   const style = styleOf(io);
+  const columns = heads.map((head): Column => typeof head === "string" ? { title: head } : head);
   const titles = columns.map(({ title }): Cell => ({ text: title, colour: "dim" }));
   const cells = [titles, ...rows].map((row) =>
     row.map((cell) => typeof cell === "string" ? { text: clean(cell) } : { ...cell, text: clean(cell.text) })

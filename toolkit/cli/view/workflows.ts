@@ -46,7 +46,7 @@ export function overviewText(workflows: readonly WorkflowOverview[], io: Io): st
       newer ? { text: `${countText(newer)} of a higher version`, colour: "yellow" } : uncounted,
     ];
   });
-  return table([{ title: "SERVICE" }, { title: "WORKFLOW" }, ...numbers, { title: "" }], rows, { io }) +
+  return table(["SERVICE", "WORKFLOW", ...numbers, ""], rows, { io }) +
     workflows.map((overview) => failuresText(overview, io)).join("");
 }
 
@@ -127,10 +127,10 @@ export function runsText({ runs, next }: RunPage, io: Io): string {
   if (runs.length === 0) return `No run is found${next === undefined ? "" : " so far"}.\n${more}`;
   const hasAccounts = runs.some(({ account }) => account !== undefined);
   const columns = [
-    { title: "ID" },
-    { title: "STATE" },
-    { title: "STARTED" },
-    ...hasAccounts ? [{ title: "ACCOUNT" }] : [],
+    "ID",
+    "STATE",
+    "STARTED",
+    ...hasAccounts ? ["ACCOUNT"] : [],
     {
       title: "DETAILS",
       flexible: true,
@@ -167,9 +167,13 @@ export function runText(run: RunDetails, service: string, io: Io): string {
     facts.join("")
   }`;
   if (tasks.length === 0) return head;
-  const columns = [{ title: "TASK" }, { title: "AT", right: true }, { title: "TOOK", right: true }, {
-    title: "TIME LINE",
-  }, { title: "RESULT" }];
+  const columns = [
+    "TASK",
+    { title: "AT", right: true },
+    { title: "TOOK", right: true },
+    { title: "TIME LINE" },
+    "RESULT",
+  ];
   const rows = tasks.map((task): Cell[] => [
     `${task.type} ${task.name}`,
     `+${lengthText(task.began - started)}`,
