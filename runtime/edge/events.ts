@@ -28,8 +28,6 @@ import { outgoingOf, type Visit } from "./visit.ts";
 export interface EdgeSubscription extends Announced {
   /** Name of the service. */
   readonly service: string;
-  /** Counts its events. */
-  readonly stats: SubscriptionStats;
   /**
    * Runs its handlers. It rejects if the event should come again by the retry policy.
    *
@@ -81,7 +79,6 @@ export function subscriptionsOf(
         ...[parts.options, ...all].some(postponesEvents) && { postpones: true },
       },
       timeout: all.reduce((sum, { timeout = EVENT_TIMEOUT }) => sum + timeout, 0),
-      stats,
       deliver: (delivery, visit, can) =>
         visit.during(() => {
           const handle = handlerFor(visit);

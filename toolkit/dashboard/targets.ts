@@ -12,10 +12,10 @@ export { callTo, type Place, processOf } from "../../os/nodes/places.ts";
 const ASKED = 50;
 
 /** The nodes to ask: all, or as many of each service as there is room for, always the same ones, and at least one. */
-export function sample(places: readonly Place[], most = ASKED): readonly Place[] {
-  if (places.length <= most) return places;
+export function sample(places: readonly Place[]): readonly Place[] {
+  if (places.length <= ASKED) return places;
   const services = Map.groupBy(places, ({ record }) => record.name);
-  const each = Math.max(1, Math.floor(most / services.size));
+  const each = Math.max(1, Math.floor(ASKED / services.size));
   return [...services.values()].flatMap((nodes) =>
     nodes.toSorted((a, b) => a.node.id < b.node.id ? -1 : 1).slice(0, each)
   );

@@ -130,7 +130,7 @@ export class Partition implements Cursor {
   }
 
   /** Adds what was fetched from `next` on. */
-  add({ records, next }: Omit<Fetched, "end">): void {
+  add({ records, next }: Fetched): void {
     for (const record of records) {
       const { offset, key } = record;
       while (this.#inherited.length > 0 && this.#inherited[0]!.to <= offset) this.#inherited.shift();

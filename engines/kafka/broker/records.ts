@@ -49,8 +49,6 @@ export interface Fetched {
   readonly records: readonly KafkaRecord[];
   /** Where the next fetch begins. */
   readonly next: number;
-  /** The offset after the last committed record of the partition. */
-  readonly end: number;
 }
 
 /** Fetches from partitions that one node leads, and waits up to `wait` ms for a record. Each may fail by itself. */
@@ -90,9 +88,9 @@ export async function fetchFrom(
       const part = parts.get(`${topic.id} ${index}`);
       connections.check(response.errorCode || (part?.errorCode ?? 0), `read the topic "${topic.name}"`);
       // A client that is over its quota gets an empty response.
-      if (part === undefined) return { records: [], next, end: next };
-      const { records, abortedTransactions, lastStableOffset } = part;
-      return { ...committed(records ?? [], abortedTransactions ?? [], next), end: Number(lastStableOffset) };
+      if (part === undefined) return { records: [], next };
+      const { records, abortedTransactions } = part;
+      return committed(records ?? [], abortedTransactions ?? [], next);
     } catch (error) {
       cluster.forget(topic.name);
       return error as Error;
@@ -124,7 +122,7 @@ export function committed(
   batches: readonly RecordsBatch[],
   aborted: readonly { readonly producerId: bigint; readonly firstOffset: bigint }[],
   from: number,
-): Omit<Fetched, "end"> {
+): Fetched {
   const records: KafkaRecord[] = [];
   const coming = aborted.toSorted((a, b) => Number(b.firstOffset - a.firstOffset));
   const aborting = new Set<bigint>();

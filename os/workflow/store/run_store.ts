@@ -159,8 +159,8 @@ export class RunStore {
   }
 
   /** Replaces a head. Returns `undefined` if the head has changed since it was read. */
-  async replace(from: StoredHead, head: Head, call?: Patience): Promise<StoredHead | undefined> {
-    const revision = await this.commit(this.replacing(from, head), call);
+  async replace(from: StoredHead, head: Head): Promise<StoredHead | undefined> {
+    const revision = await this.commit(this.replacing(from, head));
     return revision === undefined ? undefined : { id: from.id, head, revision };
   }
 

@@ -13,13 +13,11 @@ const ABNORMAL = 1006;
 export interface SocketPairOptions {
   /** Delivers what was sent: calls `deliver` later, never immediately. Simulations add their delays here. */
   readonly schedule: (deliver: () => void) => void;
-  /** Subprotocol that both sockets report. @default {"muon.v1"} */
-  readonly protocol?: string;
 }
 
 /** One socket of a {@link socketPair}. */
 export class MemorySocket implements MessageSocket {
-  readonly protocol: string;
+  readonly protocol: string = "muon.v1";
   /** Messages are passed on without a copy. Their bytes belong to the receiver. */
   readonly copies = false;
   /** Keeps the process alive while the socket is open. @default {nothing does} */
@@ -37,7 +35,6 @@ export class MemorySocket implements MessageSocket {
   #closed = false;
 
   constructor(options: SocketPairOptions) {
-    this.protocol = options.protocol ?? "muon.v1";
     this.#schedule = options.schedule;
   }
 

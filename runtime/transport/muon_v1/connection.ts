@@ -134,11 +134,6 @@ export class MuonConnection implements Connection {
     return this.#session.closed;
   }
 
-  /** Smoothed round-trip time of PING, in ms; `undefined` before the first PONG. */
-  get rtt(): number | undefined {
-    return this.#session.rtt;
-  }
-
   /** Number of messages received. */
   get received(): number {
     return this.#session.received;

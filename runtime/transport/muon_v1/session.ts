@@ -269,11 +269,6 @@ export class Session implements InboxContext, KeepaliveContext, Traffic {
     return this.#over !== undefined;
   }
 
-  /** Name of the peer's program; empty before its HELLO. */
-  get agent(): string {
-    return this.sender.peer.agent;
-  }
-
   /** Whether the peer has announced an orderly shutdown. */
   get peerStops(): boolean {
     return this.#farewell?.orderly === true && !this.#farewell.renews;
