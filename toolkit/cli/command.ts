@@ -8,6 +8,8 @@ import type { CommandLine } from "../process/command_line.ts";
 import type { EndpointRecord, OwnFlags, OwnFlagValues, ServiceRecord } from "../../plugin.ts";
 import { CommandError } from "../../runtime/config/command_error.ts";
 
+export { checkedOption as checked } from "../../runtime/config/option_error.ts";
+
 /** Where a command writes, and how. */
 export interface Io {
   /** Writes the answer, and nothing else. */
@@ -112,20 +114,6 @@ export function defineCommand<const F extends OwnFlags = Record<never, never>>(c
 }
 
 export { CommandError };
-
-/**
- * Runs something with what was written on the command line: where muon refuses it, the command line is wrong.
- *
- * @param next What to do then.
- */
-export async function checked<T>(action: () => T | Promise<T>, next: string): Promise<T> {
-  try {
-    return await action();
-  } catch (error) {
-    if (error instanceof TypeError || error instanceof RangeError) throw wrongUse(error.message, next);
-    throw error;
-  }
-}
 
 /**
  * Checks the values of {@link COMMON_FLAGS}.

@@ -10,8 +10,8 @@ import type { Command } from "./command.ts";
 export interface CommandEntry {
   /** Its name. */
   readonly name: string;
-  /** Other names, some of them Go Micro's. */
-  readonly aliases: readonly string[];
+  /** Other names, some of them Go Micro's. @default {none} */
+  readonly aliases?: readonly string[];
   /** What it is for; `undefined`: the overview does not list it. */
   readonly group?: "Look" | "Use" | "Build" | "Serve" | "Registry";
   /**
@@ -41,13 +41,13 @@ export const COMMANDS: readonly CommandEntry[] = [
     remote: true,
     load: () => import("./commands/get.ts"),
   },
-  { name: "health", group: "Look", aliases: [], remote: true, load: () => import("./commands/health.ts") },
-  { name: "stats", group: "Look", aliases: [], remote: true, load: () => import("./commands/stats.ts") },
-  { name: "why", group: "Look", aliases: [], remote: true, load: () => import("./commands/why.ts") },
-  { name: "trace", group: "Look", aliases: [], remote: true, load: () => import("./commands/trace.ts") },
-  { name: "logs", group: "Look", aliases: [], remote: true, load: () => import("./commands/logs.ts") },
-  { name: "doctor", group: "Look", aliases: [], remote: true, load: () => import("./commands/doctor.ts") },
-  { name: "web", group: "Look", aliases: [], load: () => import("./commands/web.ts") },
+  { name: "health", group: "Look", remote: true, load: () => import("./commands/health.ts") },
+  { name: "stats", group: "Look", remote: true, load: () => import("./commands/stats.ts") },
+  { name: "why", group: "Look", remote: true, load: () => import("./commands/why.ts") },
+  { name: "trace", group: "Look", remote: true, load: () => import("./commands/trace.ts") },
+  { name: "logs", group: "Look", remote: true, load: () => import("./commands/logs.ts") },
+  { name: "doctor", group: "Look", remote: true, load: () => import("./commands/doctor.ts") },
+  { name: "web", group: "Look", load: () => import("./commands/web.ts") },
   {
     name: "call",
     group: "Use",
@@ -55,59 +55,35 @@ export const COMMANDS: readonly CommandEntry[] = [
     remote: true,
     load: () => import("./commands/call.ts"),
   },
-  { name: "publish", group: "Use", aliases: [], remote: true, load: () => import("./commands/publish.ts") },
-  {
-    name: "subscribe",
-    group: "Use",
-    aliases: [],
-    remote: true,
-    load: () => import("./commands/subscribe.ts"),
-  },
-  { name: "events", group: "Use", aliases: [], remote: true, load: () => import("./commands/events.ts") },
-  {
-    name: "workflows",
-    group: "Use",
-    aliases: [],
-    remote: true,
-    load: () => import("./commands/workflows.ts"),
-  },
-  { name: "job", group: "Use", aliases: [], load: () => import("./commands/job.ts") },
-  { name: "config", group: "Use", aliases: [], load: () => import("./commands/config.ts") },
-  { name: "store", group: "Use", aliases: [], load: () => import("./commands/store.ts") },
-  { name: "token", group: "Use", aliases: [], load: () => import("./commands/token.ts") },
-  { name: "new", group: "Build", aliases: [], load: () => import("./commands/new.ts") },
+  { name: "publish", group: "Use", remote: true, load: () => import("./commands/publish.ts") },
+  { name: "subscribe", group: "Use", remote: true, load: () => import("./commands/subscribe.ts") },
+  { name: "events", group: "Use", remote: true, load: () => import("./commands/events.ts") },
+  { name: "workflows", group: "Use", remote: true, load: () => import("./commands/workflows.ts") },
+  { name: "job", group: "Use", load: () => import("./commands/job.ts") },
+  { name: "config", group: "Use", load: () => import("./commands/config.ts") },
+  { name: "store", group: "Use", load: () => import("./commands/store.ts") },
+  { name: "token", group: "Use", load: () => import("./commands/token.ts") },
+  { name: "new", group: "Build", load: () => import("./commands/new.ts") },
   { name: "dev", group: "Build", aliases: ["run"], load: () => import("./commands/dev.ts") },
-  { name: "types", group: "Build", aliases: [], remote: true, load: () => import("./commands/types.ts") },
-  { name: "openapi", group: "Build", aliases: [], remote: true, load: () => import("./commands/openapi.ts") },
-  { name: "gen", group: "Build", aliases: [], load: () => import("./commands/gen.ts") },
-  { name: "proto", group: "Build", aliases: [], load: () => import("./commands/proto.ts") },
-  { name: "check", group: "Build", aliases: [], load: () => import("./commands/check.ts") },
-  { name: "sql", group: "Build", aliases: [], load: () => import("./commands/sql.ts") },
-  { name: "api", group: "Serve", aliases: [], load: () => import("./commands/api.ts") },
-  { name: "sidecar", group: "Serve", aliases: [], load: () => import("./commands/sidecar.ts") },
-  { name: "bot", group: "Serve", aliases: [], load: () => import("./commands/bot.ts") },
-  { name: "mcp", group: "Serve", aliases: [], load: () => import("./commands/mcp.ts") },
-  { name: "os", group: "Serve", aliases: [], load: () => import("./commands/os.ts") },
-  {
-    name: "register",
-    group: "Registry",
-    aliases: [],
-    remote: true,
-    load: () => import("./commands/register.ts"),
-  },
-  {
-    name: "deregister",
-    group: "Registry",
-    aliases: [],
-    remote: true,
-    load: () => import("./commands/deregister.ts"),
-  },
-  { name: "completion", aliases: [], load: () => import("./commands/completion.ts") },
+  { name: "types", group: "Build", remote: true, load: () => import("./commands/types.ts") },
+  { name: "openapi", group: "Build", remote: true, load: () => import("./commands/openapi.ts") },
+  { name: "gen", group: "Build", load: () => import("./commands/gen.ts") },
+  { name: "proto", group: "Build", load: () => import("./commands/proto.ts") },
+  { name: "check", group: "Build", load: () => import("./commands/check.ts") },
+  { name: "sql", group: "Build", load: () => import("./commands/sql.ts") },
+  { name: "api", group: "Serve", load: () => import("./commands/api.ts") },
+  { name: "sidecar", group: "Serve", load: () => import("./commands/sidecar.ts") },
+  { name: "bot", group: "Serve", load: () => import("./commands/bot.ts") },
+  { name: "mcp", group: "Serve", load: () => import("./commands/mcp.ts") },
+  { name: "os", group: "Serve", load: () => import("./commands/os.ts") },
+  { name: "register", group: "Registry", remote: true, load: () => import("./commands/register.ts") },
+  { name: "deregister", group: "Registry", remote: true, load: () => import("./commands/deregister.ts") },
+  { name: "completion", load: () => import("./commands/completion.ts") },
   { name: "help", aliases: ["h"], load: () => import("./commands/help.ts") },
-  { name: "version", aliases: [], load: () => import("./commands/version.ts") },
+  { name: "version", load: () => import("./commands/version.ts") },
 ];
 
 /** The command of a name or alias. */
 export function findCommand(name: string): CommandEntry | undefined {
-  return COMMANDS.find((command) => command.name === name || command.aliases.includes(name));
+  return COMMANDS.find((command) => command.name === name || command.aliases?.includes(name));
 }

@@ -92,7 +92,7 @@ function hasValue(flag: string, rest: readonly string[]): boolean {
 }
 
 function unknownCommand(word: string): Error {
-  const names = COMMANDS.flatMap(({ name, aliases }) => [name, ...aliases]);
+  const names = COMMANDS.flatMap(({ name, aliases = [] }) => [name, ...aliases]);
   const meant = nearest(word, names);
   return wrongUse(
     `There is no command ${word}${meant === undefined ? "" : `; did you mean ${meant}?`}`,

@@ -104,7 +104,7 @@ async function addSettings(list: List): Promise<void> {
       await read({ args: [`--${kind}`, name] });
     }
   }
-  for (const { name, aliases, remote, load } of COMMANDS) {
+  for (const { name, aliases = [], remote, load } of COMMANDS) {
     const { flags, serviceFlags = [] } = (await load()).default;
     const own = { ...COMMON_FLAGS, ...remote && PROXY_FLAGS, ...flags };
     add(list, "commands", [name, ...aliases]);

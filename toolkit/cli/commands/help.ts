@@ -58,13 +58,13 @@ export async function showCommand(io: Io, topic: string): Promise<void> {
   const { bold, dim } = styleOf(io);
   io.out(`${bold(`muon ${entry.name}`)}${usage === "" ? "" : ` ${usage}`}\n\n${summary}.\n`);
   if (details !== undefined) io.out(`${details}\n`);
-  if (entry.aliases.length > 0) io.out(`Also: ${entry.aliases.map((alias) => `muon ${alias}`).join(", ")}\n`);
+  if (entry.aliases) io.out(`Also: ${entry.aliases.map((alias) => `muon ${alias}`).join(", ")}\n`);
   const lines = commandFlagLines(command);
   io.out(`\n${dim("Flags")}\n${lines.map((line) => `  ${line}\n`).join("")}`);
   io.out("  and those of muon help flags\n");
   io.out(`\n${dim("Examples")}\n${examples.map((example) => `  muon ${example}\n`).join("")}`);
 }
 
-function jsonOf({ name, aliases }: CommandEntry, { summary, usage, flags, examples }: Command) {
+function jsonOf({ name, aliases = [] }: CommandEntry, { summary, usage, flags, examples }: Command) {
   return { name, aliases, summary, usage, flags: { ...flags, ...COMMON_FLAGS }, examples };
 }
