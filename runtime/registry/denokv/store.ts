@@ -81,7 +81,8 @@ function placeOf(
   if (address && kv === platform.openDenoKv && inodeOf && /^([a-z]:)?[\\/]/i.test(address)) {
     const identityOf = (end: string): Promise<string | undefined> =>
       // The store may work although this process may not look at its files.
-      Promise.resolve(address + end).then(inodeOf).then((inode) => inode?.toString(), () => undefined);
+      Promise.resolve(address + end).then(inodeOf).then((inode) => inode?.toString(), (): undefined =>
+        undefined);
     return { address, identify: () => Promise.all(ENDINGS.map(identityOf)) };
   }
   if (address !== undefined || typeof kv !== "function") return { address: address ?? "(given)" };
