@@ -5,6 +5,4 @@
  */
 
 /** The present words, by those of the release. They are replaced wherever a golden file of the release has them. */
-export const REWORDED_HELP: Readonly<Record<string, string>> = {
-  "its token expires (default: keep)": "its token expires (default: keep; edition 2027: end)",
-};
+export const REWORDED_HELP: Readonly<Record<string, string>> = {};
