@@ -74,6 +74,8 @@ const WHY_STRANDED: Readonly<Record<Finding, string>> = {
 export class Attempt implements ReplySink, CalledMethod {
   /** The node. */
   readonly node: Node;
+  /** The version of the service that the node runs. */
+  readonly version: string;
   /** What the node's record says about the endpoint, or else the node itself. */
   route: Route;
   /** The response, if it is a stream. */
@@ -114,6 +116,7 @@ export class Attempt implements ReplySink, CalledMethod {
     this.#pick = pick;
     this.#began = began;
     this.node = pick.candidate.node;
+    this.version = pick.candidate.service.version;
     this.route = plan.target.route(pick.candidate.service);
   }
 

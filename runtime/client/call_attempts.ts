@@ -13,6 +13,7 @@ import type { Metadata } from "../model/metadata.ts";
 import { backoff } from "../model/policy.ts";
 import { hasDefaultTimeout } from "../model/policy_provider.ts";
 import { isRenewal } from "../model/renewal.ts";
+import type { Filter } from "../model/selection.ts";
 import { TRACEPARENT } from "../model/trace.ts";
 import { CALLER_ERRORS } from "../selector/node_state.ts";
 import type { Pick } from "../selector/selector.ts";
@@ -348,7 +349,8 @@ export class CallAttempts implements AttemptedCall {
     attempt?.end(moves ? canceled() : error);
     if (error.status === "unauthenticated") await options?.credentials?.refused?.();
     const direct = hasOneNode(this.#plan);
-    const verdict = judgeRetry(error, {
+    const goesElsewhere = attempt !== undefined && this.#leavesProgram(attempt, error);
+    const verdict = goesElsewhere ? "anywhere" : judgeRetry(error, {
       idempotent: this.route?.idempotent === true,
       keyed: this.#isKeyed,
       direct,
@@ -364,13 +366,14 @@ export class CallAttempts implements AttemptedCall {
     if (moves) return;
     const failed = this.#failed ??= new FailedAttempts();
     if (verdict === "with its key") failed.doubt = error;
+    if (goesElsewhere) failed.notFound = error;
     const { retries, ...pauses } = policy.call(target.service, this.route?.endpoint ?? target.endpoint);
-    const refused = isRefused(error);
+    const refused = isRefused(error) || goesElsewhere;
     // Each node may refuse a call once without using up the call's retries.
     const free = attempt !== undefined && failed.add(attempt.node, error) && refused && !direct &&
       knowsAnother(this.#plan, failed.nodes);
     const allowed = free || failed.retries < (options?.retries ?? retries);
-    if (!allowed || !calls.retry(this.made, error, attempt?.isStranded)) {
+    if (!allowed || !calls.retry(this.made, error, attempt?.isStranded || goesElsewhere)) {
       if (attempt !== undefined) failed.attempts.pop();
       throw this.#final(error);
     }
@@ -385,6 +388,21 @@ export class CallAttempts implements AttemptedCall {
     if (selector !== undefined) await untilAborted(selector.refresh(target.service), this.signal);
   }
 
+  /**
+   * A 404 of a program behind the sidecar comes from a handler that has run, or from a version that lacks the method. Keeps
+   * the call from the nodes where a repeat is useless or harmful, and returns whether another node is left.
+   */
+  #leavesProgram({ node, version, route }: Attempt, error: MuonError): boolean {
+    if (givenReason(error) !== "plain_not_found" || !("sidecar" in node.metadata)) return false;
+    const filter: Filter = {
+      name: "after a 404",
+      keep: (other) => other.node.id !== node.id && (route.idempotent || other.service.version !== version),
+    };
+    const { filters = [], weights } = this.#plan.added ?? {};
+    this.#plan.added = { filters: [...filters, filter], weights };
+    return knowsAnother(this.#plan, this.tried);
+  }
+
   /** Returns the call's error after its last attempt has failed. */
   #final(error: MuonError): MuonError {
     // Another program now uses the address of a former node. A caller who used the service's name only needs to know
@@ -393,7 +411,9 @@ export class CallAttempts implements AttemptedCall {
       ? new MuonError("unavailable", error.detail, { id: error.id, notProcessed: true, cause: error })
       : error;
     // The last attempt did not run, but an earlier one may have.
-    return (failure.notProcessed ? this.#failed?.doubt ?? failure : failure).at(this.where);
+    return (failure.notProcessed ? this.#failed?.doubt ?? this.#failed?.notFound ?? failure : failure).at(
+      this.where,
+    );
   }
 
   #settle(attempts: Promise<unknown>): void {

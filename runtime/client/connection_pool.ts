@@ -440,5 +440,6 @@ function keyOf({ address, metadata }: Node, transport: Transport): string {
   const name = protocol === "grpc-web" ? protocol : transport.name;
   // A certificate that was accepted for the names of one service says nothing about another service.
   const tls = secure === "true" ? `tls ${metadata[SERVER_NAMES] ?? ""} ` : "";
-  return `${name} ${silent}${tls}${address} ${metadata[AUTHORITY] ?? ""}`;
+  const sidecar = "sidecar" in metadata ? "sidecar " : "";
+  return `${name} ${silent}${sidecar}${tls}${address} ${metadata[AUTHORITY] ?? ""}`;
 }

@@ -76,6 +76,8 @@ export class FailedAttempts {
   retries = 0;
   /** Error of an attempt that may have run, and was repeated only because the call has an idempotency key. */
   doubt: MuonError | undefined = undefined;
+  /** The 404 of a program behind the sidecar, whose handler may have run. */
+  notFound: MuonError | undefined = undefined;
 
   /** Adds an attempt. Returns whether it is the first that failed on this node. */
   add(node: Node, error: MuonError): boolean {

@@ -38,6 +38,8 @@ export type ErrorReason =
   | "refused"
   /** The text of an internal error was replaced for a caller from outside. */
   | "hidden"
+  /** A program behind the sidecar has sent a 404 that does not say whether a handler has run. */
+  | "plain_not_found"
   /** Another program listens on the address. */
   | "address_in_use"
   /** No server responded at the start. */

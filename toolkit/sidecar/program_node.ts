@@ -169,13 +169,14 @@ async function post(
 function withProgram(record: ServiceRecord, address: string): ServiceRecord {
   const own = record.nodes[0]!;
   const { muon = "", secure, protocol: _, [UNREADY]: _unready, ...labels } = own.metadata;
-  const sidecar = `${secure === "true" ? "wss" : "ws"}://${own.address}`;
+  const scheme = muon.split(",").includes("muon.v1") ? "ws" : "http";
+  const sidecar = `${scheme}${secure === "true" ? "s" : ""}://${own.address}`;
   const metadata = {
     ...labels,
     muon: "connect",
     transport: "http",
     secure: "false",
-    ...(muon.split(",").includes("muon.v1") ? { sidecar } : {}),
+    sidecar,
   };
   return { ...record, nodes: [{ id: own.id, address, metadata }] };
 }

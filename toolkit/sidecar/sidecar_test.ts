@@ -187,6 +187,22 @@ describe("a program", () => {
     assert.ok(Number(timeout) > 5_000 && Number(timeout) <= 50_000);
   });
 
+  for (const transport of ["ws", "http"]) {
+    test(`runs a call once if it responds with 404, and may respond with 204, at a sidecar with ${transport}`, async () => {
+      using app = await startApp();
+      const name = `py.${transport}.plain`;
+      Object.assign(app.statuses, { [`/${name}.Plain/Find`]: 404, [`/${name}.Plain/Remove`]: 204 });
+      await using sidecar = start(
+        `--server_name ${name} --server_address ${app.address} --transport ${transport}`,
+      );
+      await sidecar.printed(/ready/);
+      const url = `${await sidecar.printed(URL_PRINTED)}/${name}`;
+      assert.match(await send(`${url}/find`, {}), /^404 .*not_found/);
+      assert.equal(await send(`${url}/remove`, {}), "204");
+      assert.equal(app.requests.length, 2);
+    });
+  }
+
   test("is registered and gets events only while it is healthy, and gets an event again until it returns 2xx", async () => {
     using app = await startApp();
     await using sidecar = start(

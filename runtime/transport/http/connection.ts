@@ -51,6 +51,7 @@ export class HttpConnection implements Connection, OutboundHost {
   readonly peer: Peer;
   readonly contentType?: string;
   readonly protocol: StreamProtocol;
+  readonly hasSidecar: boolean;
   readonly #context: HttpConnectionContext;
   readonly #base: string;
   readonly #calls = new Set<Outbound>();
@@ -72,6 +73,7 @@ export class HttpConnection implements Connection, OutboundHost {
       readonly peer: Peer;
       readonly base: string;
       readonly protocol: StreamProtocol;
+      readonly hasSidecar?: boolean | undefined;
       readonly maxMessage?: number | undefined;
       readonly maxMetadata?: number | undefined;
     },
@@ -80,6 +82,7 @@ export class HttpConnection implements Connection, OutboundHost {
     this.#used = context.clock.wall();
     this.peer = other.peer;
     this.protocol = other.protocol;
+    this.hasSidecar = other.hasSidecar ?? false;
     this.#base = other.base;
     this.#maxMessage = other.maxMessage;
     this.#maxMetadata = other.maxMetadata ?? context.limits.maxMetadata;
@@ -93,9 +96,10 @@ export class HttpConnection implements Connection, OutboundHost {
    */
   static async dial(
     context: HttpConnectionContext,
-    { peer, base, signal }: {
+    { peer, base, hasSidecar, signal }: {
       readonly peer: Peer;
       readonly base: string;
+      readonly hasSidecar?: boolean;
       readonly signal: AbortSignal | undefined;
     },
   ): Promise<HttpConnection> {
@@ -128,6 +132,7 @@ export class HttpConnection implements Connection, OutboundHost {
     return new HttpConnection(context, {
       peer,
       base,
+      hasSidecar,
       protocol: CONNECT_STREAM,
       maxMessage: limit(MAX_MESSAGE),
       maxMetadata: limit(MAX_METADATA),

@@ -200,12 +200,14 @@ function sizeOf(details: readonly DetailBody[]): number {
 /**
  * Reads the error from the body of a failed response.
  *
- * @param response Its HTTP status and headers.
+ * @param response Its HTTP status and headers, and whether it comes from a program behind `muon sidecar`.
  * @param where What was called.
  */
 export function errorOfBody(
   body: Uint8Array,
-  { status: http, headers }: Pick<Response, "status" | "headers">,
+  { status: http, headers, hasSidecar }: Pick<Response, "status" | "headers"> & {
+    readonly hasSidecar?: boolean;
+  },
   where: Where,
 ): MuonError {
   const parsed = jsonIn(withoutBom(body));
@@ -215,12 +217,16 @@ export function errorOfBody(
   const known = errorOfHost(parsed, where) ??
     (isStatus(Object(parsed).code) ? errorOf(parsed, "unknown", options) : undefined);
   if (known !== undefined) return known;
-  // A proxy or another program responded. With 404, there is no endpoint at the path, so no handler ran.
-  const foreign = { ...options, answered: false, ...(http === 404 ? { code: 404, notProcessed: true } : {}) };
-  const status = statusOfHttp(http);
   const said = looseText(body.subarray(0, 500)).trim();
-  return errorOf(parsed, status, foreign) ??
-    new MuonError(status, `the server responded with HTTP ${http}${said === "" ? "" : `: ${said}`}`, foreign);
+  const foreign = (status: Status, facts: MuonErrorOptions): MuonError =>
+    errorOf(parsed, status, facts) ??
+      new MuonError(status, `the server responded with HTTP ${http}${said === "" ? "" : `: ${said}`}`, facts);
+  if (http === 404 && hasSidecar) {
+    return withReason(foreign("not_found", { ...options, answered: true }), "plain_not_found");
+  }
+  // A proxy or another program responded. With 404, there is no endpoint at the path, so no handler ran.
+  const noEndpoint = http === 404 ? { code: 404, notProcessed: true } : {};
+  return foreign(statusOfHttp(http), { ...options, answered: false, ...noEndpoint });
 }
 
 /**

@@ -120,7 +120,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
       const server = { peer: { address: node.address }, base: `${scheme}://${authorityOf(node)}` };
       return node.metadata.protocol === "grpc-web"
         ? new HttpConnection(context, { ...server, protocol: GRPC_WEB })
-        : await HttpConnection.dial(context, { ...server, signal });
+        : await HttpConnection.dial(context, { ...server, hasSidecar: "sidecar" in node.metadata, signal });
     },
     protocol: (accept) =>
       new HttpServer({

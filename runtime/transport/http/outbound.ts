@@ -22,6 +22,8 @@ export interface OutboundHost extends KnownServer {
   readonly clock: Clock;
   /** Limits of this process. */
   readonly limits: Limits;
+  /** Whether the server is a program behind `muon sidecar`, whose handlers may respond in plain HTTP. */
+  readonly hasSidecar: boolean;
   /** Sends the request of a call. Throws only what `fetch` throws. */
   send(head: RequestHeader, request: HttpRequest, signal: AbortSignal): Promise<Response>;
   /** Returns service, endpoint and address of a call, for its errors. */
@@ -80,13 +82,14 @@ export abstract class Outbound {
   protected async formOf(response: Response): Promise<"plain" | "enveloped"> {
     this.connection.heard();
     const { status, headers } = response;
-    const { protocol, isMuon } = this.connection;
+    const { protocol, isMuon, hasSidecar } = this.connection;
     const given = headers.get("content-type") ?? "";
     const where = this.connection.where(this.head);
+    if (status === 204 && hasSidecar) return "plain";
     if (status !== 200) {
       const body = await readBody(response, ERROR_BODY);
       if (status === 431 && isMuon) throw headTooLong({ id: "muon.http" });
-      const error = errorOfBody(body, response, where);
+      const error = errorOfBody(body, { status, headers, hasSidecar }, where);
       this.connection.failed(error);
       throw withMetadata(error, answerMetadata(headers));
     }
