@@ -1,6 +1,7 @@
 /** What a workflow tells its author: in the log, in errors, and in a test. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { decodeError } from "./replay/facts.ts";
 import { z } from "zod";
 import { MuonError } from "../../mod.ts";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
@@ -114,6 +115,11 @@ describe("the error of a step", () => {
     const { line, fact } = await failureWith({ code: "card_declined", password: "hunter2" });
     assert.equal(fact.reason, '{"code":"card_declined","password":"[redacted]"}');
     assert.match(line.hint, /throw a declared error/);
+  });
+
+  test("keeps its plain words for the caller", async () => {
+    const { fact } = await failureWith(new MuonError("aborted", "no Basic subscription for Bearer k3Jd9xQ2"));
+    assert.equal(decodeError(fact.value).detail, "no Basic subscription for Bearer [redacted]");
   });
 
   test("gets the same hint if it is a subclass of MuonError, and none otherwise", async () => {

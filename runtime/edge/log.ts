@@ -9,6 +9,7 @@ import { isError } from "../model/errors.ts";
 import { type Clock, sleep, waitAtMost } from "../system/clock.ts";
 import { REPORT_TIMEOUT, reportLine } from "../system/error_reports.ts";
 import { type Logger, loggerFor, type LogLine } from "../system/log.ts";
+import { namedError } from "../system/log_fields.ts";
 import type { System } from "../system/platform.ts";
 import type { EdgeOptions } from "./options.ts";
 
@@ -29,7 +30,7 @@ export async function untilReported(clock: Clock): Promise<void> {
 export function edgeLogger(system: System, { log: own, logLevel, logFormat, onError }: EdgeOptions): Logger {
   const record = (line: LogLine): void => {
     // The failure of an event's handler is only a warning, because the event is tried again.
-    if (line.level !== "error" && !(line.level === "warn" && isError(line.fields.error))) return;
+    if (line.level !== "error" && !(line.level === "warn" && isError(namedError(line.fields)))) return;
     const reporting: Promise<void> = reportLine(line, { onError: onError!, log }).finally(() =>
       REPORTS.delete(reporting)
     );

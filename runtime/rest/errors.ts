@@ -7,7 +7,7 @@
 import { shortDetails } from "../model/declared_without_data.ts";
 import { errorReason, MuonError, type Status } from "../model/errors.ts";
 import { LIMITS } from "../model/policy.ts";
-import { redact } from "../system/redact.ts";
+import { redactForCaller } from "../system/redact.ts";
 import { httpStatusOf } from "../transport/http/errors.ts";
 import { writeJson } from "../util/json.ts";
 
@@ -28,7 +28,7 @@ interface Issue {
 const WRONG_FIELDS = new WeakMap<MuonError, Issue>();
 
 /**
- * Writes an error as JSON. Leaves out the secrets that the log would hide, and details that are too large or that JSON
+ * Writes an error as JSON. Leaves out secrets, and details that are too large or that JSON
  * cannot carry.
  *
  * @example
@@ -40,7 +40,7 @@ const WRONG_FIELDS = new WeakMap<MuonError, Issue>();
 export function errorText(error: MuonError): string {
   const { details, ...rest } = error.toJSON();
   const code = tooLargeStatus(error) ?? rest.code;
-  const detail = redact(rest.detail).slice(0, MAX_TEXT);
+  const detail = redactForCaller(rest.detail).slice(0, MAX_TEXT);
   const head = JSON.stringify({ ...rest, code, detail });
   if (details === undefined) return head;
   try {

@@ -5,7 +5,7 @@
  */
 
 import { errorReason, givenReason, MuonError, type Status, withReason } from "../model/errors.ts";
-import { redact } from "../system/redact.ts";
+import { redactForCaller } from "../system/redact.ts";
 import { refusal } from "./errors.ts";
 import { withoutAddresses } from "./without_addresses.ts";
 
@@ -57,12 +57,12 @@ export function errorForOutside(
   return isInternal ? withReason(replaced, "hidden") : replaced;
 }
 
-/** Returns an error without the secrets that the log would hide, for those who may see the rest of its text. */
+/** Returns an error without secrets, for those who may see the rest of its text. */
 export function redactedError(thrown: unknown): MuonError {
   const error = MuonError.from(thrown);
   const { status, id, code, details, where, notProcessed, answered } = error;
-  const detail = redact(error.detail);
-  const attempts = where.attempts?.map((attempt) => ({ ...attempt, error: redact(attempt.error) }));
+  const detail = redactForCaller(error.detail);
+  const attempts = where.attempts?.map((attempt) => ({ ...attempt, error: redactForCaller(attempt.error) }));
   if (detail === error.detail && JSON.stringify(attempts) === JSON.stringify(where.attempts)) return error;
   const options = {
     id,

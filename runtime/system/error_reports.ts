@@ -4,8 +4,9 @@
  * @module
  */
 
+import { textOf } from "../model/errors.ts";
 import type { Clock } from "./clock.ts";
-import { mergeFields } from "./log_fields.ts";
+import { lineOf, type LogArguments, mergeFields, namedError } from "./log_fields.ts";
 import type { LogLine } from "./log_guard.ts";
 import { asOwn, LOG_LEVELS, type LogFields, type Logger, marked, writes } from "./logger.ts";
 import { redactFields } from "./redact.ts";
@@ -33,7 +34,7 @@ export function alsoReporting(error: unknown, fields: LogFields): LogFields {
 export async function reportLine(line: LogLine, { onError, log }: ReportTarget): Promise<void> {
   const { level, message, fields: { error, ...fields } } = line;
   try {
-    await onError(error ?? new Error(message), redactFields({ ...fields, level, message }));
+    await onError(error ?? new Error(textOf(message)), redactFields({ ...fields, level, message }));
   } catch (cause) {
     // With a field `error`, the edge would report this line, too.
     log.warn("the option onError has failed", { cause });
@@ -67,16 +68,17 @@ export class ErrorReports implements AsyncDisposable {
   }
 
   #reporting(log: Logger, base: LogFields): Logger {
-    const reportingAt = (level: "warn" | "error") => (message: string, own?: LogFields): void => {
-      log[level](message, own);
+    const reportingAt = (level: "warn" | "error") => (...given: LogArguments): void => {
+      log[level](...given);
+      const [message, own] = given;
       const error = own && unloggedErrors.get(own);
-      const fields = mergeFields(base, error === undefined ? own : { ...own, error });
+      const line = lineOf(level, base, error === undefined ? given : [message, { ...own, error }]);
       // A failed event or step is only a warning, because it is tried again.
-      if (level === "error" || fields.error !== undefined) void this.#report({ level, message, fields });
+      if (level === "error" || namedError(line.fields) !== undefined) void this.#report(line);
     };
     return marked({
-      debug: (message, fields) => log.debug(message, fields),
-      info: (message, fields) => log.info(message, fields),
+      debug: (...given) => log.debug(...given),
+      info: (...given) => log.info(...given),
       warn: reportingAt("warn"),
       error: reportingAt("error"),
       with: (fields) => this.#reporting(log.with(fields), mergeFields(base, fields)),

@@ -7,7 +7,7 @@
 import { isError, messageOf, textOf } from "../model/errors.ts";
 import { isoTime } from "../util/iso_time.ts";
 import { warnOfNames } from "../util/unknown_options.ts";
-import { mergeFields } from "./log_fields.ts";
+import { lineOf, type LogArguments, mergeFields } from "./log_fields.ts";
 import { guardLogger, type LogLine } from "./log_guard.ts";
 import {
   LOG_LEVELS,
@@ -230,8 +230,7 @@ function logger(
   const made = (base: LogFields): OwnLogger => {
     const at = (level: LogLevel) => {
       if (LOG_LEVELS.indexOf(level) < least) return () => {};
-      return (message: string, fields?: LogFields) =>
-        write({ level, message, fields: mergeFields(base, fields) });
+      return (...given: LogArguments) => write(lineOf(level, base, given));
     };
     return marked({
       debug: at("debug"),
@@ -251,7 +250,7 @@ function textLine({ level, message, fields }: LogLine, options: LoggerOptions): 
   // Without the date: people read these lines as they appear.
   const now = timeOf(options);
   const time = now === undefined ? "" : `${now.slice(11)} `;
-  let line = `${time}${level.padEnd(5)} ${redact(message)}`;
+  let line = `${time}${level.padEnd(5)} ${messageText(message)}`;
   for (const [key, value] of Object.entries(fields)) {
     if (value !== undefined) line += ` ${key}=${isSecret(key) ? REDACTED : show(value)}`;
   }
@@ -278,10 +277,12 @@ export function jsonLine({ level, message, fields }: LogLine, options: LoggerOpt
   const head: Record<string, unknown> = {
     ...(time === undefined ? {} : { time }),
     level,
-    message: redact(message),
+    message,
   };
   const line: Record<string, unknown> = { ...head };
   for (const [key, value] of Object.entries(fields)) {
+    // The result of this function would replace the whole line.
+    if (key === "toJSON" && typeof value === "function") continue;
     line[Object.hasOwn(head, key) ? `${key}_` : key] = isSecret(key) ? REDACTED : value;
   }
   return `${stringify(line) ?? stringify(flat(line))}\n`;
@@ -292,6 +293,11 @@ function timeOf({ time, now }: LoggerOptions): string | undefined {
   if (time === false) return undefined;
   // deno-lint-ignore muon/globals -- code that makes a logger need not have a Clock
   return isoTime(now === undefined ? Date.now() : now());
+}
+
+/** Returns the message of a line without secrets, also if the program has passed another value than a text. */
+export function messageText(message: unknown): string {
+  return typeof message === "string" ? redact(message) : show(message);
 }
 
 function stacksOf(error: Error): string {
@@ -306,5 +312,5 @@ function show(value: unknown): string {
     return BARE.test(shown) ? shown : JSON.stringify(shown);
   }
   if (typeof value === "bigint") return value.toString();
-  return stringify(value) ?? textOf(value);
+  return stringify(value) ?? redact(textOf(value));
 }

@@ -5,7 +5,7 @@
  */
 
 import { isPromise } from "../util/async.ts";
-import { mergeFields } from "./log_fields.ts";
+import { lineOf, type LogArguments, type LogLine, mergeFields } from "./log_fields.ts";
 import {
   asOwn,
   LOG_LEVELS,
@@ -16,15 +16,7 @@ import {
   type OwnLogger,
 } from "./logger.ts";
 
-/** A log line, as a logger receives it. */
-export interface LogLine {
-  /** Severity. */
-  readonly level: LogLevel;
-  /** Message. */
-  readonly message: string;
-  /** Fields. */
-  readonly fields: LogFields;
-}
+export type { LogLine };
 
 /**
  * Wraps a user's logger. If the logger throws or rejects, calls and the process continue.
@@ -64,13 +56,15 @@ export function guardLogger(
   const guarded = (to: Logger, { extra, all }: { extra?: LogFields; all?: LogFields }): OwnLogger => {
     const at = (name: LogLevel) => {
       if (LOG_LEVELS.indexOf(name) < least) return () => {};
-      return (message: string, fields?: LogFields) => {
-        const line = () => ({ level: name, message, fields: mergeFields(all, fields) });
+      return (...given: LogArguments) => {
+        const [message, fields, ...more] = given;
+        const line = () => lineOf(name, all, given);
         const lost = (error: unknown) => failed(error, line());
         try {
           const result: unknown = to[name](
             message,
             extra === undefined ? fields : mergeFields(extra, fields),
+            ...more,
           );
           if (isPromise(result)) Promise.resolve(result).catch(lost);
         } catch (error) {

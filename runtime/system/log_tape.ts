@@ -4,8 +4,8 @@
  * @module
  */
 
-import { type LogFields, type Logger, type LogLevel, redact, redactFields } from "./log.ts";
-import { mergeFields } from "./log_fields.ts";
+import { type LogFields, type Logger, type LogLevel, messageText, redactFields } from "./log.ts";
+import { lineOf, type LogArguments, mergeFields } from "./log_fields.ts";
 
 type Say = (message: string, properties: Record<string, unknown>) => void;
 
@@ -43,11 +43,12 @@ export function logTapeLogger(to: LogTapeLogger): Logger {
 
 function made(to: LogTapeLogger, base: LogFields): Logger {
   const enabled = (level: LogLevel) => to.isEnabledFor(level === "warn" ? "warning" : level);
-  const at = (level: LogLevel) => (message: string, fields?: LogFields) => {
+  const at = (level: LogLevel) => (...given: LogArguments) => {
     if (!enabled(level)) return;
+    const { message, fields } = lineOf(level, base, given);
     // LogTape replaces {names} in messages. Braces in muon's messages are plain text, so they are escaped.
-    const plain = redact(message).replaceAll("{", "{{").replaceAll("}", "}}");
-    to[level](plain, redactFields(mergeFields(base, fields)));
+    const plain = messageText(message).replaceAll("{", "{{").replaceAll("}", "}}");
+    to[level](plain, redactFields(fields));
   };
   return {
     debug: at("debug"),

@@ -13,6 +13,8 @@ import {
   SILENT,
   writes,
 } from "./log.ts";
+import { seeded } from "./random.ts";
+import { redactForCaller } from "./redact.ts";
 import { createVirtualSystem } from "../../testing/virtual_platform.ts";
 
 function line(message: string, fields?: LogFields): string {
@@ -377,4 +379,41 @@ test("a field whose getter throws becomes a note", () => {
   }
   assert.deepEqual(written, Array(6).fill({ level: "info", message: "a", ...expected }));
   assert.match(line("a", { id: 7, nested: fields }), /id=7 nested=/);
+});
+
+test("a caller reads plain words after Basic and Bearer, which the log hides", () => {
+  const sentences = [
+    "Your Basic subscription has ended",
+    "Enter your basic information.",
+    "The Basic Plan has only basic self-service and Basic SSL",
+    "Upgrade from Basic 2.0 to Basic Plus/Premium...",
+    "Ihre Basic Gebühren und die Basic Haftpflichtversicherung",
+    "Bearer bonds are bearer instruments",
+    "BASIC SUBSCRIPTION",
+    "basic authorization is required",
+  ];
+  for (const sentence of sentences) {
+    assert.equal(redactForCaller(sentence), sentence);
+    assert.match(redact(sentence), /redacted/);
+  }
+});
+
+test("a caller reads no credentials", () => {
+  const random = seeded(1);
+  const bytes = (length) => Buffer.from(Array.from({ length }, () => random.next() * 256));
+  const texts = [
+    "sent Basic YTpi to it",
+    "sent Bearer my-secret-token",
+    "sent Bearer abc1",
+    "sent Basic sk_live_abcdefgh",
+    "Authorization: Bearer plainword",
+    "authorization='Basic plainword'",
+    "basic authorization: Token abcdefghijklmnopqrstuvwxyz",
+    "postgres://shop:plainword@db",
+    ...Array.from({ length: 500 }, (_, at) => [
+      `Basic ${btoa(`user:${bytes(at % 20).toString("hex")}`)}`,
+      `Bearer ${bytes(16 + at % 20).toString(at % 2 ? "hex" : "base64url")}`,
+    ]).flat(),
+  ];
+  for (const text of texts) assert.match(redactForCaller(text), /\[redacted\]/, text);
 });

@@ -5,6 +5,7 @@
  */
 
 import { isError, messageOf, textOf } from "../model/errors.ts";
+import { HTTP_MEMBERS, mergeFields, withoutHttpMembers } from "./log_fields.ts";
 import type { LogFields } from "./logger.ts";
 
 /** A key that contains one of these is a secret: `db_password`, `refreshToken`. */
@@ -31,6 +32,12 @@ const SHORT_CREDENTIALS =
   /(\bauthorization["']?\s*[:=]\s*["']?(?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))[\w.~+/=-]+|\b((?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?=[\w.~+/=-]*[\dA-Z=_~+/])[\w.~+/=-]{1,7}/g;
 const SHORT_BEARER =
   /\b(Bearer\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?!(?:of|or|and|is|was|in|on|for|the|auth|token|tokens|scheme|schemes)\b)[\w.~+/=-]{1,7}(?![\w[])/g;
+/**
+ * A scheme and a plain word. A bearer token may be any text, so only a single word counts. Basic credentials are base64, so
+ * joined words, capitals and short numbers count, too: "Basic e-mail", "Basic SSL", "Basic 2.0".
+ */
+const PLAIN_WORD =
+  /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)(?:(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}|(?:[Bb]asic|BASIC)\s+(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4})\b[./-]?){1,4})\.*(?![\w.~+/=-])/y;
 /** Any word can be a scheme, so only the header's name and the length tell its token from a sentence. */
 const OTHER_SCHEME = /(\bauthorization["']?\s*[:=]\s*["']?[\w.-]+ +)[\w.~+/=-]{20,}/gi;
 const PRIVATE_KEY =
@@ -52,7 +59,33 @@ export const REDACTED = "[redacted]";
  * ```
  */
 export function redact(text: string): string {
-  if (!MAY_HOLD_SECRETS.test(text)) return text;
+  return withoutSecrets(text, () => false);
+}
+
+/**
+ * As {@link redact}, for the text of an error that a caller reads. A plain word after `Basic` or `Bearer` stays, unless it
+ * is the value of the header `authorization`.
+ */
+export function redactForCaller(text: string): string {
+  return withoutSecrets(text, (whole, at) => {
+    PLAIN_WORD.lastIndex = at;
+    return PLAIN_WORD.test(whole);
+  });
+}
+
+/** Whether the scheme at a position of a text is part of a sentence. */
+type IsProse = (text: string, at: number) => boolean;
+
+function withoutSecrets(text: string, isProse: IsProse): string {
+  try {
+    return MAY_HOLD_SECRETS.test(text) ? replaceSecrets(text, isProse) : text;
+  } catch {
+    // V8's stack for regular expressions overflows at a value of many megabytes.
+    return REDACTED;
+  }
+}
+
+function replaceSecrets(text: string, isProse: IsProse): string {
   return text
     .replaceAll(PRIVATE_KEY, REDACTED)
     .replaceAll(URL_PASSWORD, `$1${REDACTED}`)
@@ -63,10 +96,13 @@ export function redact(text: string): string {
       JSON_SECRET,
       (all, before: string, name: string) => isSecret(name) ? `${before}"${REDACTED}"` : all,
     )
-    .replaceAll(CREDENTIALS, `$1 ${REDACTED}`)
+    .replaceAll(CREDENTIALS, (all, scheme, at, whole) => isProse(whole, at) ? all : `${scheme} ${REDACTED}`)
     .replaceAll(OTHER_SCHEME, `$1${REDACTED}`)
-    .replaceAll(SHORT_CREDENTIALS, `$1$2${REDACTED}`)
-    .replaceAll(SHORT_BEARER, `$1${REDACTED}`);
+    .replaceAll(
+      SHORT_CREDENTIALS,
+      (all, header, scheme, at, whole) => isProse(whole, at) ? all : (header ?? scheme) + REDACTED,
+    )
+    .replaceAll(SHORT_BEARER, (all, scheme, at, whole) => isProse(whole, at) ? all : scheme + REDACTED);
 }
 
 /** Removes the secrets of what is meant as an address, but may have any form. */
@@ -99,7 +135,7 @@ export function isSecret(key: string): boolean {
  * ```
  */
 export function redactFields(fields: LogFields): Record<string, unknown> {
-  return JSON.parse(stringify(fields) ?? stringify(flat(fields))!);
+  return JSON.parse(stringify(fields) ?? stringify(flat({ ...mergeFields({}, fields), toJSON: undefined }))!);
 }
 
 /** Returns an error's stack, or its message if the stack is missing or cannot be read. */
@@ -120,12 +156,13 @@ export function stringify(value: unknown): string | undefined {
   // that is its own cause. It would continue until the stack overflows.
   const copied = new Set<unknown>();
   try {
-    return JSON.stringify(value, (key, inner) => {
+    return JSON.stringify(value, function (this: Record<string, unknown>, key, inner) {
       if (key !== "" && isSecret(key)) return REDACTED;
       if (typeof inner === "string") return redact(inner);
       if (typeof inner === "bigint") return inner.toString();
       const copy = inner instanceof Map || inner instanceof Set || isError(inner);
-      if (!copy) return inner;
+      // `toJSON` has run already, so only the parent still has the error.
+      if (!copy) return hasHttpMember(inner) && isError(this[key]) ? withoutHttpMembers(inner) : inner;
       if (copied.has(inner)) return messageOf(inner);
       copied.add(inner);
       if (inner instanceof Map) return Object.fromEntries(inner);
@@ -134,6 +171,10 @@ export function stringify(value: unknown): string | undefined {
   } catch {
     return undefined;
   }
+}
+
+function hasHttpMember(value: unknown): boolean {
+  return typeof value === "object" && value !== null && HTTP_MEMBERS.some((name) => name in value);
 }
 
 /** `Promise.any` may collect thousands of errors, each with a stack. */

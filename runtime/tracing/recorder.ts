@@ -18,7 +18,7 @@ import type {
 } from "../model/span.ts";
 import { isSampled, traceIdOf } from "../model/trace.ts";
 import { sleep } from "../system/clock.ts";
-import { jsonLine, type Logger, type LogLine, redact } from "../system/log.ts";
+import { jsonLine, type Logger, type LogLine, messageText, redact } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { untilAborted } from "../util/async.ts";
 import { toHex } from "../util/bytes.ts";
@@ -209,7 +209,9 @@ export class Recorder implements SpanRecorder {
 
   /** Records a log line. */
   line(line: LogLine): void {
-    const text = jsonLine(line, { now: () => this.#system.clock.wall() });
+    // The readers of these lines expect a text, but a program without types may log any value.
+    const shown = typeof line.message === "string" ? line : { ...line, message: messageText(line.message) };
+    const text = jsonLine(shown, { now: () => this.#system.clock.wall() });
     this.#rings.lines.add(text.length > LONGEST.line ? shortened(text) : text);
     this.#wake();
   }

@@ -137,7 +137,7 @@ class Shop {
   }
   @Method({ http: "GET /files/:name", input: z.object({ name: z.string() }), output: File, download: true })
   file({ name }) {
-    if (name === "gone") throw new MuonError("not_found", "no such file at ftp://ada:hunter2@files");
+    if (name === "gone") throw new MuonError("not_found", "no Basic subscription at ftp://ada:hunter2@files");
     return { name, type: "image/png", data: Uint8Array.of(0, 255) };
   }
   @Method({ http: "GET /report", input: z.object({ fail: z.boolean() }), output: z.string(), download: true })
@@ -402,7 +402,7 @@ const TABLE = [
     responds({ "content-disposition": `attachment; filename="___"; filename*=UTF-8''%C3%BC%0D%22` }),
   ],
   ["HEAD /files/a.png", responds({ status: 200, hex: "", "content-type": "image/png" })],
-  ["GET /files/gone", refused(404, /no such file at ftp:\/\/ada:\[redacted\]@files/)],
+  ["GET /files/gone", refused(404, /no Basic subscription at ftp:\/\/ada:\[redacted\]@files/)],
   [
     "GET /report?fail=false",
     responds({

@@ -6,7 +6,7 @@
 
 import { errorReason, MuonError } from "../../runtime/model/errors.ts";
 import { UsageError } from "../../runtime/config/usage_error.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redactForCaller } from "../../runtime/system/redact.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import { pathOf } from "../../runtime/transport/http/paths.ts";
 import type { Status } from "../../plugin.ts";
@@ -116,7 +116,7 @@ function nextOf(error: MuonError, command: CommandFlags | undefined): string {
 /** Writes an error to stderr: for people, or as one JSON object. */
 export function writeFailure(io: Io, { detail: said, next, status = "internal", error }: Failure): void {
   // Errors quote their arguments, and those may be addresses.
-  const detail = redact(said);
+  const detail = redactForCaller(said);
   if (io.json) {
     const fields = error === undefined
       ? { id: "muon", code: new MuonError(status, detail).code, detail, status }

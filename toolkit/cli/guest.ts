@@ -7,7 +7,7 @@
 
 import { randomBytes } from "node:crypto";
 import { errorReason } from "../../runtime/model/errors.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redactForCaller } from "../../runtime/system/redact.ts";
 import type { CommandLine, ServiceOverrides } from "../process/command_line.ts";
 import { errorForOutside, redactedError } from "../../web/gateway/outside_error.ts";
 import type { EndpointRecord, ServiceRecord } from "../../plugin.ts";
@@ -130,7 +130,7 @@ function shown(
   failure: Failure,
   { outside, trace }: Pick<Guest, "outside"> & { readonly trace?: string | undefined },
 ): Failure {
-  if (failure.error === undefined) return { ...failure, detail: redact(failure.detail) };
+  if (failure.error === undefined) return { ...failure, detail: redactForCaller(failure.detail) };
   const { service } = failure.error.where;
   const error = outside && service !== undefined
     ? errorForOutside(failure.error, service)

@@ -9,7 +9,7 @@ import { isBodiless } from "../../runtime/model/http_response.ts";
 import { emptyAnswer, headAnswer } from "../../runtime/rest/empty_answer.ts";
 import { issuesOf } from "../../runtime/rest/errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redactForCaller } from "../../runtime/system/redact.ts";
 import { type DoorPolicy, pathOf } from "../../runtime/rest/front_door.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
@@ -32,7 +32,7 @@ export function errorAnswerBy(
       const chosen = hook({
         status: error.status,
         httpStatus: answer.status,
-        detail: redact(error.detail),
+        detail: redactForCaller(error.detail),
         type,
         data,
         issues: issuesOf(error),

@@ -16,7 +16,7 @@ import {
 } from "../../../runtime/model/errors.ts";
 import { isObject } from "../../../runtime/model/record/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
-import { redact, stringify } from "../../../runtime/system/redact.ts";
+import { redact, redactForCaller, stringify } from "../../../runtime/system/redact.ts";
 import type { ChildRun, TaskType } from "../flow.ts";
 import type { Explanation } from "./explanation.ts";
 
@@ -139,7 +139,7 @@ type StoredError =
 /** Encodes an error. Details that cannot be recorded are left out, and the text says so. */
 export function encodeError(error: MuonError): Uint8Array {
   const { status, id, code, details, answered, notProcessed } = error;
-  const detail = shortText(error.detail);
+  const detail = shortText(redactForCaller(error.detail));
   const stored: StoredError = {
     status,
     detail,
@@ -167,7 +167,7 @@ export function decodeError(bytes: Uint8Array): MuonError {
 
 /** Describes an error and its causes for people, without secrets. */
 export function reasonOf(error: unknown): string {
-  return shortText(describe(error));
+  return shortText(redact(describe(error)));
 }
 
 /** Returns an error for the log, or only its beginning if it is very long. */
@@ -185,5 +185,5 @@ function describe(error: unknown): string {
 }
 
 function shortText(text: string): string {
-  return redact(text).slice(0, MAX_REASON).toWellFormed();
+  return text.slice(0, MAX_REASON).toWellFormed();
 }

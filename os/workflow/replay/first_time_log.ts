@@ -4,12 +4,13 @@
  * @module
  */
 
-import { type LogFields, type Logger, type LogLevel, writes } from "../../../runtime/system/logger.ts";
+import type { LogArguments } from "../../../runtime/system/log_fields.ts";
+import { type Logger, type LogLevel, writes } from "../../../runtime/system/logger.ts";
 
 /** Returns a logger that passes its lines on only while a condition holds. */
 export function logWhile(holds: () => boolean, log: Logger): Logger {
-  const at = (level: LogLevel) => (message: string, fields?: LogFields): void => {
-    if (holds()) log[level](message, fields);
+  const at = (level: LogLevel) => (...given: LogArguments): void => {
+    if (holds()) log[level](...given);
   };
   return {
     debug: at("debug"),
