@@ -9,7 +9,8 @@ import type { IncomingMessage } from "node:http";
 import type { BareHeaders, BareSignal } from "../../runtime/system/host.ts";
 import { pathOfTarget } from "../../runtime/system/request_path.ts";
 import type { HostRequest } from "../../runtime/system/web_messages.ts";
-import { concat } from "../../runtime/util/bytes.ts";
+import { plainBytes } from "../../runtime/util/bytes.ts";
+import { Reassembly } from "../../runtime/util/reassembly.ts";
 import { Departure } from "../../runtime/system/abort_event.ts";
 import { bodyOf } from "./http_bridge.ts";
 
@@ -69,20 +70,22 @@ export class NodeRequest extends Departure implements HostRequest, BareHeaders {
     if (this.aborted) throw cutOff();
     const first = this.#message.read() as Uint8Array | null;
     const { complete, headers } = this.#message;
-    if (first === null) return await this.#rest([]);
-    return complete && first.length === Number(headers["content-length"])
-      ? joined([first])
-      : await this.#rest([first]);
+    // `node:http` returns parts of a large shared buffer.
+    return complete && first?.length === Number(headers["content-length"])
+      ? new Uint8Array(first)
+      : await this.#rest(first);
   }
 
-  /** Reads the rest of the body, and returns it together with the parts that were read before. */
-  #rest(parts: Uint8Array[]): Promise<Uint8Array> {
+  /** Reads the rest of the body, and returns it together with the part that was read before. */
+  #rest(first: Uint8Array | null): Promise<Uint8Array> {
+    const parts = new Reassembly();
+    if (first !== null) parts.add(first);
     return new Promise((resolve, reject) => {
       this.#cutOff = () => reject(cutOff());
-      this.#message.on("data", (part: Uint8Array) => parts.push(part));
+      this.#message.on("data", (part: Uint8Array) => parts.add(part));
       this.#message.on("end", () => {
         this.#cutOff = undefined;
-        resolve(joined(parts));
+        resolve(plainBytes(parts.take()));
       });
     });
   }
@@ -102,11 +105,6 @@ export class NodeRequest extends Departure implements HostRequest, BareHeaders {
     super.abort();
     this.#cutOff?.();
   }
-}
-
-/** Copies the parts into a buffer of their own. `node:http` returns parts of a large shared buffer. */
-function joined(parts: readonly Uint8Array[]): Uint8Array {
-  return parts.length === 1 ? new Uint8Array(parts[0]!) : concat(parts);
 }
 
 function cutOff(): TypeError {

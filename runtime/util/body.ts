@@ -4,7 +4,8 @@
  * @module
  */
 
-import { concat, EMPTY } from "./bytes.ts";
+import { EMPTY } from "./bytes.ts";
+import { Reassembly } from "./reassembly.ts";
 import { MuonError, withReason } from "../model/errors.ts";
 
 interface Body {
@@ -72,19 +73,17 @@ async function refuse(message: Body, length: string, reading: Reading): Promise<
 async function readParts(body: ReadableStream<Uint8Array> | null, reading: Reading): Promise<Uint8Array> {
   if (body === null) return EMPTY;
   const reader = body.getReader();
-  const parts: Uint8Array[] = [];
-  let size = 0;
+  const parts = new Reassembly();
   for (;;) {
     const { done, value } = await reader.read();
     if (done) break;
-    size += value.length;
-    if (size > reading.limit) {
+    if (parts.length + value.length > reading.limit) {
       await reader.cancel().catch(() => {});
       throw tooLarge(`more than ${reading.limit}`, reading);
     }
-    parts.push(value);
+    parts.add(value);
   }
-  return parts.length === 0 ? EMPTY : concat(parts);
+  return parts.length === 0 ? EMPTY : parts.take();
 }
 
 /** Returns the error for a message that is too large. */

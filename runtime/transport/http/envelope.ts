@@ -8,6 +8,7 @@
 
 import { concat, fromBase64, looseText } from "../../util/bytes.ts";
 import { gunzip } from "../../util/compression.ts";
+import { Reassembly } from "../../util/reassembly.ts";
 import { MuonError, withReason } from "../../model/errors.ts";
 
 /** Flag: the message is compressed. */
@@ -171,21 +172,22 @@ export class EnvelopeReader {
    * may be false.
    */
   async #take(count: number, mayEnd: boolean): Promise<Uint8Array | undefined> {
-    const parts: Uint8Array[] = [];
+    let parts: Reassembly | undefined;
     let missing = count;
     while (missing > this.#chunk.length) {
-      if (this.#chunk.length > 0) parts.push(this.#chunk);
+      if (this.#chunk.length > 0) (parts ??= new Reassembly()).add(this.#chunk);
       missing -= this.#chunk.length;
       const { done, value } = await this.#reader.read();
       if (done) {
-        if (mayEnd && parts.length === 0) return undefined;
+        if (mayEnd && parts === undefined) return undefined;
         throw broken("the stream ends amid an envelope", this.#options.what);
       }
       this.#chunk = value;
     }
     const last = this.#chunk.subarray(0, missing);
     this.#chunk = this.#chunk.subarray(missing);
-    return parts.length === 0 ? last.slice() : concat([...parts, last]);
+    parts?.add(last);
+    return parts?.take() ?? last.slice();
   }
 }
 

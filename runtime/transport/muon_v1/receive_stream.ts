@@ -11,7 +11,7 @@ import { Backlog, type Holder } from "../../util/backlog.ts";
 import { NOTHING, TAKE, type Takeable } from "../../util/map_stream.ts";
 import { exhausted } from "./errors.ts";
 import { OVERHEAD, type WireOptions } from "./limits.ts";
-import { Reassembly } from "./reassembly.ts";
+import { Reassembly } from "../../util/reassembly.ts";
 import type { Sender } from "./sender.ts";
 import { DISTANT, WindowBudget, WindowGrowth } from "./stream_window.ts";
 

@@ -16,4 +16,6 @@
 import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
-export const MOVED: Moves = {};
+export const MOVED: Moves = {
+  "runtime/transport/muon_v1/reassembly.ts": "runtime/util/reassembly.ts",
+};

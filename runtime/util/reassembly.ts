@@ -4,7 +4,7 @@
  * @module
  */
 
-import { concat, EMPTY } from "../../util/bytes.ts";
+import { concat, EMPTY } from "./bytes.ts";
 
 /** Smallest part that is kept without a copy, in bytes. */
 const LONG = 4_096;
@@ -33,7 +33,7 @@ export class Reassembly {
     }
     const used = this.#used + part.length;
     if (used > this.#short.length) {
-      const larger = new Uint8Array(2 * used);
+      const larger = new Uint8Array(this.#used === 0 ? used : 2 * used);
       larger.set(this.#short.subarray(0, this.#used));
       this.#short = larger;
     }
@@ -41,10 +41,11 @@ export class Reassembly {
     this.#used = used;
   }
 
-  /** Returns the message. A message with a single part is not copied again. */
+  /** Returns the message. Its buffer has no other bytes, because a handler may pass that buffer on. */
   take(): Uint8Array {
     this.#settle();
-    return concat(this.#long);
+    const whole = concat(this.#long);
+    return whole.length === whole.buffer.byteLength ? whole : new Uint8Array(whole);
   }
 
   #settle(): void {
