@@ -17,6 +17,8 @@ export interface BunServerSocket<Data> {
   binaryType: "arraybuffer" | "nodebuffer" | "uint8array";
   /** Returns the number of bytes sent; -1: queued because of backpressure; 0: dropped. */
   send(data: Uint8Array | string): number;
+  /** Sends a ping. */
+  ping(): number;
   /** Closes after sending what is buffered. */
   close(code?: number, reason?: string): void;
   /** Closes at once. */

@@ -161,6 +161,10 @@ export class BunSocket extends EventSocket implements MessageSocket {
     else if (sent === 0) this.terminate();
   }
 
+  ping(): void {
+    if (this.#open) this.#socket.ping();
+  }
+
   close(code = 1000, reason = ""): void {
     if (!this.#open) return;
     this.#open = false;

@@ -7,6 +7,7 @@
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { HostOptions, MessageSocket } from "../../runtime/system/host.ts";
+import { DENO_IDLE_TIMEOUT } from "../../runtime/system/pings.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG } from "../web/bounds.ts";
@@ -101,9 +102,9 @@ export class DenoListener implements AsyncDisposable {
   ): Response {
     let upgraded: Deno.WebSocketUpgrade;
     try {
-      // `protocol` is not passed: Deno refuses offers that are joined without a space, as npm `ws` sends them. 0: no
-      // pings, muon sends its own.
-      upgraded = Deno.upgradeWebSocket(request, { idleTimeout: 0 });
+      // `protocol` is not passed: Deno refuses offers that are joined without a space, as npm `ws` sends them.
+      // muon.v1 has its own pings.
+      upgraded = Deno.upgradeWebSocket(request, { idleTimeout: text ? DENO_IDLE_TIMEOUT : 0 });
     } catch (error) {
       return new Response(`Cannot upgrade to a WebSocket: ${(error as Error).message}`, { status: 400 });
     }

@@ -94,6 +94,10 @@ export class WsSocket extends EventSocket implements MessageSocket {
     if (socket.bufferedAmount > 0) this.#waits = true;
   }
 
+  ping(): void {
+    this.#socket.ping(undefined, undefined, this.#written);
+  }
+
   close(code = 1000, reason = ""): void {
     this.#socket.close(code, reason);
   }

@@ -5,6 +5,7 @@
  */
 
 import type { MessageSocket } from "../../runtime/system/host.ts";
+import { DENO_IDLE_TIMEOUT } from "../../runtime/system/pings.ts";
 import type { DialWebSocketOptions } from "../../runtime/system/platform.ts";
 import { WebMessageSocket } from "../web/web_socket.ts";
 import { webClock } from "./clock.ts";
@@ -42,7 +43,9 @@ export function upgradeOf(request: Request): ((how: Acceptance) => Response) | u
     };
   }
   return deno && ((how) => {
-    const { socket, response } = deno.upgradeWebSocket(request, { idleTimeout: 0 });
+    const { socket, response } = deno.upgradeWebSocket(request, {
+      idleTimeout: how.text ? DENO_IDLE_TIMEOUT : 0,
+    });
     if (how.subprotocol !== "") response.headers.set("sec-websocket-protocol", how.subprotocol);
     const wrapped = wrap(socket, how);
     socket.addEventListener("open", () => how.open(wrapped));

@@ -39,6 +39,8 @@ interface Reader<T> {
  */
 export class PushIterator<T> implements AsyncIterableIterator<T, undefined>, AsyncDisposable {
   #waiting: T[] = [];
+  /** The values before those of `#waiting`, the oldest last. `shift` would move all values of a long array. */
+  #oldest: T[] = [];
   #readers: Reader<T>[] = [];
   #ended = false;
   #error: { readonly value: unknown } | undefined;
@@ -61,7 +63,7 @@ export class PushIterator<T> implements AsyncIterableIterator<T, undefined>, Asy
 
   /** Number of values that wait for the reader. */
   get waiting(): number {
-    return this.#waiting.length;
+    return this.#oldest.length + this.#waiting.length;
   }
 
   /** Whether no more values can be pushed. */
@@ -77,7 +79,7 @@ export class PushIterator<T> implements AsyncIterableIterator<T, undefined>, Asy
       reader.resolve({ done: false, value });
       return true;
     }
-    if (this.#waiting.length < this.#limit) {
+    if (this.waiting < this.#limit) {
       this.#waiting.push(value);
       return true;
     }
@@ -86,7 +88,7 @@ export class PushIterator<T> implements AsyncIterableIterator<T, undefined>, Asy
       this.end(new MuonError("resource_exhausted", `The reader is ${this.#limit} values behind`));
       return false;
     }
-    this.#waiting = [...overflow([...this.#waiting, value])];
+    this.#waiting = [...overflow([...this.#oldest.splice(0).reverse(), ...this.#waiting, value])];
     return true;
   }
 
@@ -101,8 +103,9 @@ export class PushIterator<T> implements AsyncIterableIterator<T, undefined>, Asy
 
   /** Returns the next value. */
   next(): Promise<IteratorResult<T, undefined>> {
-    if (this.#waiting.length > 0) {
-      return Promise.resolve({ done: false, value: this.#waiting.shift() as T });
+    if (this.waiting > 0) {
+      if (this.#oldest.length === 0) [this.#oldest, this.#waiting] = [this.#waiting.reverse(), this.#oldest];
+      return Promise.resolve({ done: false, value: this.#oldest.pop() as T });
     }
     return new Promise((resolve, reject) => {
       const reader = { resolve, reject };
@@ -129,6 +132,7 @@ export class PushIterator<T> implements AsyncIterableIterator<T, undefined>, Asy
 
   #close(): void {
     this.#waiting = [];
+    this.#oldest = [];
     this.#error = undefined;
     this.end();
   }

@@ -22,7 +22,7 @@ import type { BareAnswer, MessageSocket } from "../../runtime/system/host.ts";
 import { isTransport } from "../../runtime/transport/http/headers.ts";
 import { readBody } from "../../runtime/util/body.ts";
 import { toBase64, utf8 } from "../../runtime/util/bytes.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
+import { SocketInbox } from "../../web/calls/socket_inbox.ts";
 import type { EventPublisher } from "../cli/command.ts";
 import { checkedRecord } from "../cli/record.ts";
 import { allServices, findService } from "../cli/services.ts";
@@ -123,16 +123,12 @@ export function brokerSocket(
     readonly keep: boolean;
   },
 ): void {
-  const received = new PushIterator<Uint8Array>();
-  let waiting = 0;
+  const received = new SocketInbox(
+    MAX_BUFFERED,
+    () => new MuonError("resource_exhausted", "events arrive faster than the broker accepts them"),
+  );
   socket.listen({
-    message(body) {
-      waiting += body.length;
-      if (waiting <= MAX_BUFFERED) received.push(body);
-      else {received.end(
-          new MuonError("resource_exhausted", "events arrive faster than the broker accepts them"),
-        );}
-    },
+    message: (body) => void received.push(body),
     drain() {},
     close: () => received.end(),
   });
@@ -152,7 +148,6 @@ export function brokerSocket(
         ...account !== undefined && { [ACCOUNT_HEADER]: account },
       };
       await broker.publish(topic, { id: randomUUID(), header, body });
-      waiting -= body.length;
     }
   });
 }

@@ -7,14 +7,14 @@
 import type { Clock } from "../../plugin.ts";
 import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
 import { errorText } from "../../runtime/rest/errors.ts";
-import type { MessageSocket } from "../../runtime/system/host.ts";
+import type { PingableSocket } from "../../runtime/system/pings.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 
 /**
  * Returns a socket that repeats a check while it is open. A refusal is its last message. Nothing passes after that, even
  * if the client does not complete the closing handshake.
  */
-export function checkedSocket(socket: MessageSocket, clock: Clock, check: Recheck): MessageSocket {
+export function checkedSocket(socket: PingableSocket, clock: Clock, check: Recheck): PingableSocket {
   let isRefused = false;
   return {
     protocol: socket.protocol,
@@ -48,6 +48,7 @@ export function checkedSocket(socket: MessageSocket, clock: Clock, check: Rechec
     close(code, reason) {
       if (!isRefused) socket.close(code, reason);
     },
+    ping: socket.ping?.bind(socket),
     terminate: () => socket.terminate(),
   };
 }

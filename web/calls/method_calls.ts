@@ -148,7 +148,14 @@ export class MethodCalls {
       peer: arrival.peer,
     }));
     const recheck = async (): Promise<unknown> => (await passed).recheck?.();
-    const how = { call: backend.acceptSocket, limits, parameters, query: queryOf(head.path), admitted };
+    const how = {
+      call: backend.acceptSocket,
+      clock,
+      limits,
+      parameters,
+      query: queryOf(head.path),
+      admitted,
+    };
     return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), how) };
   }
 

@@ -9,18 +9,17 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import { errorText, refusal } from "../../runtime/rest/errors.ts";
 import { inputOf } from "../../runtime/rest/input.ts";
-import type { MessageSocket } from "../../runtime/system/host.ts";
+import { type Clock, sleep, type Timer } from "../../runtime/system/clock.ts";
+import { PING_INTERVAL, type PingableSocket } from "../../runtime/system/pings.ts";
 import { EMPTY, utf8 } from "../../runtime/util/bytes.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
-import { PushIterator } from "../../runtime/util/push_iterator.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
 import { isEndOfEndless } from "../../runtime/model/endless.ts";
+import { MESSAGE_OVERHEAD, SocketInbox } from "./socket_inbox.ts";
 
 /** Bytes that may wait to be sent before the next value is read. */
 const WINDOW = 262_144;
-/** Values that may wait for the service. A client that sends more, faster than they are taken, is cut off. */
-const MOST_WAITING = 1_000;
-/** The same for their bytes, in messages of the largest size. */
+/** Bytes that may wait for the service, in messages of the largest size. A client that sends more is cut off. */
 const MOST_HELD = 16;
 
 /** The close code "Service Restart", after which a client should connect again. */
@@ -40,6 +39,8 @@ export interface SocketCall extends Admitted {
 export interface SocketOptions {
   /** Makes the call. It rejects with the error that the client may see. */
   readonly call: (call: SocketCall) => Promise<void>;
+  /** Clock for pings. */
+  readonly clock: Clock;
   /** Limits of this process. */
   readonly limits: Required<Limits>;
   /** Fields of the path, which each value gets. */
@@ -63,26 +64,33 @@ interface Admitted {
  * Calls a method over a WebSocket. Each message is a value of its input, an empty message ends the input. Each value of the
  * output is a message. An error is the last message, `{"error":…}`. A client that leaves cancels the handler.
  */
-export function serveSocket(socket: MessageSocket, options: SocketOptions): void {
-  const { parameters: path, query, limits } = options;
-  const messages = new PushIterator<Uint8Array>({ limit: MOST_WAITING });
-  let held = 0;
+export function serveSocket(socket: PingableSocket, options: SocketOptions): void {
+  const { parameters: path, query, limits, clock } = options;
+  const messages = new SocketInbox(
+    MOST_HELD * limits.maxMessage,
+    (held) => refusal("resource_exhausted", `${held} bytes wait for the service: send more slowly`),
+  );
   const inputsFor = ({ input: schema, hasOneSpelling }: ExposedMethod) =>
     new MappedStream(messages, (bytes) => {
-      held -= bytes.length;
       const body = { bytes, contentType: null };
       return inputOf({ input: schema, hasOneSpelling }, { path, query, onlyFields: true, body }, limits);
     });
   const closed = new AbortController();
   let drained = Promise.withResolvers<void>();
+  const pingLater = (): Timer =>
+    clock.after(PING_INTERVAL, () => {
+      pings = pingLater();
+      socket.ping!();
+    }, { background: true, routine: true });
+  let pings = socket.ping && pingLater();
   socket.listen({
     message(data) {
-      if (data.length === 0) return void messages.end();
-      if ((held += data.length) <= MOST_HELD * limits.maxMessage) return void messages.push(data);
-      messages.end(refusal("resource_exhausted", `${held} bytes wait for the service: send more slowly`));
+      if (data.length === 0) messages.end();
+      else messages.push(data);
     },
     drain: () => drained.resolve(),
     close() {
+      pings?.cancel();
       drained.resolve();
       closed.abort(refusal("canceled", "the caller has disconnected"));
       void messages.return();
@@ -92,11 +100,16 @@ export function serveSocket(socket: MessageSocket, options: SocketOptions): void
     socket.send(utf8(`{"error":${errorText(error)}}`));
     socket.close(code);
   };
+  let sentSincePause = 0;
   const send = (output: Uint8Array): Promise<void> | undefined => {
     socket.send(output);
-    if (socket.buffered < WINDOW || closed.signal.aborted) return undefined;
-    drained = Promise.withResolvers();
-    return drained.promise;
+    if (closed.signal.aborted) return undefined;
+    if (socket.buffered >= WINDOW) return (drained = Promise.withResolvers()).promise;
+    sentSincePause += output.length + MESSAGE_OVERHEAD;
+    if (sentSincePause < WINDOW || clock.virtual) return undefined;
+    // A fast client keeps the buffer empty, and workerd reports no buffer. A handler that never waits would hold the thread.
+    sentSincePause = 0;
+    return sleep(clock, 0);
   };
   const run = async (admitted: Admitted) => {
     const inputs = inputsFor(admitted.target);
