@@ -5,7 +5,7 @@
  */
 
 import type { Clock } from "../../runtime/system/clock.ts";
-import { bucketOf, type KvChange } from "./kv.ts";
+import type { KvChange } from "./kv.ts";
 import { WatchSession } from "./watches.ts";
 
 /** A watch that has not taken the changes of so many keys gets no further read, and begins again. */
@@ -29,12 +29,8 @@ export interface Subscriber {
 /** Stands between the loop that reads the changes of a bucket and its watches. It ends with the last watch. */
 export class BucketFeed {
   readonly bucket: string;
-  /** What all watched keys begin with. A new watch may shorten it. */
-  prefix: string;
   /** Aborted when the feed has ended. */
   readonly signal: AbortSignal;
-  /** Resolves after the first read, from which on no change is missed, or at the end. */
-  readonly started: Promise<void>;
   /** Whether {@link BucketFeed.wake} was called since the last read has begun. */
   isWoken = false;
   readonly #ending = new AbortController();
@@ -47,12 +43,9 @@ export class BucketFeed {
   #nextRead: PromiseWithResolvers<void> = Promise.withResolvers();
   #failure: { readonly error: unknown } | undefined;
 
-  /** @param prefix That of the first watch. */
-  constructor(prefix: string, clock: Clock) {
-    this.bucket = bucketOf(prefix);
-    this.prefix = prefix;
+  constructor(bucket: string, clock: Clock) {
+    this.bucket = bucket;
     this.signal = this.#ending.signal;
-    this.started = this.#nextRead.promise;
     this.#session = new WatchSession(clock, this.signal);
   }
 
@@ -69,6 +62,15 @@ export class BucketFeed {
 
   /** Whether a key is watched, so that its value must be read. */
   readonly wants = (key: string): boolean => this.#subscribersOf(key).length > 0;
+
+  /** Returns what is watched now; `undefined` if there are more than `limit` prefixes. */
+  watched(limit: number): Pick<Subscriber, "prefix" | "exact">[] | undefined {
+    if (this.#subscribers.size > limit) return undefined;
+    return Array.from(
+      this.#subscribers,
+      ([prefix, group]) => ({ prefix, exact: [...group].every(({ exact }) => exact) }),
+    );
+  }
 
   /** Call this before each read asks the store. */
   beginRead(): void {
@@ -96,6 +98,11 @@ export class BucketFeed {
     this.#currentRead!.resolve();
   }
 
+  /** Resolves after the read that has begun last, or else after the first read, or at the end. */
+  currentRead(): Promise<void> {
+    return (this.#currentRead ?? this.#nextRead).promise;
+  }
+
   /** Resolves after a read that begins after this call, or at the end. */
   nextRead(): Promise<void> {
     this.wake();
@@ -105,7 +112,6 @@ export class BucketFeed {
   /** Collects the changes for a watch, until its session ends. */
   add(subscriber: Subscriber): void {
     const { prefix, session } = subscriber;
-    while (!prefix.startsWith(this.prefix)) this.prefix = this.prefix.replace(/.$/su, "");
     this.#lengths.add(prefix.length);
     this.#subscribers.set(prefix, (this.#subscribers.get(prefix) ?? new Set()).add(subscriber));
     session.signal.addEventListener("abort", () => this.#remove(subscriber));

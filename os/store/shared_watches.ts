@@ -49,8 +49,7 @@ export class SharedWatches {
     { exact = false }: KvWatchOptions = {},
   ): AsyncGenerator<KvChange, void> {
     const subscriber: Subscriber = { prefix, exact, session, changes: new Map() };
-    const feed = this.#feeds.get(bucketOf(prefix)) ?? this.#start(prefix);
-    feed.add(subscriber);
+    const feed = this.#join(subscriber);
     let changes = await this.#sync(feed, subscriber);
     for (; changes !== undefined; changes = feed.take(subscriber)) {
       yield* changes;
@@ -64,7 +63,8 @@ export class SharedWatches {
    */
   async #sync(feed: BucketFeed, subscriber: Subscriber): Promise<KvChange[] | undefined> {
     const { prefix, exact, session: { signal } } = subscriber;
-    await untilAborted(feed.started, signal);
+    // A read that is on its way may leave out the keys of this watch, so the list must be newer than that read.
+    await untilAborted(feed.currentRead(), signal);
     if (feed.take(subscriber) === undefined) return undefined;
     const entries = new Map<string, KvEntry>();
     const found = exact ? [await this.#store.get(prefix, { signal })] : this.#store.list(prefix, { signal });
@@ -78,8 +78,12 @@ export class SharedWatches {
     return changes && [{ type: "sync", entries: [...entries.values()].sort((a, b) => byUtf8(a.key, b.key)) }];
   }
 
-  #start(prefix: string): BucketFeed {
-    const feed = new BucketFeed(prefix, this.#clock);
+  /** Adds a watch to the feed of its bucket, and starts that feed if it is new. */
+  #join(subscriber: Subscriber): BucketFeed {
+    const bucket = bucketOf(subscriber.prefix);
+    const feed = this.#feeds.get(bucket) ?? new BucketFeed(bucket, this.#clock);
+    feed.add(subscriber);
+    if (this.#feeds.has(bucket)) return feed;
     this.#feeds.set(feed.bucket, feed);
     feed.signal.addEventListener("abort", () => this.#feeds.delete(feed.bucket));
     this.#readChanges(feed).then(() => feed.end(), (error) => feed.end({ error }));

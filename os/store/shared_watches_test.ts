@@ -12,7 +12,7 @@ function world(delay = () => 0) {
   const clock = new VirtualClock();
   const entries = new Map();
   const log = [];
-  const server = { reads: 0, values: [], prefix: "", interrupt: undefined };
+  const server = { reads: 0, values: [], interrupt: undefined };
   const late = async (value) => (await sleep(clock, delay()), value);
   const store = {
     get: (key) => late(entries.get(key)),
@@ -25,11 +25,13 @@ function world(delay = () => 0) {
     for (let seen = log.length;; await feed.wait(60_000)) {
       feed.beginRead();
       if (server.interrupt?.()) return;
+      const watched = feed.watched(Infinity);
+      await late();
       const keys = [...new Set(log.slice(seen))].filter((key) =>
-        key.startsWith(feed.prefix) && feed.wants(key)
+        watched.some(({ prefix }) => key.startsWith(prefix)) && feed.wants(key)
       );
       seen = log.length;
-      Object.assign(server, { reads: server.reads + 1, values: keys, prefix: feed.prefix });
+      Object.assign(server, { reads: server.reads + 1, values: keys });
       const changeOf = (key) =>
         entries.has(key) ? { type: "set", entry: entries.get(key) } : { type: "delete", key };
       feed.endRead(await late(keys.map(changeOf)));
@@ -66,17 +68,27 @@ test("a write costs one read, and reaches only the watches of its key", async ()
   server.reads = 0;
   for (const key of ["b/p12", "b/p2x"]) write(key);
   await clock.advance(1);
-  assert.deepEqual([server.reads, server.values, server.prefix], [1, ["b/p12"], "b/p"]);
+  assert.deepEqual([server.reads, server.values], [1, ["b/p12"]]);
   assert.deepEqual([pages.flat().length, pages[12].length, teens.length], [201, 2, 2]);
   end.abort();
   assert.ok(shared.isIdle);
 });
 
-test("the common prefix of two watches has whole characters", async () => {
-  const { clock, server, collect } = world();
-  for (const prefix of ["b/😀", "b/😁"]) collect(prefix);
-  await clock.advance(1);
-  assert.equal(server.prefix, "b/");
+test("a watch that begins during a slow read for other keys misses no write", async () => {
+  const delays = [];
+  const { clock, write, collect } = world(() => delays.pop() ?? 0);
+  collect("b/first");
+  for (const key of ["b/second", "b/third"]) {
+    await clock.advance(1);
+    delays.push(100);
+    write("b/first");
+    await clock.advance(1);
+    const changes = collect(key);
+    await clock.advance(1);
+    write(key);
+    await clock.advance(200);
+    assert.deepEqual(changes.flatMap(({ entry, entries }) => entries ?? entry).map(({ key }) => key), [key]);
+  }
 });
 
 test("a watch that begins among writes repeats nothing, undoes nothing and misses nothing", async () => {

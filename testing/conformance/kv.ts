@@ -15,7 +15,9 @@ import { lock } from "../../os/sync/lock.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { anything, type KvSuite, REFUSED, runner, StoreUser } from "./store_user.ts";
 import { notApplicable } from "./not_applicable.ts";
+import { realLimit } from "./real_time.ts";
 import { testTransactions } from "./transactions.ts";
+import { churnWatches } from "./watch_churn.ts";
 
 export type { KvHarness, KvSuite } from "./store_user.ts";
 
@@ -30,6 +32,8 @@ export type { KvHarness, KvSuite } from "./store_user.ts";
 export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): void {
   const ttlOf = ({ can }: Kv) => Math.max(can.minTtl, shortest ?? 0);
   const run = runner(create);
+  // A store that polls for changes may need more than the 5 s that Bun gives a test.
+  const runLong = runner(create, { timeout: realLimit(600_000) });
 
   describe(`store ${name}`, { skip }, () => {
     run("an entry that one process writes can be read by another", async ({ here, there }) => {
@@ -325,6 +329,11 @@ export function testKv({ name, create, ttl: shortest, skip = false }: KvSuite): 
         for (let n = 1; n <= 20; n++) await here.commit([{ key: "w/n", value: utf8(String(n)) }]);
       }
       assert.fail("the watch has ended");
+    });
+
+    runLong("watches that begin and end among writes end up with the stored values", async (harness) => {
+      if (harness.there.can.watch === false) notApplicable("the store cannot watch");
+      await churnWatches(harness, 1);
     });
 
     run("a watch ends when its store is closed", async ({ there }) => {

@@ -47,10 +47,12 @@ export const REFUSED = { status: "unimplemented" } as const;
 /** Returns a function that registers a test with a harness of its own. */
 export function runner<H extends AsyncDisposable>(
   create: () => H | Promise<H>,
+  options: { readonly timeout?: number } = {},
 ): (title: string, body: (harness: H) => Promise<void>) => void {
   return (title, body) =>
     void test(
       title,
+      options,
       ifApplicable(async () => {
         // A watch alone does not keep the process alive.
         const alive = setInterval(() => {}, 1_000);

@@ -5,27 +5,35 @@
  */
 
 import type { BucketFeed, KeyChange } from "../../../os/store/bucket_feed.ts";
-import { type Kv, type KvEntry, LAST } from "../../../os/store/kv.ts";
-import { inPages, PAGE, PAGE_BYTES } from "../../../os/store/ranges.ts";
+import type { Kv, KvEntry } from "../../../os/store/kv.ts";
+import { inPages, PAGE } from "../../../os/store/ranges.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
+import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { untilBeat } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
-import type { Condition } from "../client/polls.ts";
 import type { PostgresSession } from "../client/postgres.ts";
 import type { Link } from "./schema.ts";
-import { ALIVE, BYTES_BEFORE, CHANNEL, type Format, FORMATS, REMEMBERED, withinBytes } from "./sql.ts";
+import { CHANNEL, FORMATS, REMEMBERED } from "./sql.ts";
+import {
+  BY_KEYS,
+  changesSql,
+  hasChanged,
+  type KeyRanges,
+  ORIGIN,
+  type Position,
+  rangesOf,
+  SAME_POSITION,
+} from "./watch_sql.ts";
 
 /** How often a watch looks for changes if none is announced, in ms. A writer may die before it announces one. */
 const LOOK = 2_000;
 /** How often a process without notifications asks which buckets have changed, in ms. */
 const POLL = 200;
-/** How long polls may ask for the changes since the same position, in ms. The server walks over all of them each time. */
-const SAME_POSITION = 20_000;
 /** Pause before an expired entry is deleted again, because another transaction had locked it, in ms. */
 const LOCKED = 20;
-/** The largest value that is read before it is known to be watched, in bytes. That saves a round trip for most changes. */
-const SMALL_VALUE = 1_024;
+/** How long expiries are collected if they may be those of keys that nobody watches, in ms. */
+const COLLECT = 100;
 
 /** A row of `muon_kv`. */
 export interface Row {
@@ -37,56 +45,17 @@ export interface Row {
   readonly revision: string;
 }
 
-/** `origin` differs after a restart or a failover, either of which may have lost writes. */
-interface Head {
-  readonly version: number;
-  readonly origin: string;
-  readonly position: string;
+/** The first row of a read. */
+interface Head extends Position {
   readonly now: number;
   readonly expiry: number | null;
 }
 
-type Position = Pick<Head, "version" | "origin" | "position">;
-
-/** A row that a watch has read. It is alive and has no value if the value is large, or the response had no room for it. */
+/** A further row. It is alive and has no value if the read had no values, or no room for this value. */
 interface Changed extends Row {
   readonly alive: boolean;
-}
-
-/** Reads up to $3 entries after the key $2, among the keys in $1. */
-const BY_KEYS = withinBytes(
-  `SELECT key, value, revision FROM muon_kv WHERE key = ANY(ARRAY(SELECT jsonb_array_elements_text($1::text::jsonb)))
-    AND key > $2 AND ${ALIVE} ORDER BY key LIMIT $3`,
-  PAGE_BYTES,
-);
-
-const ORIGIN = "pg_postmaster_start_time()::text || head.tableoid";
-
-/** Returns the condition that a read would report something after `seen`: of the keys with a prefix, or of all. */
-function hasChanged({ position, version, origin }: Position, prefix?: string): Condition {
-  const range = prefix === undefined ? [] : [prefix, prefix + LAST];
-  const inRange = prefix === undefined ? "true" : "kv.key >= $4 AND kv.key < $5";
-  return [
-    `SELECT head.version <> $2 OR ${ORIGIN} <> $3 OR
-      (SELECT count(*) FROM muon_kv kv WHERE ${inRange} AND ${
-      FORMATS[version]!.changed
-    }) > 0 FROM muon_kv_head head`,
-    [position, version, origin, ...range],
-  ];
-}
-
-/** Returns what a watch reads, in one snapshot: the rows from the key $2 to $3 that meet a condition. There is always one row. */
-function changesSql({ position }: Format, condition: string): string {
-  return `
-SELECT head.version, ${ORIGIN} AS origin, ${position} AS position,
-  extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
-  (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
-    WHERE key >= $2 AND key < $3 AND value IS NOT NULL
-      AND expires < statement_timestamp() + interval '${SAME_POSITION} ms') AS expiry,
-  kv.key, kv.revision, ${ALIVE} AS alive,
-  CASE WHEN ${ALIVE} AND octet_length(value) <= ${SMALL_VALUE} AND ${BYTES_BEFORE} < ${PAGE_BYTES} THEN value END AS value
-FROM muon_kv_head head LEFT JOIN muon_kv kv ON kv.key >= $2 AND kv.key < $3 AND ${condition}
-ORDER BY kv.revision`;
+  /** Whether it has expired, and waits for another process to delete it. */
+  readonly expired: boolean;
 }
 
 /** Follows the changes of a store. */
@@ -109,25 +78,35 @@ export class PostgresWatches {
   async #readChanges(feed: BucketFeed): Promise<void> {
     let seen: Head | undefined;
     let ahead = new Map<string, number>();
-    for (;;) {
+    let expired = new Map<string, Changed>();
+    for (let mayWrite = true;;) {
       feed.beginRead();
-      const rows = await this.#read(feed, seen);
-      const head = rows[0];
+      const ranges = rangesOf(feed);
+      const [head, ...found] = await this.#read(ranges, { seen, mayWrite, signal: feed.signal });
       if (head === undefined) return;
       if (seen !== undefined && (head.origin !== seen.origin || head.now - seen.now > REMEMBERED / 2)) return;
+      const rows: Changed[] = found.filter(({ key }) => feed.wants(key));
       const news = rows.filter(({ key, revision, alive }) =>
-        key !== null && feed.wants(key) && !(alive && ahead.get(key) === Number(revision))
+        alive ? ahead.get(key) !== Number(revision) : expired.get(key)?.revision !== revision
       );
+      // A renewal that becomes visible only after the expiry brings an entry back, and does not mark it as changed.
+      for (const { key } of rows) expired.delete(key);
+      for (const row of expired.values()) if (feed.wants(row.key)) news.push({ ...row, alive: true });
+      expired = new Map(rows.filter((row) => row.expired).map((row) => [row.key, row]));
       ahead = new Map();
       feed.endRead(await Array.fromAsync(this.#changesOf(news, ahead, feed)));
-      const left = (head.expiry ?? Infinity) - head.now;
+      const left = (head.expiry ?? Infinity) - head.now + (ranges.hasOthers ? COLLECT : 0);
       const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
       seen = head;
-      if (left > 0) await this.#untilChange(feed, head, Math.min(SAME_POSITION, left + 1));
-      else {
+      if (left > 0) {
+        await this.#untilChange(feed, head, Math.min(expired.size > 0 ? LOOK : SAME_POSITION, left + 1));
+      } else {
         if (swept) await feed.wait(LOCKED);
         // Each commit deletes expired entries.
-        await this.#store.commit([], { signal: feed.signal });
+        await this.#store.commit([], { signal: feed.signal }).catch((error) => {
+          if (failureOf(error) !== "denied") throw error;
+          mayWrite = false;
+        });
       }
     }
   }
@@ -139,9 +118,10 @@ export class PostgresWatches {
       const [untilDue, untilLook] = [due - this.#clock.now(), untilBeat(this.#clock, LOOK)];
       await feed.wait(Math.min(untilDue, untilLook));
       if (untilDue <= untilLook || feed.isWoken) return;
+      const condition = hasChanged(seen, rangesOf(feed));
       mayHaveChanged = await this.#link.run(async (session) => {
         await this.#listen(session);
-        return await session.mayHold(...hasChanged(seen, feed.prefix));
+        return await session.mayHold(...condition);
       }, { signal: feed.signal });
     }
   }
@@ -180,14 +160,22 @@ export class PostgresWatches {
   }
 
   /** Returns no rows if the format has changed. */
-  #read({ prefix, signal }: BucketFeed, seen: Head | undefined): Promise<readonly (Head & Changed)[]> {
+  #read(
+    ranges: KeyRanges,
+    { seen, mayWrite, signal }: {
+      readonly seen: Head | undefined;
+      readonly mayWrite: boolean;
+      readonly signal: AbortSignal;
+    },
+  ): Promise<readonly (Head & Changed)[]> {
     return this.#link.run(async (session, { version }) => {
       if (seen !== undefined && seen.version !== version) return [];
       await this.#listen(session);
-      const format = FORMATS[version]!;
-      const sql = changesSql(format, seen === undefined ? "$1::text = '' AND false" : format.changed);
-      // Not prepared: whether the keys or the changes are fewer depends on the prefix.
-      const rows = await session.query<Head & Changed>(sql, [seen?.position ?? "", prefix, prefix + LAST]);
+      const sweeps = mayWrite && !session.readOnly;
+      // Not prepared: whether the keys or the changes are fewer depends on the ranges.
+      const rows = await session.query<Head & Changed>(
+        ...changesSql(ranges, { version, since: seen?.position, sweeps }),
+      );
       if (rows[0]?.version === version) return rows;
       this.#link.forget();
       return [];

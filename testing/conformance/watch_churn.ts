@@ -1,0 +1,121 @@
+/**
+ * The part of the suite `kv` in which watches begin and end while others write. It checks only what each watch ends up with,
+ * because a store may skip, repeat and delay changes.
+ *
+ * @module
+ */
+
+import type { Kv } from "../../os/store/kv.ts";
+import { below, seeded } from "../../runtime/system/random.ts";
+import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { until } from "./real_time.ts";
+import type { KvHarness } from "./store_user.ts";
+
+const KEYS: readonly string[] = ["w/ann", "w/anna", "w/bob", "w/carl"];
+const ROUNDS = 10;
+/** The number of watches that the writers replace, two for each writer. */
+const REPLACED = 4;
+
+/** The values that a watch has reported. */
+class WatchedValues implements Disposable {
+  readonly #values = new Map<string, string>();
+  readonly #ending = new AbortController();
+  readonly #prefix: string;
+  readonly #exact: boolean;
+  #hasReported = false;
+  #failure: Error | undefined;
+
+  constructor(store: Kv, prefix: string, exact: boolean) {
+    this.#prefix = prefix;
+    this.#exact = exact;
+    const fail = (cause: unknown): void => {
+      this.#failure = new Error(`The watch of ${prefix} has ended`, { cause });
+    };
+    this.#follow(store).then(fail, fail);
+  }
+
+  /** Whether it has the stored values of its keys. Throws if the watch has ended. */
+  agreesWith(stored: ReadonlyMap<string, string>): boolean {
+    if (this.#failure !== undefined) throw this.#failure;
+    const own = KEYS.filter((key) => this.#exact ? key === this.#prefix : key.startsWith(this.#prefix));
+    return this.#hasReported && own.every((key) => this.#values.get(key) === stored.get(key));
+  }
+
+  toString(): string {
+    return `the watch of ${this.#prefix} has ${JSON.stringify([...this.#values])}`;
+  }
+
+  [Symbol.dispose](): void {
+    this.#ending.abort();
+  }
+
+  async #follow(store: Kv): Promise<void> {
+    for await (
+      const change of store.watch(this.#prefix, { exact: this.#exact, signal: this.#ending.signal })
+    ) {
+      this.#hasReported = true;
+      if (change.type === "sync") this.#values.clear();
+      if (change.type === "delete") this.#values.delete(change.key);
+      const entries = change.type === "sync" ? change.entries : change.type === "set" ? [change.entry] : [];
+      for (const { key, value } of entries) this.#values.set(key, text(value));
+    }
+  }
+}
+
+/** Lets the watches get ahead at the pace of the store, whose clock may be virtual. */
+async function pause(store: Kv, reads: number): Promise<void> {
+  for (let read = 0; read < reads; read++) await store.get(KEYS[0]!);
+}
+
+/** Replaces watches between the writes of two processes. The seed decides the steps of each process. */
+export async function churnWatches(
+  { here, there }: Pick<KvHarness, "here" | "there">,
+  seed: number,
+): Promise<void> {
+  const random = seeded(seed);
+  const stored = new Map<string, string>();
+  const watches: WatchedValues[] = [];
+  const replace = (slot: number, prefix: string, exact: boolean): void => {
+    watches[slot]?.[Symbol.dispose]();
+    watches[slot] = new WatchedValues(there, prefix, exact);
+  };
+  const write = async (store: Kv, key: string, value: string | null): Promise<void> => {
+    await store.commit([{ key, value: value === null ? null : utf8(value) }]);
+    if (value === null) stored.delete(key);
+    else stored.set(key, value);
+  };
+  const endAll = (): void => watches.splice(0).forEach((watch) => watch[Symbol.dispose]());
+  const untilAgreed = (round: number): Promise<unknown> =>
+    until(() => watches.every((watch) => watch.agreesWith(stored)), {
+      what: `the watches to have ${JSON.stringify([...stored])}, in round ${round} of seed ${seed}`,
+      state: () => watches.join("\n"),
+    });
+  try {
+    for (let round = 0; round < ROUNDS; round++) {
+      if (round % 2 === 0) {
+        // If the store shares work among watches, that work begins anew, for a single key.
+        endAll();
+        replace(REPLACED, KEYS[below(random, KEYS.length)]!, true);
+        await untilAgreed(round);
+      }
+      // A round writes each key once, so that no later write hides a missed write.
+      const keys = [...KEYS];
+      const takeKey = (): string => keys.splice(below(random, keys.length), 1)[0]!;
+      const nextValue = (): string | null => below(random, 4) === 0 ? null : String(round);
+      await Promise.all([here, there].map(async (store, writer) => {
+        const [first, second, firstValue, secondValue] = [takeKey(), takeKey(), nextValue(), nextValue()];
+        const [slot, reads] = [2 * writer + below(random, 2), below(random, 6)];
+        const prefix = below(random, 4) === 0 ? second.slice(0, 2 + below(random, 2)) : second;
+        const exact = prefix === second && below(random, 2) === 0;
+        await write(store, first, firstValue);
+        await pause(store, reads);
+        replace(slot, prefix, exact);
+        await pause(store, reads);
+        await write(store, second, secondValue);
+      }));
+      await untilAgreed(round);
+    }
+  } finally {
+    endAll();
+  }
+}
