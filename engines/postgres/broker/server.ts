@@ -12,8 +12,9 @@ import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts"
 import type { Logger } from "../../../runtime/system/log.ts";
 import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresAddress } from "../client/address.ts";
+import { LinkGroup } from "../client/link_group.ts";
 import { poolSizeOf } from "../client/pool_share.ts";
-import { type Postgres, PostgresLink, type PostgresSession, type RunOptions } from "../client/postgres.ts";
+import type { Postgres, PostgresLink, PostgresSession, RunOptions } from "../client/postgres.ts";
 import { headOf } from "./queue_sql.ts";
 import { CHANNEL, EMPTIED } from "./tables.ts";
 
@@ -100,6 +101,7 @@ export class Server implements AsyncDisposable {
   /** For publishing. It has one connection, so that events keep their order. */
   readonly publisher: PostgresLink<Origin>;
   readonly #others: PostgresLink<Origin>;
+  readonly #links = new LinkGroup();
   readonly #options: ServerOptions;
   readonly #changes = new Map<string, Changes>();
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
@@ -112,7 +114,7 @@ export class Server implements AsyncDisposable {
     const { postgres, address, clock, prepare } = this.#options = options;
     const shared = poolSizeOf(address, 2);
     const link = (connections: number): PostgresLink<Origin> =>
-      new PostgresLink({ postgres, address, clock, connections, shared, prepare });
+      this.#links.add({ postgres, address, clock, connections, shared, prepare });
     this.members = link(address.max);
     this.publisher = link(1);
     this.#others = link(1);
@@ -154,6 +156,7 @@ export class Server implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed.abort();
+    this.#links.close();
     for (const changes of this.#changes.values()) changes.close();
     await waitAtMost(this.#options.clock, LOOK / 2, this.#announced);
     await Promise.all(

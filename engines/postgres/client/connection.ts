@@ -48,6 +48,12 @@ export interface Statement {
 /** The rows of a statement, with the id that the server has given its connection. */
 export type Result<Row> = Row[] & { readonly state: { readonly pid: number } };
 
+/** A callback's subscription to a channel. */
+export interface Listening {
+  /** Ends the subscription. The connection stays open. */
+  unlisten(): Promise<void>;
+}
+
 /** Connects with its first statement. */
 export class PostgresConnection {
   /** The number of statements without a response. The pool counts them. */
@@ -56,6 +62,8 @@ export class PostgresConnection {
   sentAt = 0;
   /** Whether it must close once those have ended. */
   isRetired = false;
+  /** Resolves when its last statement has ended. */
+  drained: Promise<void> | undefined;
   readonly #sql: Sql;
   readonly #sockets: PostgresSockets;
   #planUses = 0;
@@ -94,12 +102,12 @@ export class PostgresConnection {
       this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
     }
     const query = this.#sql.unsafe(sql, parameters as never[], { prepare }).execute();
-    query.then(this.#completed, this.#completed);
+    this.drained = query.then(this.#completed, this.#completed);
     return query as Promise<unknown> as Promise<Result<unknown>>;
   }
 
   /** Calls back with each notification, and without one if some may have been missed. */
-  listen(channel: string, notified: (payload?: string) => void): Promise<unknown> {
+  listen(channel: string, notified: (payload?: string) => void): Promise<Listening> {
     return this.#sql.listen(channel, notified, () => notified());
   }
 

@@ -5,7 +5,7 @@
  */
 
 import type { Clock, Timer } from "../../../runtime/system/clock.ts";
-import type { PostgresConnection } from "./connection.ts";
+import type { Listening, PostgresConnection } from "./connection.ts";
 
 /** Pause before the remaining channels get a new connection, in ms. */
 const RETRY = 200;
@@ -25,7 +25,10 @@ export class PostgresListener {
   readonly #connect: () => PostgresConnection;
   readonly #clock: Clock;
   /** Each subscription, with the connection on which it was made. */
-  readonly #subscriptions = new Map<Subscription, PostgresConnection>();
+  readonly #subscriptions = new Map<
+    Subscription,
+    { readonly connection: PostgresConnection; readonly listening: Promise<Listening> }
+  >();
   #connection: PostgresConnection | undefined;
   #retry: Timer | undefined;
 
@@ -44,18 +47,22 @@ export class PostgresListener {
     }
   }
 
-  /** Ends the subscriptions of an owner. The owner may have found the server silent, so the others get a new connection. */
-  async remove(owner: object): Promise<void> {
-    const own = [...this.#subscriptions.keys()].filter((subscription) => subscription.owner === owner);
-    for (const subscription of own) this.#subscriptions.delete(subscription);
-    if (own.length > 0) await this.#replace();
+  /** Ends the subscriptions of an owner. If the owner has failed, the server may be silent, so the others get a new connection. */
+  async remove(owner: object, { hasFailed }: { readonly hasFailed: boolean }): Promise<void> {
+    const own = [...this.#subscriptions].filter(([subscription]) => subscription.owner === owner);
+    if (own.length === 0) return;
+    for (const [subscription] of own) this.#subscriptions.delete(subscription);
+    if (hasFailed || this.#subscriptions.size === 0) return await this.#replace();
+    // This fails only if the connection is lost, and the subscription with it.
+    for (const [, { listening }] of own) listening.then(({ unlisten }) => unlisten()).catch(() => {});
   }
 
   async #listen(subscription: Subscription): Promise<void> {
     const connection = this.#connection ??= this.#connect();
-    this.#subscriptions.set(subscription, connection);
+    const listening = connection.listen(subscription.channel, subscription.notified);
+    this.#subscriptions.set(subscription, { connection, listening });
     try {
-      await connection.listen(subscription.channel, subscription.notified);
+      await listening;
     } catch (error) {
       // Version 3 of the package would return this error for ever.
       if (this.#connection === connection) void this.#replace();
@@ -75,7 +82,7 @@ export class PostgresListener {
   }
 
   readonly #listenAgain = (): void => {
-    for (const [subscription, connection] of this.#subscriptions) {
+    for (const [subscription, { connection }] of this.#subscriptions) {
       if (connection !== this.#connection) this.#listen(subscription).catch(() => {});
     }
   };

@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { Timer } from "../../../runtime/system/clock.ts";
+import { type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
 import { type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
 import { PostgresListener } from "./listener.ts";
 import { type PoolSize, PoolSizing } from "./pool_sizing.ts";
@@ -107,6 +107,24 @@ export class PostgresPool {
   }
 
   /**
+   * Removes a borrower that is done. The other borrowers keep the connections, except those on which its statements do not end
+   * soon.
+   */
+  async release(borrower: Borrower): Promise<void> {
+    if (this.#borrowers.size === 1) return await this.leave(borrower);
+    const { held } = borrower;
+    this.#borrowers.delete(borrower);
+    this.#reject(borrower, notSent());
+    if (held.size > 0 && !borrower.isSlow) {
+      await waitAtMost(this.options.login.clock, STALL, Promise.all([...held].map(({ drained }) => drained)));
+    }
+    for (const connection of held) connection.isRetired = true;
+    const closing = [...held].map((connection) => this.#remove(connection));
+    this.#dispatch();
+    await Promise.all([...closing, this.listener.remove(borrower, { hasFailed: false })]);
+  }
+
+  /**
    * Removes a borrower, and fails its statements. It may have found the server silent or read-only, so the other borrowers get
    * new connections, after their running statements.
    */
@@ -126,7 +144,7 @@ export class PostgresPool {
       this.#remove(connection)
     );
     this.#dispatch();
-    await Promise.all([...closing, opening?.close(), this.listener.remove(borrower)]);
+    await Promise.all([...closing, opening?.close(), this.listener.remove(borrower, { hasFailed: true })]);
   }
 
   /** Does with one connection for a while. A role's `CONNECTION LIMIT` also counts those of other pools, and of `LISTEN`. */

@@ -69,7 +69,14 @@ export class PoolShare implements Borrower {
     return [...this.held].filter((connection) => connection.hasReceived()).length > 0;
   }
 
-  /** Leaves the pool, and fails its statements. */
+  /** Leaves the pool at the end of its work. The other shares keep their connections. */
+  async release(): Promise<void> {
+    const pool = this.#pool;
+    this.#pool = undefined;
+    await pool?.release(this);
+  }
+
+  /** Leaves the pool after a failure, and fails its statements. The other shares get new connections. */
   async close(): Promise<void> {
     const pool = this.#pool;
     this.#pool = undefined;

@@ -31,7 +31,13 @@ function world() {
     ended.promise.catch(() => {});
     return {
       unsafe,
-      listen: (channel, _, began) => last.then(() => (connection.channels.push(channel), began())),
+      listen: (channel, _, began) =>
+        last.then(() => {
+          const { channels } = connection;
+          channels.push(channel);
+          began();
+          return { unlisten: () => channels.splice(channels.indexOf(channel), 1) };
+        }),
       end: () => (server.open.delete(connection), ended.reject({ code: "CONNECTION_DESTROYED" })),
     };
   }
@@ -232,6 +238,27 @@ test("a borrower that leaves fails only its own statements, and the others get n
     assert.deepEqual([missed, [...server.open].map(({ channels }) => channels)], [round, [["stays"]]]);
   }
   await stays.close();
+  assert.equal(server.open.size, 0);
+});
+
+test("a borrower that is done closes only a connection on which its statement is stuck", async () => {
+  const { clock, server, share, after } = world();
+  const stays = share(3);
+  await stays.listen("stays", () => {});
+  for (const [ms, outcome, kept] of [[50, "done", 4], [9_000, "CONNECTION_DESTROYED", 3], [50, "done", 4]]) {
+    await after(10, ...[1, 1, 1].map((ms) => stays.run(ms)));
+    const done = share(1, { pipelines: false });
+    await done.listen("done", () => {});
+    const outcomes = [done.run(ms), done.run(1)].map((result) =>
+      result.then(() => "done", ({ code }) => code)
+    );
+    await clock.advance(10);
+    const old = new Set(server.open);
+    assert.deepEqual(await after(500, ...outcomes, done.release()), [outcome, "NOT_SENT", undefined]);
+    assert.deepEqual([server.open.intersection(old).size, server.losses], [kept, 0]);
+    assert.deepEqual([...server.open].flatMap(({ channels }) => channels), ["stays"]);
+  }
+  await stays.release();
   assert.equal(server.open.size, 0);
 });
 

@@ -30,6 +30,9 @@ const SILENCE = 10_000;
 /** How much longer than the package muon waits for a connection, in ms. The package's error has the cause. */
 const GRACE = 500;
 
+/** The condition that the server takes no writes. */
+export const IS_READ_ONLY = "current_setting('transaction_read_only') = 'on'";
+
 /** Connections to one server. */
 export interface PostgresSession {
   /** Its server, as `host:port`. */
@@ -79,6 +82,8 @@ export interface PostgresOptions<State> {
   readonly prepare: (session: PostgresSession) => Promise<State>;
   /** Called after the connections were dropped. @default {nothing} */
   readonly dropped?: () => void;
+  /** Called when the link has connected to a server that takes writes, before any work. @default {nothing} */
+  readonly foundPrimary?: (server: string) => void;
 }
 
 /** Options of {@link PostgresLink.run}. */
@@ -89,6 +94,8 @@ export interface RunOptions extends TransferOptions {
   readonly writes?: boolean;
   /** How long the server may be silent after earlier work has ended, in ms. @default {10_000} */
   readonly timeout?: number;
+  /** How long failed attempts are repeated, in ms. @default {4_000} */
+  readonly patience?: number;
 }
 
 interface Pool<State> {
@@ -98,6 +105,10 @@ interface Pool<State> {
   readonly pending: PendingWork;
   session?: Promise<PostgresSession>;
   state?: Promise<State> | undefined;
+  /** The server of its session, once it has a session. */
+  server?: string;
+  /** Whether another server has been found to take writes since its own server was checked. */
+  mayBeDemoted?: boolean;
 }
 
 /**
@@ -136,10 +147,10 @@ export class PostgresLink<State> implements AsyncDisposable {
    */
   async run<T>(
     work: (session: PostgresSession, state: State) => Promise<T>,
-    { signal, writes = false, timeout = SILENCE, sends, progressed }: RunOptions = {},
+    { signal, writes = false, timeout = SILENCE, patience = PATIENCE, sends, progressed }: RunOptions = {},
   ): Promise<T> {
-    const { clock, address, prepare } = this.#options;
-    const until = clock.now() + PATIENCE;
+    const { clock, address } = this.#options;
+    const until = clock.now() + patience;
     for (;; await sleep(clock, RETRY, { signal })) {
       if (this.#closed) {
         throw new MuonError("canceled", `The connection to PostgreSQL at ${this.#servers} is closed`, {
@@ -155,7 +166,7 @@ export class PostgresLink<State> implements AsyncDisposable {
           { timeout: address.timeout + GRACE + RETRY * (address.servers.length - 1) },
         );
         pool.state ??= pool.session.then((session) =>
-          this.#guard(pool, prepare(session), { timeout: address.timeout + GRACE })
+          this.#guard(pool, this.#prepare(pool, session), { timeout: address.timeout + GRACE })
         );
         const state = await untilAborted(pool.state, signal);
         const session = await pool.session;
@@ -194,9 +205,25 @@ export class PostgresLink<State> implements AsyncDisposable {
     if (this.#pool !== undefined) this.#pool.state = undefined;
   }
 
+  /** Takes note of a primary. If the link has another server that no longer takes writes, its next work connects anew. */
+  follow(primary: string): void {
+    if (this.#pool?.server === undefined || this.#pool.server === primary) return;
+    this.#pool.mayBeDemoted = true;
+    this.forget();
+  }
+
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed = true;
     if (this.#pool !== undefined) await this.#drop(this.#pool);
+  }
+
+  async #prepare(pool: Pool<State>, session: PostgresSession): Promise<State> {
+    if (pool.mayBeDemoted) {
+      // Two servers of an address may both take writes, such as two poolers of one database.
+      if (await isReadOnly(session)) throw new Error(`${session.server} is not a primary`);
+      pool.mayBeDemoted = false;
+    }
+    return await this.#options.prepare(session);
   }
 
   /** Tries the servers in order. One that is silent delays the next only briefly. */
@@ -218,6 +245,8 @@ export class PostgresLink<State> implements AsyncDisposable {
     for (const other of pool.opened) {
       if (other !== client && pool.opened.delete(other)) void other.close();
     }
+    pool.server = session.server;
+    if (!session.readOnly) this.#options.foundPrimary?.(session.server);
     return session;
   }
 
@@ -309,8 +338,13 @@ export class PostgresLink<State> implements AsyncDisposable {
     this.#options.dropped?.();
     const opened = [...pool.opened];
     pool.opened.clear();
-    await Promise.all(opened.map((client) => client.close()));
+    await Promise.all(opened.map((client) => this.#closed ? client.release() : client.close()));
   }
+}
+
+/** Asks whether the server of a session takes no writes now. */
+export async function isReadOnly(session: PostgresSession): Promise<boolean> {
+  return (await session.query(`SELECT 1 WHERE ${IS_READ_ONLY}`)).length > 0;
 }
 
 function createPool<State>(clock: Clock): Pool<State> {

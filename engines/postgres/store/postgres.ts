@@ -13,6 +13,7 @@ import {
   type PostgresSession,
 } from "../client/postgres.ts";
 import { type PostgresAddress, readPostgresAddress } from "../client/address.ts";
+import { LinkGroup } from "../client/link_group.ts";
 import { schemaOf } from "../client/place.ts";
 import type { Condition } from "../client/polls.ts";
 import { poolSizeOf } from "../client/pool_share.ts";
@@ -46,6 +47,7 @@ import {
   missingIndex,
   prepareTables,
   readOrigin,
+  type Tables,
 } from "./schema.ts";
 import { RunningSearches } from "./running_searches.ts";
 import { countRows, findRows, isInOneIndex, selectRows } from "./search.ts";
@@ -95,6 +97,7 @@ export class PostgresKv implements Db, WithOrigin {
   };
   readonly queryOptions = ["has", "offset"] as const;
   readonly #options: PostgresKvOptions;
+  readonly #links = new LinkGroup();
   readonly #reader: Link;
   /** For the queries that may be slow. */
   readonly #searches: RunningSearches;
@@ -115,14 +118,18 @@ export class PostgresKv implements Db, WithOrigin {
     const { clock } = options.system;
     this.#options = options;
     const shared = poolSizeOf(options.address, 1);
-    this.#reader = this.#link(options.address.max, { shared, dropped: () => this.#changes.wake() });
+    this.#reader = this.#links.add({
+      ...this.#linkOptions(options.address.max),
+      shared,
+      dropped: () => this.#changes.wake(),
+    });
     this.#searches = new RunningSearches({
       ...options,
-      link: this.#link(options.address.max, { shared, isSlow: true }),
+      link: this.#links.add({ ...this.#linkOptions(options.address.max), shared, isSlow: true }),
       reader: this.#reader,
     });
-    this.#writer = new PostgresWriter(this.#link(1, { shared }), clock);
-    this.#builder = this.#link(1, { settings: { idle_timeout: 1 } });
+    this.#writer = new PostgresWriter(this.#links.add({ ...this.#linkOptions(1), shared }), clock);
+    this.#builder = this.#links.add({ ...this.#linkOptions(1), settings: { idle_timeout: 1 } });
     const constraints = new PostgresConstraints(this.#reader, {
       link: this.#builder,
       system: options.system,
@@ -176,7 +183,10 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   async *dump(options?: KvOptions): AsyncGenerator<KvDumped, void> {
-    await using link = this.#link(1, { settings: { idle_timeout: 0, max_lifetime: null } });
+    await using link = new PostgresLink({
+      ...this.#linkOptions(1),
+      settings: { idle_timeout: 0, max_lifetime: null },
+    });
     yield* dumpEntries(link, options);
   }
 
@@ -189,7 +199,7 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   async migrate(options: KvMigrateOptions = {}): Promise<KvMigration> {
-    await using link = this.#link(1);
+    await using link = new PostgresLink(this.#linkOptions(1));
     return await migrate({ link, system: this.#options.system }, options);
   }
 
@@ -226,6 +236,7 @@ export class PostgresKv implements Db, WithOrigin {
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#watches.close();
+    this.#links.close();
     // The reader ends the searches.
     for (const part of [this.#writer, this.#searches, this.#reader, this.#builder]) {
       await part[Symbol.asyncDispose]();
@@ -276,13 +287,10 @@ export class PostgresKv implements Db, WithOrigin {
     this.#indexed.add(`${table}/${field}`);
   }
 
-  #link(
-    connections: number,
-    more?: Pick<PostgresOptions<unknown>, "dropped" | "settings" | "shared" | "isSlow">,
-  ): Link {
+  #linkOptions(connections: number): PostgresOptions<Tables> {
     const { postgres, address, schema, system: { clock }, log } = this.#options;
-    return new PostgresLink({
-      ...{ postgres, address, connections, clock, ...more },
+    return {
+      ...{ postgres, address, connections, clock },
       prepare: async (session) => {
         const tables = await prepareTables(session, { schema, servers: address.servers.length });
         for (const warning of tables.warnings.filter((warning) => !this.#warned.has(warning))) {
@@ -291,7 +299,7 @@ export class PostgresKv implements Db, WithOrigin {
         }
         return tables;
       },
-    });
+    };
   }
 }
 
