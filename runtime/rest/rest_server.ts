@@ -26,6 +26,7 @@ import { arrivedBody, hasBody, readRequestBody, type RequestBody, type SharedReq
 import { Download } from "./download.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
 import { inputOf, type InputTarget } from "./input.ts";
+import { type DownloadCheck, POLICY } from "./page_warning.ts";
 import { type OutputTarget, routeAnswer } from "./route_answer.ts";
 import type { RouteMatch } from "./route_table.ts";
 import { RECONNECTING_EVENTS } from "./reconnect.ts";
@@ -96,6 +97,8 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly servesTypedCalls?: boolean | undefined;
   /** The path below which the routes are served. @default {none} */
   readonly prefix?: string | undefined;
+  /** Gets the response of each download. @default {nothing does} */
+  readonly checkDownload?: DownloadCheck | undefined;
 }
 
 /** What is known about a request, beside its own headers. */
@@ -167,7 +170,16 @@ export class RestServer<T extends RestTarget> {
     const { target } = how.match;
     // The client of an envelope, as at `/rpc`, reads only the output. It would follow a redirect.
     const output = how.input === undefined ? target : { download: target.download };
-    const finish = (ofCall: BareAnswer) => routeAnswer(request, ofCall, output);
+    const finish = (ofCall: BareAnswer) => {
+      if (target.download !== undefined) {
+        const { headers } = ofCall;
+        this.#options.checkDownload?.(target, {
+          header: (name) => headers[name],
+          ownPolicy: headers[POLICY],
+        });
+      }
+      return routeAnswer(request, ofCall, output);
+    };
     return isPromise(answer) ? answer.then(finish) : finish(answer);
   }
 

@@ -18,6 +18,7 @@ import { responseOf } from "../system/response.ts";
 import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
 import { ID } from "./errors.ts";
+import { warningOfPages } from "./page_warning.ts";
 import { withRetryIfEndless } from "./reconnect.ts";
 import { RestServer, type RestTarget, routeOptions, routeRows, ROUTES_ONLY } from "./rest_server.ts";
 import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
@@ -96,7 +97,13 @@ export function serviceRoutes(
     }
   }
   const table = new RouteTable(routes);
-  const server = new RestServer({ clock, limits, accept, reconnectStreams });
+  const server = new RestServer({
+    clock,
+    limits,
+    accept,
+    reconnectStreams,
+    checkDownload: warningOfPages(log),
+  });
   const cors = new Cors({ ...pages, methods: HTTP_METHODS.join(", ") });
   // A host first asks whether a request matches, and then passes the same request on.
   let last: {

@@ -77,7 +77,8 @@ export class MethodCalls {
   constructor(options: MethodCallsOptions) {
     const { clock, limits, backend: { accept }, reconnectStreams, refusesConflicts } = this.#options =
       options;
-    const shared = { clock, accept, servesTypedCalls: options.servesTypedCalls, prefix: options.prefix };
+    const { servesTypedCalls, prefix, checkDownload } = options;
+    const shared = { clock, accept, servesTypedCalls, prefix, checkDownload };
     this.#server = new RestServer({ ...shared, limits, reconnectStreams, refusesConflicts });
     this.#browserServer = new RestServer({ ...shared, limits: withRoomForBase64(limits) });
   }

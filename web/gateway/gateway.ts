@@ -18,6 +18,7 @@ import type {
 } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { BackgroundWork } from "../../runtime/mesh/phases.ts";
+import { warningOfPages } from "../../runtime/rest/page_warning.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { type Exposure, exposureOf } from "../routing/exposure.ts";
 import { Admission, type AdmissionOptions } from "../access/admission.ts";
@@ -235,6 +236,7 @@ export async function openGateway(
     ...shared,
     cors,
     refusesEmbedding,
+    checkDownload: warningOfPages(log),
     readsQueryToken: authorize !== undefined,
     handlers: [methodTimeouts(options.defaultTimeout), ...handlers],
   });

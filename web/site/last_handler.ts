@@ -10,12 +10,14 @@ import { applies, editionIn } from "../../runtime/model/edition.ts";
 import { type BodyLimits, onlyReads } from "../../runtime/rest/body.ts";
 import { statusOf } from "../../runtime/rest/errors.ts";
 import { pathOf } from "../../runtime/rest/front_door.ts";
+import { type DownloadCheck, POLICY } from "../../runtime/rest/page_warning.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { withRoomForBase64 } from "../calls/typed_client.ts";
 import type { ApiArrival, ApiDoor, ApiDoorOptions, RouteFinder } from "../routing/api_door.ts";
 import { isTagged } from "../routing/by_name.ts";
+import { isDefault } from "../routing/default_headers.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
@@ -31,6 +33,7 @@ import type { CallProgress } from "./typed_refusal.ts";
 export interface HandlerSettings
   extends BodyLimits, Pick<ApiDoorOptions, "errorAnswer">, Pick<WebOptions, "metadata"> {
   readonly door: ApiDoor;
+  readonly checkDownload: DownloadCheck;
 }
 
 /** One request to the application. */
@@ -55,6 +58,8 @@ export class LastHandler implements Dispatch {
   answer: ProxyAnswer | undefined;
   /** That response as the middleware has got it, and what its body was made of. */
   #made: { readonly response: Response; readonly body: ProxyAnswer["body"] } | undefined;
+  /** The method that has responded with a file. */
+  #download: ExposedMethod | undefined;
   #body: SharedBody | undefined;
   readonly #site: HandlerSettings;
 
@@ -115,6 +120,7 @@ export class LastHandler implements Dispatch {
     const shown = answer.status === 101 ? { ...answer, status: 204, body: null } : answer;
     const response = respondWith(context, shown, { isDownload: called?.download !== undefined });
     this.#made = { response, body: shown.body };
+    if (called?.download !== undefined && answer.error === undefined) this.#download = called;
     return response;
   };
 
@@ -127,6 +133,10 @@ export class LastHandler implements Dispatch {
   /** Takes the application's response, with which muon's streams end, and returns the final response. */
   end(response: Response): Response {
     this.#body?.close(this.answer !== undefined);
+    if (this.#download !== undefined) {
+      const ownPolicy = isDefault(this.answer!, POLICY) ? undefined : this.answer!.headers[POLICY];
+      this.#site.checkDownload(this.#download, { header: (name) => response.headers.get(name), ownPolicy });
+    }
     return this.streams.until(this.#refusalOfBody(response) ?? response);
   }
 

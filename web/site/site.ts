@@ -11,6 +11,7 @@ import { Cors, type CorsOptions, pageHeaders } from "../../runtime/system/cors.t
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { type Answer, pathOf, routeMethod } from "../../runtime/rest/front_door.ts";
+import { warningOfPages } from "../../runtime/rest/page_warning.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
@@ -87,6 +88,7 @@ export class Site {
       handlers.unshift(belowPrefix(methodTimeouts(timeout)));
     }
     this.#errorAnswer = errors && errorAnswerBy(errors, options.log);
+    const checkDownload = warningOfPages(options.log);
     this.door = new ApiDoor({
       ...options,
       cors,
@@ -95,6 +97,8 @@ export class Site {
       isWeb: true,
       prefix,
       refusesConflicts: app !== undefined,
+      // A middleware may still change the headers.
+      checkDownload: app === undefined ? checkDownload : undefined,
       readsQueryToken: true,
       reconnectStreams: options.reconnectStreams ?? true,
       errorAnswer: this.#errorAnswer,
@@ -109,6 +113,7 @@ export class Site {
         metadata,
         handlers,
         forwardedProto,
+        checkDownload,
       });
     this.#ownRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
