@@ -265,6 +265,48 @@ export const FOR_ONE_BROKER: Part = {
   },
 };
 
+/** The topics of a transaction's events. Their order is not that of the alphabet. */
+const TRANSFER: readonly string[] = ["withdrawn", "deposited", "notified"];
+
+/** With this address, the processes of other parts leave a transaction's events alone. */
+const TRANSFER_BROKER = "redis://Events.invalid/4";
+
+/** The entries and events of one transaction in a store: three events that wait in their order, and one for later. */
+export const TRANSACTION_EVENTS: Part = {
+  since: "e686ddfc",
+  async write(muon, options) {
+    const broker = { ...failingBroker(muon, options), address: TRANSFER_BROKER };
+    await using mesh = await muon.connect({ ...options, broker });
+    await muon.transaction(mesh, async (tx) => {
+      const ledger = tx.use(muon.kv("ledger", z.number()));
+      for (const [at, topic] of TRANSFER.entries()) {
+        await ledger.set(topic, at, {
+          publish: muon.event(muon.topic(topic, z.number()), at, { key: "ada" }),
+        });
+      }
+      const publish = muon.event(muon.topic("audited", z.number()), 3, { id: "far", delay: LONG });
+      await ledger.set("audited", 3, { publish });
+    });
+    return {};
+  },
+  async check(muon, options) {
+    const published: [number, string][] = [];
+    const working = namedBroker(muon, options);
+    const publish: Broker["publish"] = (topic, message, how) => {
+      published.push([Number(new TextDecoder().decode(message.body)), topic]);
+      return working.publish(topic, message, how);
+    };
+    const broker = { ...working, address: TRANSFER_BROKER, publish };
+    await using service = muon.createService({ ...options, name: "bank", broker });
+    await service.start();
+    const ledger = service.use(muon.kv("ledger", z.number()));
+    for (const [at, key] of [...TRANSFER, "audited"].entries()) assert.equal(await ledger.get(key), at);
+    await until(() => published.length >= TRANSFER.length, { what: "the events of the transaction" });
+    assert.equal(await ledger.cancelEvent("audited", "far"), true);
+    assert.deepEqual(published, [...TRANSFER.entries()]);
+  },
+};
+
 /** Events in the lanes of two services. Those with the key `ada` were written to both lanes by turns. */
 export const LANES: Part = {
   since: "793fbd99",

@@ -11,7 +11,15 @@ import { pathToFileURL } from "node:url";
 import type { MeshOptions } from "../../../mod.ts";
 
 /** The releases whose data must open, oldest first. Each has a folder of fixtures. */
-export const RELEASES = ["d510b07", "7c65f33", "eefecb9", "793fbd99", "00c1d0e5", "dc387ef8"] as const;
+export const RELEASES = [
+  "d510b07",
+  "7c65f33",
+  "eefecb9",
+  "793fbd99",
+  "00c1d0e5",
+  "dc387ef8",
+  "e686ddfc",
+] as const;
 
 /** The commit of a release. */
 export type ReleaseName = typeof RELEASES[number];

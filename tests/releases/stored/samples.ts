@@ -6,6 +6,7 @@
 
 import type { MeshOptions } from "../../../mod.ts";
 import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./broker_parts.ts";
+import { CHANGE_LOG, LEFT_TICKET } from "./deno_parts.ts";
 import type { ENGINES } from "./engines.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
 import { MESSAGES } from "./message_parts.ts";
@@ -18,6 +19,7 @@ import {
   HANDLED_IN_TOPIC,
   LANES,
   REFUSED,
+  TRANSACTION_EVENTS,
 } from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
 import type { ReleaseName } from "./release.ts";
@@ -72,6 +74,7 @@ export const STORE: Sample = store([
   SHARED_RATES,
   SESSIONS,
   MESSAGES,
+  TRANSACTION_EVENTS,
 ]);
 
 /** The parts that are in the bucket `muon.flow`. */
@@ -111,7 +114,7 @@ export const OUTBOX: Sample = {
 /** The samples, by the names of their fixtures. */
 export const SAMPLES: Readonly<Record<string, RecordedSample>> = {
   store_sqlite: { ...STORE_WITH_TABLES, engine: "sqlite" },
-  store_deno: { ...STORE, engine: "deno" },
+  store_deno: { ...store([...STORE.parts, CHANGE_LOG, LEFT_TICKET]), engine: "deno" },
   store_postgres: { ...STORE_WITH_TABLES, engine: "postgres" },
   store_mysql: { ...STORE_WITH_TABLES, engine: "mariadb", since: "7c65f33" },
   store_redis: { ...STORE_WITH_RUNS, engine: "redis" },
