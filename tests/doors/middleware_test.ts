@@ -320,6 +320,38 @@ test("the application keeps its routes, its base path and its notFound", async (
   });
 });
 
+test("the page of notFound gets the headers of the middleware, and keeps its own", async () => {
+  const headers = { "content-type": "text/html", "cache-control": "no-store", "set-cookie": "page=1" };
+  const pages = {
+    "/rendered": () => new Response("<p>", { headers }),
+    "/helper": (c) => c.body("<p>", { headers }),
+    "/immutable": () => Response.redirect("https://shop.example/", 302),
+    "/failed": () => Promise.reject(new Error("no template")),
+  };
+  const app = new Hono()
+    .use((c, next) => {
+      c.header("x-frame-options", "DENY");
+      c.header("cache-control", "max-age=60");
+      setCookie(c, "csrf", "1");
+      return next();
+    })
+    .notFound((c) => pages[c.req.path](c))
+    .onError(() => new Response("sorry", { status: 500 }));
+  await using site = await serve(app);
+  await site.each(async (door) => {
+    const seen = async (path) => {
+      const { status, text, headers } = await door.send(`GET ${path}`);
+      assert.equal(headers.get("x-frame-options"), "DENY", path);
+      return [status, text, headers.get("cache-control"), headers.getSetCookie()];
+    };
+    for (const path of ["/rendered", "/helper"]) {
+      assert.deepEqual(await seen(path), [200, "<p>", "no-store", ["csrf=1; Path=/", "page=1"]]);
+    }
+    assert.deepEqual(await seen("/immutable"), [302, "", "max-age=60", ["csrf=1; Path=/"]]);
+    assert.deepEqual(await seen("/failed"), [500, "sorry", "max-age=60", ["csrf=1; Path=/"]]);
+  });
+});
+
 test("a middleware that would never run fails the start", async () => {
   const app = new Hono();
   const web = defineWeb({ app });

@@ -43,8 +43,30 @@ function yields(answer: BareAnswer, name: string): boolean {
 
 /** Returns the response of the application's `notFound`; `undefined` if it has only Hono's default. */
 export async function ownNotFound(context: Context): Promise<Response | undefined> {
-  const response = await context.notFound();
-  return response.status === 404 && await response.clone().text() === "404 Not Found" ? undefined : response;
+  try {
+    const response = await context.notFound();
+    if (response.status === 404 && await response.clone().text() === "404 Not Found") return undefined;
+    return withMiddlewareHeaders(response, context);
+  } catch (error) {
+    // After this read, Hono adds the headers of the middleware to the response of `onError`.
+    void context.res;
+    throw error;
+  }
+}
+
+/**
+ * Adds the headers and cookies that middleware has set, and that a page lacks. Hono adds them to a `Response` only if
+ * `context.res` has been read, and then replaces the page's own headers and cookies.
+ */
+function withMiddlewareHeaders(page: Response, context: Context): Response {
+  const cookies = page.headers.getSetCookie();
+  const missing = [...context.newResponse(null, 200).headers].filter(([name, value]) =>
+    name === "set-cookie" ? !cookies.includes(value) : name !== "content-type" && !page.headers.has(name)
+  );
+  // A copy of the response to an upgrade would lose its WebSocket.
+  if (missing.length === 0 || page.status === 101) return page;
+  const headers = new Headers([...missing, ...page.headers]);
+  return new Response(page.body, { status: page.status, statusText: page.statusText, headers });
 }
 
 /** Returns the rule for a page that a middleware, such as Hono's `cors`, has allowed; `undefined` if none has. */
