@@ -130,13 +130,14 @@ async function uniqueForms(
   if (parsers.every((parser) => parser === own)) return forms;
   const known = new Set([...values, ...forms]);
   const proposedFor = new Map<DbValue, DbValue[]>();
-  const mayIgnore = parsers.includes(WHOLE_ROW);
-  const sample = mayIgnore ? await rows.sample() : undefined;
+  const parsedForms = new Map<DbValue, readonly DbValue[]>();
+  const sample = parsers.includes(WHOLE_ROW) ? await rows.sample() : undefined;
   const [ofSample, ...inSample] = sample === undefined
     ? []
     : await readsIn(sample, { schema, field, changes: values.map((value) => ({ [field]: value })) });
   for (const [at, given] of values.entries()) {
     const proposed = await formsOf(given, ways, storedForm);
+    parsedForms.set(given, [...proposed]);
     if (sample !== undefined) {
       const read = inSample[at];
       proposed.push(
@@ -155,7 +156,9 @@ async function uniqueForms(
       if (read === undefined || viewOf(withGiven) !== viewOf(read)) continue;
       // If the value has changed the sample into this form, too, then the form does not come from other fields.
       const isShown = ofSample !== undefined && ofSample !== form && inSample[values.indexOf(given)] === form;
-      if (!mayIgnore || isShown || await comesFrom(given, { schema, field, entry })) forms.push(form);
+      // The parsers of the field see no other field, so their forms come from the value.
+      const isParsed = parsedForms.get(given)!.includes(form);
+      if (isParsed || isShown || await comesFrom(given, { schema, field, entry })) forms.push(form);
     }
   }
   return forms;

@@ -453,6 +453,27 @@ test("where finds the only row by any value that a function of the row turns int
   }
 });
 
+test("where finds each row by a code that its field normalizes, although the schema refuses all similar codes", async () => {
+  const hasCheckDigit = (code) => [...code].reduce((sum, digit) => sum + Number(digit), 0) % 10 === 0;
+  const cases = [
+    [z.string().toUpperCase().pipe(z.enum(["EUR", "USD", "CHF"])), ["eur", "usd"], "chf"],
+    [
+      z.string().transform((code) => code.replaceAll("-", "")).refine(hasCheckDigit),
+      ["12-7", "13-6"],
+      "14-5",
+    ],
+  ];
+  for (const [login, codes, unused] of cases) {
+    for (const schema of [z.object({ login }).transform(same), z.preprocess(same, z.object({ login }))]) {
+      await using mesh = await connect(optionsOf());
+      const { users, keysOf } = loginsOf(mesh, schema);
+      for (const code of codes) await users.set(code, { login: code });
+      for (const code of codes) assert.deepEqual(await keysOf(code), [code]);
+      assert.deepEqual(await keysOf(unused, "refused"), []);
+    }
+  }
+});
+
 test("where finds only the row that has a derived number", async () => {
   await using mesh = await connect(optionsOf());
   const Seat = z.object({ row: z.number(), login: z.number() });
