@@ -212,15 +212,24 @@ export class RpcClient implements AsyncDisposable {
     return this.#core.connections.drain(signal);
   }
 
+  /** Whether loops still wait for endless streams after {@link RpcClient.drain}. */
+  get hasWaitingLoops(): boolean {
+    return this.#core.connections.isDraining && this.#core.endless.size > 0;
+  }
+
+  /** Lets the loops that still wait after {@link RpcClient.drain} throw. */
+  cutWaitingLoops(): void {
+    if (!this.hasWaitingLoops) return;
+    const { endless, system } = this.#core;
+    // A background loop often has no `catch`. Its error must not end the process before the rest of the stop.
+    (system.platform as IgnoresCutStreams)[IGNORE_CUT_STREAMS]?.();
+    for (const call of endless) call.cancel(cutStream());
+  }
+
   /** Ends every call and closes every connection. */
   async [Symbol.asyncDispose](): Promise<void> {
-    const { connections, endless, system } = this.#core;
-    if (connections.isDraining && endless.size > 0) {
-      // A background loop often has no `catch`. Its error must not end the process before the rest of the stop.
-      (system.platform as IgnoresCutStreams)[IGNORE_CUT_STREAMS]?.();
-      for (const call of endless) call.cancel(cutStream());
-    }
-    await connections[Symbol.asyncDispose]();
+    this.cutWaitingLoops();
+    await this.#core.connections[Symbol.asyncDispose]();
   }
 
   /** Waits until the end of this turn of the event loop. A caller that awaits its call has done so by then. */

@@ -58,6 +58,12 @@ import type { MeshOptions, ServiceOptions } from "../config/options.ts";
 import { settingsOfCode } from "../config/resource_settings.ts";
 import type { Mesh } from "./mesh.ts";
 
+/**
+ * How long resources may close before the loops over endless streams throw, in ms. A `close` may await such a loop. It may also
+ * cancel the loop first and expect no other error, so the loops cannot throw at once.
+ */
+const LOOP_GRACE = 1_000;
+
 /** Maximum number of cached endpoints. It limits the memory of a gateway whose clients may send any name. */
 const MAX_TARGETS = 10_000;
 
@@ -330,11 +336,15 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    const cut = this.#client.hasWaitingLoops
+      ? this.#components.system.clock.after(LOOP_GRACE, () => this.#client.cutWaitingLoops())
+      : undefined;
     // If one part fails to close, the others must still be closed.
     const failures: unknown[] = [];
     for (const part of [this.resources, this.#client, ...this.#components.owned]) {
       await Promise.resolve(part[Symbol.asyncDispose]()).catch((error) => failures.push(error));
     }
+    cut?.cancel();
     this.#isClosed = true;
     for (const free of leftoversOf(this.#components.system.clock) ?? []) free();
     if (failures.length === 1) throw failures[0];

@@ -347,6 +347,38 @@ test("a stop fails the loops of handlers, of detached contexts and of waitUntil 
     await called;
   }));
 
+test("a resource whose close awaits its loop leaves the other resources time to close", () =>
+  world(async ({ startReader, stop, clock, warnings }) => {
+    const reader = await startReader();
+    const closed = [];
+    reader.use({
+      name: "batch",
+      open: () => ({}),
+      close: () => sleep(clock, 200).then(() => closed.push("batch")),
+    });
+    reader.use({
+      name: "feed",
+      open: () => ({ read: outcomeOf(reader.client("prices").watch()) }),
+      close: async ({ read }) => closed.push(await read),
+    });
+    await sleep(clock, 1_000);
+    assert.ok(await stop(reader) < 2_500);
+    assert.deepEqual(closed, [["old wait", "unavailable"], "batch"]);
+    assert.deepEqual(warnings, []);
+  }));
+
+test("a resource whose close cancels its loop gets no other error", () =>
+  world(async ({ startReader, clock }) => {
+    const reader = await startReader();
+    const closing = new AbortController();
+    const read = outcomeOf(reader.client("prices").watch({}, { signal: closing.signal }));
+    reader.use({ name: "feed", open: () => ({}), close: () => closing.abort() });
+    reader.use({ name: "pool", open: () => ({}), close: () => sleep(clock, 200) });
+    await sleep(clock, 1_000);
+    await reader.stop();
+    assert.deepEqual(await read, ["old wait", "canceled"]);
+  }));
+
 test("only a stop that cuts a stream changes how the process treats unhandled rejections", () =>
   world(async ({ startReader, mesh, prices, clock, system }) => {
     let changes = 0;
