@@ -11,6 +11,7 @@ import type { RequestHead } from "../../runtime/system/host.ts";
 import { pathOfTarget } from "../../runtime/system/request_path.ts";
 import { BodyReader, type SettledAnswer } from "../../runtime/system/settled_answer.ts";
 import { EMPTY } from "../../runtime/util/bytes.ts";
+import { machineClock } from "../machine/clock.ts";
 import { checkHead } from "./http_fast_path/response_head.ts";
 
 /** Maximum number of bytes of a body that are buffered for a slow reader. */
@@ -175,7 +176,11 @@ async function sendBody(body: BodyReader, to: ServerResponse): Promise<void> {
   try {
     // This sends the head. `flushHeaders` would write it as UTF-8.
     to.write(EMPTY);
-    for (let chunk = await body.read(); chunk !== undefined; chunk = await body.read()) {
+    for (
+      let chunk = await body.read(machineClock);
+      chunk !== undefined;
+      chunk = await body.read(machineClock)
+    ) {
       // `destroyed` is set before the "close" event. Cancel the body now.
       if (to.destroyed) return gone();
       if (!to.write(chunk)) await room(to);

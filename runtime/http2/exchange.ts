@@ -176,7 +176,11 @@ export class Http2Exchange extends Http2Head implements HostRequest, HttpStreamE
   async #pipe(body: BodyReader): Promise<void> {
     const stream = this.#stream;
     this.signal.addEventListener("abort", () => body.cancel());
-    for (let chunk = await body.read(); chunk !== undefined; chunk = await body.read()) {
+    for (
+      let chunk = await body.read(this.#clock);
+      chunk !== undefined;
+      chunk = await body.read(this.#clock)
+    ) {
       if (stream.write(chunk, false)) continue;
       await new Promise<void>((resolve) => this.#wakeWriter = resolve);
     }

@@ -5,6 +5,7 @@
  */
 
 import { EMPTY, utf8 } from "../util/bytes.ts";
+import { type Clock, waitAtMost } from "./clock.ts";
 import type { BareAnswer } from "./host.ts";
 import { headerList } from "./response.ts";
 
@@ -27,6 +28,12 @@ export interface SettledAnswer {
   /** Whether there is a body without `content-length`, which HTTP/1.1 sends in chunks. */
   readonly isChunked: boolean;
 }
+
+/**
+ * How long the last expected chunk waits for the end of its stream: so many steps of so many ms. A blocked event loop uses up
+ * only one step.
+ */
+const END_WAIT = { steps: 8, ms: 25 };
 
 type Read = Promise<ReadableStreamReadResult<unknown>>;
 
@@ -90,6 +97,8 @@ export class BodyReader {
   readonly #begun: Read[] = [];
   #length: number | undefined;
   #count = 0;
+  /** The read that follows the last expected byte. */
+  #afterLast: Promise<Uint8Array | undefined> | undefined;
 
   constructor(body: ReadableStream<unknown>) {
     this.#reader = body.getReader();
@@ -114,12 +123,11 @@ export class BodyReader {
    *
    * @throws {TypeError} If a chunk is neither bytes nor a text, or the stream has not the expected length.
    */
-  async read(): Promise<Uint8Array | undefined> {
-    const chunk = await this.#next();
+  async read(clock: Clock): Promise<Uint8Array | undefined> {
+    const chunk = await (this.#afterLast ?? this.#next());
     const length = this.#length;
     if (length === undefined) return chunk;
-    // A client takes the last expected byte for the end, so that chunk waits until the stream has ended.
-    if (this.#count === length) await this.#next();
+    if (chunk !== undefined && this.#count === length) await this.#waitForEnd(clock);
     if (this.#count > length) this.#fail(`is longer than its content-length of ${length}`);
     if (chunk === undefined && this.#count < length) {
       this.#fail(`is shorter than its content-length of ${length}`);
@@ -130,6 +138,18 @@ export class BodyReader {
   /** Tells the stream that its client has left. A pending read then ends. */
   cancel(): void {
     this.#reader.cancel(new TypeError("The client has disconnected")).catch(() => {});
+  }
+
+  /**
+   * A client takes the last expected byte for the end, so that chunk waits to see whether more follows. The wait is brief,
+   * because a stream of the right length may stay open for other work.
+   */
+  async #waitForEnd(clock: Clock): Promise<void> {
+    let isSettled = false;
+    this.#afterLast = this.#next().finally(() => isSettled = true);
+    for (let step = 0; step < END_WAIT.steps && !isSettled; step++) {
+      await waitAtMost(clock, END_WAIT.ms, this.#afterLast);
+    }
   }
 
   async #next(): Promise<Uint8Array | undefined> {

@@ -224,6 +224,29 @@ test("the head of a stream is sent before its first chunk is there", async () =>
   }
 });
 
+test("a client gets all declared bytes of a stream that stays open", async () => {
+  await using host = await serving(() => ({
+    headers: sized(3),
+    body: new ReadableStream({ start: (stream) => stream.enqueue("abc") }),
+  }));
+  const session = connect(`http://${host.address}`).on("error", () => {});
+  const sockets = ["", "connection: close\r\n"].map((more) => {
+    const socket = socketTo(host.address);
+    socket.write(`GET / HTTP/1.1\r\nhost: x\r\n${more}\r\n`);
+    return socket;
+  });
+  try {
+    await Promise.all([...sockets, session.request({ ":path": "/" })].map((response) => {
+      let received = "";
+      response.on("error", () => {}).on("data", (chunk) => received += chunk);
+      return until(() => received.endsWith("abc"), { what: "the body" });
+    }));
+    assert.deepEqual(host.errors, []);
+  } finally {
+    for (const client of [...sockets, session]) client.destroy();
+  }
+});
+
 test("in HTTP/1.0, where a close ends the body, a stream that fails resets the connection", async () => {
   let stream: ReadableStreamDefaultController;
   await using host = await serving(() => ({

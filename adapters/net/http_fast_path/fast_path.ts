@@ -17,6 +17,7 @@ import { isPromise } from "../../../runtime/util/async.ts";
 import type { BareAnswer, Peer, RequestHead } from "../../../runtime/system/host.ts";
 import type { AnswerProtocol } from "../../../runtime/system/protocol_router.ts";
 import { BodyReader, settle, type SettledAnswer } from "../../../runtime/system/settled_answer.ts";
+import { machineClock } from "../../machine/clock.ts";
 import { latin1 } from "../http_bridge.ts";
 import { type HeadText, responseHead } from "./response_head.ts";
 import { type ShortHead, shortHead, ShortRequest } from "./short_request.ts";
@@ -222,7 +223,11 @@ class ShortRequestReader implements FastPath {
     socket.on("close", gone);
     try {
       this.#write(head.text);
-      for (let chunk = await body.read(); chunk !== undefined && socket.writable; chunk = await body.read()) {
+      for (
+        let chunk = await body.read(machineClock);
+        chunk !== undefined && socket.writable;
+        chunk = await body.read(machineClock)
+      ) {
         await write(chunk);
       }
       if (!socket.writable) return gone();
