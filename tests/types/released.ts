@@ -1,5 +1,5 @@
 /** Uses of types that compile with earlier releases, and that a small change to a type would break. */
-import type { Mesh } from "../../mod.ts";
+import type { Mesh, ServiceOptions } from "../../mod.ts";
 import {
   type Condition,
   type Field,
@@ -9,6 +9,7 @@ import {
   type Workflows,
   workflows,
 } from "../../os/mod.ts";
+import { runGateway } from "../../toolkit/cli/api/mod.ts";
 import type { Gateway, GatewayHandler } from "../../web/gateway/mod.ts";
 
 declare class Shop {
@@ -62,3 +63,12 @@ export const fakeCatalog: Parameters<GatewayHandler>[0]["catalog"] = {
   recordsOf: () => [],
   describe: () => Promise.resolve(undefined),
 };
+
+declare const common: ServiceOptions;
+declare const flush: (timeout?: number) => Promise<boolean>;
+void runGateway(common);
+void runGateway({ ...common, afterStop: flush });
+void runGateway({ afterStop: [flush, () => {}] });
+void runGateway({ afterStop: (timeout = 2_000) => flush(timeout) });
+// @ts-expect-error A hook is a function.
+void runGateway({ afterStop: "flush" });

@@ -42,7 +42,8 @@ import { apiCommand } from "./api_command.ts";
 export async function runGateway(
   options: MeshOptions & Pick<ServiceOptions, "withScope"> & {
     readonly web?: Web | undefined;
-    readonly afterStop?: (() => unknown) | readonly (() => unknown)[];
+    // The hooks get no service. Their type also takes the hooks of `ServiceOptions`, so that programs can share options.
+    readonly afterStop?: ((...given: never[]) => unknown) | readonly ((...given: never[]) => unknown)[];
   } = {},
 ): Promise<never> {
   const { web, withScope, afterStop, ...code } = withoutNull(options);
@@ -87,7 +88,12 @@ export async function runGateway(
   const errors: unknown[] = [];
   if (running !== undefined) {
     using deadline = deadlineIn(running.system.clock, stopTimeout);
-    await runStopHooks("afterStop", { service: undefined, options: { afterStop }, deadline, errors });
+    await runStopHooks("afterStop", {
+      service: undefined as never,
+      options: { afterStop },
+      deadline,
+      errors,
+    });
     for (const error of errors) running.log.error("afterStop has failed", { error });
   }
   listener?.[Symbol.dispose]();
