@@ -262,6 +262,18 @@ test("a borrower that is done closes only a connection on which its statement is
   assert.equal(server.open.size, 0);
 });
 
+test("a slow borrower that is done makes room at once, and the last listener closes its connection", async () => {
+  const { clock, server, share, after } = world();
+  const size = { usual: 2, most: 2 };
+  const [reads, searches] = [share(2, { size }), share(1, { size, isSlow: true })];
+  await searches.listen("a", () => {});
+  const search = assert.rejects(searches.run(9_000));
+  void reads.run(9_000);
+  await clock.advance(1);
+  const [{ at }] = await after(1_000, reads.run(1), searches.release(), search);
+  assert.deepEqual([at, server.open.size], [2, 2]);
+});
+
 test("after the loss of the last connection, a waiting statement is not sent", async () => {
   const { clock, server, share, after } = world();
   const writes = share(1, { pipelines: false });
