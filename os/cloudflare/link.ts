@@ -22,6 +22,12 @@ export interface Operations
   extends
     Pick<ObjectSql, "get" | "list" | "changes" | "report" | "find" | "count" | "index">,
     Required<Pick<Db, "addUnique" | "listUnique" | "dropUnique">> {
+  /** As `find`, with `has` or `offset`. An object of an earlier release refuses this name, but might ignore those options. */
+  findWithOptions: ObjectSql["find"];
+  /** As `count`, with `has`. */
+  countWithOptions: ObjectSql["count"];
+  /** As `index`, for a list. */
+  indexList: ObjectSql["index"];
   /** Performs all steps or none. */
   commit(steps: readonly KvStep[]): Promise<number | undefined>;
   /** Makes it the object that runs a job, and looks whether that is due. */

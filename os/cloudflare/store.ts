@@ -12,6 +12,7 @@ import { utf8 } from "../../runtime/util/bytes.ts";
 import { type ChangeQuery, type ChangeReport, READ_CHANGES } from "../store/change_reads.ts";
 import type { Db, DbAbilities, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
+import { listOf } from "../store/names.ts";
 import { Watches, type WatchSession } from "../store/watches.ts";
 import { OBJECTS, objectsOf } from "./bindings.ts";
 import { type Link, linkTo } from "./link.ts";
@@ -33,6 +34,7 @@ export class ObjectStore implements Db {
     ranges: true,
     relays: true,
   };
+  readonly queryOptions = ["has", "offset"] as const;
   readonly #link: Link;
   readonly #watches: Watches;
 
@@ -89,15 +91,19 @@ export class ObjectStore implements Db {
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
-    return await this.#link("find", query, options?.signal);
+    return await this.#link(
+      query.has?.length || query.offset ? "findWithOptions" : "find",
+      query,
+      options?.signal,
+    );
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
-    return await this.#link("count", filter, options?.signal);
+    return await this.#link(filter.has?.length ? "countWithOptions" : "count", filter, options?.signal);
   }
 
   async index(table: string, field: string): Promise<void> {
-    while (!await this.#link("index", { table, field }));
+    while (!await this.#link(listOf(field) === undefined ? "index" : "indexList", { table, field }));
   }
 
   async addUnique(unique: DbField): Promise<void> {
