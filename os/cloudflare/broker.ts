@@ -18,6 +18,7 @@ import type { System } from "../../runtime/system/platform.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import type { Kv } from "../store/kv.ts";
 import { missingQueue, type OutgoingMessage, OWN_QUEUE, type QueueBinding, queuesOf } from "./bindings.ts";
+import { waitForDeployment } from "./failed_start.ts";
 import { eventsLink, LaterEvents, Letters } from "./kept_events.ts";
 import { type Arrival, leaveInQueue, type Mailbox, type QueueMessage, type Slot } from "./mailbox.ts";
 import { MAX_DELAY, MAX_EVENT, pack, packNew, type Parcel, parcelOf, secondsOf, send } from "./parcel.ts";
@@ -138,7 +139,7 @@ export class QueuesDriver implements QueueDriver {
     }
     const { to, due = 0, attempt = 1 } = parcel;
     const slots = this.#slotsOf(parcel);
-    if (slots.length === 0 && to !== undefined) return await this.#orphan(carrier, parcel);
+    if (slots.length === 0 && to !== undefined) return await this.#awaitSubscription(carrier, parcel);
     // An event of a topic to which this Worker does not subscribe has no slot, and is dropped here.
     if (slots.length !== 1 || due > clock.wall()) {
       await Promise.all(slots.map((slot) => this.#post(slot, parcel, due - clock.wall())));
@@ -215,6 +216,19 @@ export class QueuesDriver implements QueueDriver {
     const due = delay > MAX_DELAY * 1_000 ? this.#options.system.clock.wall() + delay : undefined;
     if (delay <= 0) slot.underway++;
     return { binding: OWN_QUEUE, body: pack({ ...parcel, to: slot.name, due }) };
+  }
+
+  /** During a rollout, the publisher may have a subscription that this version of the Worker lacks. */
+  async #awaitSubscription(carrier: QueueMessage, parcel: Parcel): Promise<void> {
+    const { environment, system: { clock }, log } = this.#options;
+    if (!await waitForDeployment(carrier, environment, clock.wall())) {
+      return await this.#orphan(carrier, parcel);
+    }
+    const { topic, message: { id }, to: queue, stalled } = parcel;
+    if (stalled === undefined) {
+      log.warn("an event waits for a version that has its subscription", { topic, queue, id });
+    }
+    carrier.ack();
   }
 
   async #orphan(carrier: QueueMessage, parcel: Parcel): Promise<void> {

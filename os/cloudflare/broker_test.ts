@@ -103,6 +103,8 @@ test("what no subscription can take is kept", async () => {
   }
   assert.deepEqual(w.reasons, []);
   assert.equal(await w.receive(pack({ ...EVENT, to: "removed" })), "ack");
+  await w.clock.advance(DAY / 2);
+  assert.equal(await w.receive(w.sent.pop()[0]), "ack");
   assert.match(w.reasons.join(), /^its subscription is closed/);
   assert.deepEqual(w.attempts, []);
 });

@@ -128,6 +128,42 @@ describe("a deployment that cannot start", () => {
   });
 });
 
+describe("an event for a subscription that the consumer's version lacks", () => {
+  @Service("shop")
+  class Earlier {
+    @Subscribe("placed")
+    stock() {}
+  }
+
+  async function duringRollout() {
+    const shop = await worker();
+    await shop.call("Publish", {});
+    shop.deploy(Earlier);
+    return shop;
+  }
+
+  test("waits for a version that has the subscription", async () => {
+    using shop = await duringRollout();
+    await shop.clock.advance(3 * HOUR);
+    assert.deepEqual([shop.handled, shop.own.taken, shop.logged(/waits for a version/)], [[], 26, 1]);
+    await shop.redeploy(WORKING);
+    await shop.clock.advance(10 * MINUTE);
+    assert.deepEqual([shop.handled, (await shop.letters()).latest], [["a"], []]);
+  });
+
+  for (const isFull of [false, true]) {
+    test(`becomes a dead letter after 12 hours${isFull ? ", although the queue is full" : ""}`, async () => {
+      using shop = await duringRollout();
+      shop.own.isFull = isFull;
+      await shop.clock.advance(12 * HOUR - MINUTE);
+      assert.equal(shop.logged(/became a dead letter/), 0);
+      await shop.clock.advance(HOUR);
+      const { latest } = await shop.letters();
+      assert.deepEqual(latest.map(({ reason }) => /subscription is closed/.test(reason)), [true]);
+    });
+  }
+});
+
 test("a message that is no event stays in its queue, whether or not the Worker starts", async () => {
   using shop = await worker();
   for (const variables of [{}, WORKING]) {

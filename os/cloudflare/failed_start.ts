@@ -19,7 +19,7 @@ import { pack, parcelOf, secondsOf, send } from "./parcel.ts";
 import { pauseAfter } from "./pauses.ts";
 import { ObjectStore } from "./store.ts";
 
-/** How long an event waits for a Worker that starts, before it becomes a dead letter, in ms. */
+/** How long an event waits for a deployment that can handle it, before it becomes a dead letter, in ms. */
 const PATIENCE = 12 * 3_600_000;
 
 /** What is known after a start has failed. */
@@ -51,17 +51,30 @@ async function postpone(
 ): Promise<void> {
   const parcel = parcelOf(carrier.body);
   const { namespace, topic, message: { id }, to: queue, attempt = 1 } = parcel;
-  const now = system.clock.wall();
-  // The time of a message that comes for the first time may lie before a long delay.
-  const firstDelivery = carrier.attempts > 1 ? carrier.timestamp?.getTime() ?? now : now;
-  const { stalled = firstDelivery } = parcel;
-  if (now - stalled < PATIENCE) {
-    const own = bindingsOf<QueueBinding>(environment, OWN_QUEUE, "send").get(OWN_QUEUE);
-    if (own === undefined) throw missingQueue("An event that must wait");
-    return await send(own, pack({ ...parcel, stalled }), secondsOf(pauseAfter(now - stalled)));
-  }
+  if (await waitForDeployment(carrier, environment, system.clock.wall())) return;
   const reason = `the Worker cannot start: ${redact(messageOf(error))}`;
   const kv = new ObjectStore(eventsLink(environment, namespace, log), system.clock);
   await addLetter(kv, { parcel, queue, attempts: attempt - 1, reason }, system);
   log.error("event became a dead letter", { topic, queue, id, reason });
+}
+
+/**
+ * Sends an event to the Worker's queue again, with a growing delay. Returns `false` instead if the event has waited long enough.
+ *
+ * @param now The time in ms since the epoch.
+ */
+export async function waitForDeployment(
+  carrier: QueueMessage,
+  environment: EdgeEnvironment,
+  now: number,
+): Promise<boolean> {
+  const parcel = parcelOf(carrier.body);
+  // The time of a message that comes for the first time may lie before a long delay.
+  const firstDelivery = carrier.attempts > 1 ? carrier.timestamp?.getTime() ?? now : now;
+  const { stalled = firstDelivery } = parcel;
+  if (now - stalled >= PATIENCE) return false;
+  const own = bindingsOf<QueueBinding>(environment, OWN_QUEUE, "send").get(OWN_QUEUE);
+  if (own === undefined) throw missingQueue("An event that must wait");
+  await send(own, pack({ ...parcel, stalled }), secondsOf(pauseAfter(now - stalled)));
+  return true;
 }

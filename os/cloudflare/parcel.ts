@@ -31,7 +31,7 @@ export interface Parcel {
   readonly attempt?: number | undefined;
   /** When to deliver it, in ms since the epoch, if that is beyond the longest delay. @default {when it arrives} */
   readonly due?: number | undefined;
-  /** Since when it waits for a Worker that can start, in ms since the epoch. @default {it does not} */
+  /** Since when it waits for a deployment that can handle it, in ms since the epoch. @default {it does not} */
   readonly stalled?: number | undefined;
 }
 

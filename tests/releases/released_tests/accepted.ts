@@ -9,7 +9,15 @@ import type { AcceptedLine } from "./golden.ts";
 import type { AcceptedFailure } from "./verdict.ts";
 
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
-export const ACCEPTED: readonly AcceptedFailure[] = [];
+export const ACCEPTED: readonly AcceptedFailure[] = [
+  {
+    file: "os/cloudflare/broker_test.ts",
+    test: "what no subscription can take is kept",
+    kind: "corrected wrong result",
+    reason:
+      "An event for an unknown subscription was a dead letter at once, also during a rollout. It now waits first.",
+  },
+];
 
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
