@@ -24,7 +24,7 @@ import { webClock } from "./adapters/workers/clock.ts";
 import { canWarmUp } from "./adapters/workers/hosting.ts";
 import { KEEP_ALIVE, liftIdleTimeout, restoreIdleTimeout } from "./adapters/workers/idle_timeout.ts";
 import { createSystem } from "./adapters/workers/mod.ts";
-import { environmentReader, headOf, peerOf, waitUntilOf } from "./adapters/workers/request.ts";
+import { environmentReader, headOf, isContext, peerOf, waitUntilOf } from "./adapters/workers/request.ts";
 import { acceptsSockets, dialWebSocket, upgradeOf } from "./adapters/workers/socket.ts";
 import { scanLater } from "./decorators/from_env.ts";
 import { definitionOf } from "./decorators/scan.ts";
@@ -115,7 +115,7 @@ export interface Edge {
   readonly internal?: Pick<Edge, "fetch">;
   /** For `Bun.serve`, in s. It counts where a router has replaced the request, so that muon cannot lift its timeout. */
   readonly idleTimeout?: number;
-  /** For a cron trigger: runs the `@Every` jobs that are due, and registers anew, so that an idle service is still found. */
+  /** For a cron trigger: runs the `@Every` jobs that are due, relays SQL outboxes, and registers anew, so that an idle service is still found. */
   scheduled(event?: unknown, environment?: unknown, context?: unknown): Promise<void>;
 }
 
@@ -223,7 +223,16 @@ function createEdge(
     liftIdleTimeout(request, beside);
     const core = await cores.of(environment, waitUntil);
     const upgrade = upgradeOf?.(request);
-    const response = await core.answer({ request, head, peer, trusted, environment, waitUntil, upgrade });
+    const response = await core.answer({
+      request,
+      head,
+      peer,
+      trusted,
+      environment,
+      waitUntil,
+      upgrade,
+      context: isContext(context) ? context : undefined,
+    });
     restoreIdleTimeout(request, beside, response);
     return response;
   };
@@ -235,6 +244,7 @@ function createEdge(
     async scheduled(_event, environment, context) {
       const started = await cores.of(environmentOf(environment, context), waitUntilOf(context));
       await Promise.all([started.register(), started.runJobs(waitUntilOf(context))]);
+      await started.relayOutboxes(waitUntilOf(context));
     },
   };
 }

@@ -30,7 +30,8 @@ interface ExecutionContext {
   waitUntil(promise: Promise<unknown>): void;
 }
 
-function isContext(context: unknown): context is ExecutionContext {
+/** Whether the third argument of `fetch` is a context like workerd's. */
+export function isContext(context: unknown): context is ExecutionContext {
   return typeof (context as Partial<ExecutionContext> | undefined)?.waitUntil === "function";
 }
 

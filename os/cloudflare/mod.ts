@@ -179,9 +179,10 @@ export function cloudflare(
       }
     },
     async scheduled(_event, beside, context) {
-      const { core, environment, wakes } = await enter(beside, context);
+      const { core, environment, wakes, waitUntil } = await enter(beside, context);
       await wakes.wake(environment);
       await core.register();
+      await core.relayOutboxes(waitUntil);
     },
   };
 }

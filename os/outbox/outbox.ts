@@ -17,7 +17,12 @@ import { applies, type LeavesRows } from "../../runtime/model/edition.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import type { AnyResource, Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import {
+  type AnyResource,
+  RELAY_DUE,
+  type Resource,
+  type ResourceContext,
+} from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
@@ -36,7 +41,7 @@ import type {
 import { openOutbox, type TransactionalOutbox } from "./open_outbox.ts";
 import { clientOf } from "./orm/layers.ts";
 import { Relays } from "./relay/relays.ts";
-import { SetUpWarnings } from "./set_up_warnings.ts";
+import { SetUpWarnings, warnOfD1 } from "./set_up_warnings.ts";
 import { laneOf } from "./sql/rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
@@ -202,6 +207,7 @@ export function outbox(
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
     bind: (events, context) => counted(events.within(context as ServerCall), context),
+    ...{ [RELAY_DUE]: (events: Events): Promise<void> => events.caughtUp() },
   };
   return resource;
 }
@@ -265,6 +271,7 @@ function openEvents(
     withLanes,
     startRelay: (lane) => relays.start(lane),
   });
+  if (store instanceof SqliteOutbox) warnOfD1(resource, context);
   relays.start(store);
   const listed = context.use(outboxes).add({
     name: resource.name,
@@ -367,6 +374,10 @@ class Events {
   first(transaction: unknown, ...given: readonly unknown[]): boolean | Promise<boolean> {
     const writer = this.#writerIn(transaction);
     return writer.first(claimOf(given, { call: this.#call, context: this.#parts.context }));
+  }
+
+  caughtUp(): Promise<void> {
+    return this.#parts.relays.caughtUp();
   }
 
   async close(): Promise<void> {

@@ -4,8 +4,9 @@
  * @module
  */
 
+import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
 import type { Logger } from "../../runtime/system/log.ts";
-import { untrackedOrmOf } from "./orm/layers.ts";
+import { clientOf, hasMethods, untrackedOrmOf } from "./orm/layers.ts";
 
 const NOT_LISTED =
   "the outbox is not in uses, so after a restart its timers and waiting events are not published until it is used " +
@@ -48,4 +49,15 @@ export class SetUpWarnings {
     if (this.#setUp.isOpenedLate && !this.#hasPublished) this.#setUp.log.warn(NOT_LISTED);
     this.#hasPublished = true;
   }
+}
+
+/** Warns once in an isolate if an SQLite database is Cloudflare's D1, which has batches instead of transactions. */
+export function warnOfD1(database: Resource<unknown>, { isolate, log, use }: ResourceContext): void {
+  if (isolate === undefined || isolate.memory.has(warnOfD1)) return;
+  if (!hasMethods(clientOf(use(database)), "batch")) return;
+  isolate.memory.set(warnOfD1, true);
+  log.warn("an outbox cannot work on D1, which has no transactions", {
+    resource: database.name,
+    hint: "keep these rows in a table of muon, and write them with the option publish; or use PostgreSQL",
+  });
 }

@@ -13,7 +13,7 @@ import { ORIGINAL_PEER, setDestination, type WatchedPeer } from "../server/short
 import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { limitsOf } from "../model/policy.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
-import type { AnyResource } from "../model/resource.ts";
+import { type AnyResource, RELAY_DUE } from "../model/resource.ts";
 import { createServerWith, type Server } from "../server/server.ts";
 import { checkGuards } from "../server/guards.ts";
 import { prepareInterceptors } from "../server/interceptor_needs.ts";
@@ -190,6 +190,16 @@ export class EdgeCore {
       waitUntil,
       (visit) => runDueJobs(this.#how.services, { ...this.parts, only }, visit),
     );
+  }
+
+  /** Publishes what is due in the SQL outboxes of `uses`, whose relays end with each request. It never rejects. */
+  async relayOutboxes(waitUntil: WaitUntil): Promise<void> {
+    const relay = (listed: AnyResource): Promise<void> =>
+      this.#inVisit(waitUntil, async (visit) => {
+        const { resources } = visit.mesh;
+        await Reflect.get(resources.actual(listed), RELAY_DUE)?.(resources.use(listed));
+      }).catch((error) => this.parts.log.error("a cron trigger cannot open an outbox", { error }));
+    await Promise.all(this.#uses.filter((listed) => RELAY_DUE in listed).map(relay));
   }
 
   /** Begins an invocation by the platform. */

@@ -28,6 +28,8 @@ export interface EdgeRequest {
   readonly environment?: EdgeEnvironment;
   /** Keeps the isolate alive until a promise is settled. */
   readonly waitUntil: WaitUntil;
+  /** workerd's `ctx`, for the site. @default {the platform has none} */
+  readonly context?: object | undefined;
   /** Whether it has come through a binding, which strangers cannot reach. @default {false} */
   readonly trusted?: boolean;
   /** Accepts its WebSocket. @default {the platform accepts none} */

@@ -54,6 +54,14 @@ export function subscriptionsOf(
     const shared = sharedOptions(all);
     const { topic, queue = "" } = shared;
     const service = methods[0]!.definition.name;
+    if (parts.system.platform.routesByHost && all[0]!.everyNode) {
+      log.warn("everyNode cannot work on this platform: each event reaches only one isolate", {
+        service,
+        topic,
+        hint:
+          "keep the state in a bucket, and read or watch that bucket; if one handler is enough, use queue",
+      });
+    }
     const stats = new SubscriptionStats({ service, topic, queue });
     // A handler has timers, which belong to one request.
     const handlerFor = (visit: Visit): HandleDelivery => {

@@ -42,11 +42,10 @@ export class Visit {
     this.waitUntil = options.waitUntil;
   }
 
-  /** The mesh. The platform waits for it, so a handler whose caller has gone still finishes its writes. */
+  /** The mesh, which is created at its first use. */
   get mesh(): MeshCore {
     if (this.#mesh !== undefined) return this.#mesh;
     this.#mesh = this.#options.open(this);
-    this.waitUntil((this.#idle = Promise.withResolvers()).promise);
     // A handler may use its context after it has ended.
     if (this.#holds === 0) void Promise.resolve().then(this.#hold());
     return this.#mesh;
@@ -76,14 +75,13 @@ export class Visit {
   }
 
   #hold(): () => void {
-    this.#holds++;
+    // Otherwise workerd ends a handler whose caller has gone, without its `finally`.
+    if (this.#holds++ === 0) this.waitUntil((this.#idle = Promise.withResolvers()).promise);
     return () => {
       if (--this.#holds > 0) return;
       const [mesh, idle] = [this.#mesh, this.#idle];
       this.#mesh = this.#idle = undefined;
-      const closing = this.#options.close(mesh, this);
-      if (idle !== undefined) idle.resolve(closing);
-      else if (closing !== undefined) this.waitUntil(closing);
+      idle!.resolve(this.#options.close(mesh, this));
     };
   }
 }

@@ -36,6 +36,9 @@ export const ONLY_BOUND: unique symbol = Symbol.for("muon.resource.onlyBound");
 /** The key under which an entry of `uses` has the resource that it replaces. */
 export const REPLACES: unique symbol = Symbol.for("muon.resource.replaces");
 
+/** The key under which an SQL outbox has a function that publishes what is due. The function gets the opened outbox. */
+export const RELAY_DUE: unique symbol = Symbol.for("muon.resource.relayDue");
+
 /** Whether a resource has the mark {@link ONLY_BOUND}. */
 export function isOnlyBound(resource: AnyResource): boolean {
   return ONLY_BOUND in Object(resource);

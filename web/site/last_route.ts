@@ -8,7 +8,7 @@
  * @module
  */
 
-import type { Context, Hono, MiddlewareHandler, Next } from "hono";
+import type { Context, ExecutionContext, Hono, MiddlewareHandler, Next } from "hono";
 import { type AppRoute, isMiddleware, LOG, logErrors } from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { isPromise } from "../../runtime/util/async.ts";
@@ -75,8 +75,8 @@ export function checkLastRoute(app: HonoApp): void {
 export interface RunOptions {
   /** Becomes `c.env`, so each request needs its own. */
   readonly bindings: object;
-  /** The function of `c.executionCtx`. */
-  readonly waitUntil: (promise: Promise<unknown>) => void;
+  /** Becomes `c.executionCtx`. */
+  readonly context: ExecutionContext;
   /** Gets the errors that the application does not handle. */
   readonly log: Logger;
   /** What the door does for this request. */
@@ -89,7 +89,7 @@ export interface RunOptions {
 export function runApp(
   app: HonoApp,
   request: Request,
-  { bindings, waitUntil, log, dispatch, inner }: RunOptions,
+  { bindings, context, log, dispatch, inner }: RunOptions,
 ): Response | Promise<Response> {
   checkLastRoute(app);
   // Nothing can use `c.env` before the first context has it.
@@ -98,7 +98,7 @@ export function runApp(
   const env = bindings as Record<symbol, unknown>;
   env[ENTER] = enter;
   env[LOG] = log;
-  return (app as Hono).fetch(request, env, { waitUntil, passThroughOnException() {}, props: {} });
+  return (app as Hono).fetch(request, env, context);
 }
 
 /** A router of Hono that leaves the matching to the application's own router. */

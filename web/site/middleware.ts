@@ -22,6 +22,7 @@ import type { ExposedMethod } from "../routing/routes.ts";
 import { spellingOf } from "../static/spelling.ts";
 import { isStale, refuseAstray } from "../calls/typed_call.ts";
 import { connectionBindings, siteBindings } from "./conn_info.ts";
+import { executionContextOf } from "./execution_context.ts";
 import { imitation } from "../deprecated/imitation.ts";
 import { type HandlerSettings, LastHandler } from "./last_handler.ts";
 import { type Dispatch, runApp } from "./last_route.ts";
@@ -48,6 +49,8 @@ export interface MiddlewareOptions
 export interface SiteArrival extends ApiArrival {
   /** Keeps the isolate alive until a promise is settled. @default {that of the process} */
   readonly waitUntil?: (promise: Promise<unknown>) => void;
+  /** workerd's `ctx`. @default {the platform has none} */
+  readonly context?: object | undefined;
   /** Set if the site has `server: "native"`, and the runtime's server has received the request. */
   readonly connection?: NativeConnection | undefined;
 }
@@ -109,7 +112,7 @@ export class Middleware {
       response = handler.end(
         await runApp(app, request, {
           bindings: this.#bindingsOf(request, arrival),
-          waitUntil: arrival.waitUntil ?? this.#waitUntil,
+          context: executionContextOf(arrival.waitUntil ?? this.#waitUntil, arrival.context),
           log,
           dispatch: handler,
           inner: (inner) => this.#innerDispatch(inner, handler),

@@ -48,6 +48,7 @@ export class Relay implements AsyncDisposable {
   readonly #publisher: PagePublisher;
   readonly #cleanUp: CleanUp;
   readonly #ending = new AbortController();
+  readonly #caughtUp = Promise.withResolvers<void>();
   readonly #running: Promise<void>;
   #wake: (() => void) | undefined;
   #woken = false;
@@ -75,6 +76,11 @@ export class Relay implements AsyncDisposable {
   /** Why the relay has made no progress for a while; `undefined` if it makes progress, or has nothing to do. */
   get stalled(): string | undefined {
     return this.#stall.reason;
+  }
+
+  /** Resolves when the relay first finds nothing that it can publish, or fails. */
+  get caughtUp(): Promise<void> {
+    return this.#caughtUp.promise;
   }
 
   /** Reads the outbox now. */
@@ -109,6 +115,7 @@ export class Relay implements AsyncDisposable {
         return;
       }
       if (round.state !== "more") {
+        this.#caughtUp.resolve();
         // Another process may reach the broker, or have written an event just now.
         const releasing = this.#leases.hold([]);
         clock.track?.(releasing);

@@ -6,10 +6,14 @@
 
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { captureContext } from "../../../runtime/system/async_context.ts";
+import { waitAtMost } from "../../../runtime/system/clock.ts";
 import type { RunInContext } from "../../../runtime/system/platform.ts";
 import type { RelaySource } from "../outbox_store.ts";
 import type { RelayContext } from "./page_publisher.ts";
 import { Relay } from "./relay.ts";
+
+/** How long a cron trigger publishes a backlog, in ms. Cloudflare ends a trigger after 15 minutes. */
+const LONGEST_CATCH_UP = 300_000;
 
 /** What each relay needs of its process. */
 export interface RelayParts {
@@ -40,6 +44,14 @@ export class Relays implements AsyncDisposable {
   /** Starts a relay, unless the outbox closes. */
   start(source: RelaySource): void {
     if (!this.#isClosed) this.#relays.push(this.#run(() => new Relay(source, this.#parts)));
+  }
+
+  /** Waits until all relays have caught up once, also those that are started meanwhile. */
+  async caughtUp(): Promise<void> {
+    const all = async (): Promise<void> => {
+      for (const relay of this.#relays) await relay.caughtUp;
+    };
+    await waitAtMost(this.#parts.context.system.clock, LONGEST_CATCH_UP, all());
   }
 
   /** Lets all relays look for events now. */

@@ -1,0 +1,48 @@
+/** The life and the context of a request on workerd, and what the start says cannot work there. */
+// test: once
+// test: very heavy
+import assert from "node:assert/strict";
+import { after, test } from "node:test";
+import { OBJECTS, queues, startWorkers } from "../../tests/support/miniflare.ts";
+
+const workers = await startWorkers([
+  {
+    name: "front",
+    main: "tests/fixtures/cloudflare/front.ts",
+    serviceBindings: { API: { name: "chat", props: { tenant: "acme" } } },
+  },
+  {
+    name: "chat",
+    main: "tests/fixtures/cloudflare/platform.ts",
+    d1Databases: ["DB"],
+    ...OBJECTS,
+    ...queues("events"),
+  },
+]);
+after(() => workers[Symbol.asyncDispose]());
+
+test("Hono gets the platform's context, whose waitUntil also works alone", async () => {
+  const response = await fetch(`${workers.url}/context`);
+  assert.deepEqual(await response.json(), { props: { tenant: "acme" }, hasExports: true });
+  await workers.printed(/work has ended/);
+});
+
+test("the finally of a stream runs after its client has left", async () => {
+  const tab = new AbortController();
+  const { body } = await fetch(`${workers.url}/words`, {
+    signal: tab.signal,
+    headers: { "accept-encoding": "identity" },
+  });
+  await body.getReader().read();
+  tab.abort();
+  await workers.printed(/finally has run/);
+});
+
+test("the start warns once of everyNode, and of an outbox on D1", async () => {
+  await workers.printed(/everyNode.*topic=news.*watch/);
+  await workers.printed(/outbox cannot work on D1.*publish/);
+  assert.equal((await fetch(`${workers.url}/outbox`)).status, 204);
+  await (await fetch(`${workers.url}/context`)).text();
+  await workers.printed(/work has ended.*work has ended/s);
+  assert.equal(workers.output().match(/everyNode|cannot work on D1/g).length, 2);
+});
