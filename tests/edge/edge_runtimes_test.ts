@@ -364,6 +364,14 @@ if (currentRuntime() === "node") {
       return { output: output!, inputs: metafile.inputs };
     }
 
+    test("from the package has the files of docsPage only if it imports that handler", async () => {
+      const bundleWith = async (names) =>
+        (await bundleFromPackage(`export { defineWeb, ${names} } from "@muon/muon/web";`)).output.text;
+      const [plain, withPage] = [await bundleWith("staticFiles"), await bundleWith("staticFiles, docsPage")];
+      assert.deepEqual([plain, withPage].map((text) => text.includes("shared.js")), [false, true]);
+      assert.ok(withPage.length - plain.length < 100_000);
+    });
+
     const EVERY_EXPORT = 'export * as main from "@muon/muon"; export * as edge from "@muon/muon/edge";';
 
     test("from the package has no import() of muon's modules, which would slow the start", async () => {

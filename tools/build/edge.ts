@@ -25,6 +25,7 @@ export const EDGE_CHUNKS: readonly string[] = [
   "os/kv/bucket.js",
   "os/sync/every.js",
   "os/workflow/workflow.js",
+  "web/openapi/docs_page.js",
   "web/openapi/openapi.js",
   "web/static/static_files.js",
   "web/openapi/value_schema.js",

@@ -114,6 +114,8 @@ async function putTogether(): Promise<void> {
     const sources = (await readdir(out, { recursive: true })).filter((file) =>
       /^(?!\.chunks).*\.js$/.test(file)
     );
+    // A Worker serves no dashboard.
+    await writeFile(join(out, "web", "static", "page_files.js"), await bundlePage(["main.js", "index.html"]));
     await buildForEdge();
     const browser = await bundle({
       ...SHARED,

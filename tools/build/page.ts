@@ -11,8 +11,12 @@ import { ROOT } from "../runtimes.ts";
 
 const PAGE = join(ROOT, "toolkit", "dashboard", "page");
 
-/** Returns the source of a module with the page's files, minified, and with Preact and htm inside. */
-export async function bundlePage(): Promise<string> {
+/**
+ * Returns the source of a module with the page's files, minified, and with Preact and htm inside.
+ *
+ * @param without The names of the files to leave out.
+ */
+export async function bundlePage(without: readonly string[] = []): Promise<string> {
   const { outputFiles } = await build({
     entryPoints: ["main.js", "docs.js", "style.css"].map((file) => join(PAGE, file)),
     absWorkingDir: PAGE,
@@ -35,6 +39,7 @@ export async function bundlePage(): Promise<string> {
   for (const name of ["index.html", "docs.html"]) {
     files[name] = { type: "text/html; charset=utf-8", text: await readFile(join(PAGE, name), "utf8") };
   }
+  for (const name of without) delete files[name];
   return `const files = new Map(Object.entries(${JSON.stringify(files)}));\n` +
     "export const pageFile = async (name) => files.get(name);\n";
 }

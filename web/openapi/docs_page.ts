@@ -6,25 +6,29 @@
 
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { pageFile } from "../static/page_files.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
 
 /** Serves `/docs`, with its files. `/` leads there, if no method has that route. */
-export const docsPage: GatewayHandler = withPaths(["GET /docs"], async ({ request, path, isWeb }) => {
-  if (request.method !== "GET" && request.method !== "HEAD") return undefined;
-  // A site has a home page of its own.
-  if (!isWeb && path === "/" && request.headers.get("accept")?.includes("text/html") === true) {
-    return answer(303, { location: "docs" });
-  }
-  const file = await fileAt(path);
-  return file && answer(200, { "content-type": file.type }, utf8(file.text));
-});
+export const docsPage: GatewayHandler = /* @__PURE__ */ withPaths(
+  ["GET /docs"],
+  async ({ request, path, isWeb }) => {
+    if (request.method !== "GET" && request.method !== "HEAD") return undefined;
+    // A site has a home page of its own.
+    if (!isWeb && path === "/" && request.headers.get("accept")?.includes("text/html") === true) {
+      return answer(303, { location: "docs" });
+    }
+    const file = await fileAt(path);
+    return file && answer(200, { "content-type": file.type }, utf8(file.text));
+  },
+);
 
 /** The page names its files by relative paths, so that a proxy may serve it under a prefix. */
 async function fileAt(path: string) {
-  if (path === "/docs") return await pageFile("docs.html");
-  const [, name] = /^\/(?:docs\/(?=\w+\.\w+$)|(?:docs\/)?(?=packages\/))(.+)$/.exec(path) ?? [];
-  return name === undefined ? undefined : await pageFile(name);
+  const name = path === "/docs"
+    ? "docs.html"
+    : /^\/(?:docs\/(?=\w+\.\w+$)|(?:docs\/)?(?=packages\/))(.+)$/.exec(path)?.[1];
+  // Each site imports this module, but few need the files.
+  return name === undefined ? undefined : await (await import("../static/page_files.ts")).pageFile(name);
 }
 
 function answer(status: number, headers: BareAnswer["headers"], body: BareAnswer["body"] = null): BareAnswer {

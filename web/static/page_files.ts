@@ -7,9 +7,6 @@
  * @module
  */
 
-import { readFile } from "node:fs/promises";
-import { fileURLToPath } from "node:url";
-
 /** A file, as a browser gets it. */
 export interface PageFile {
   /** Its media type. */
@@ -42,7 +39,7 @@ export async function pageFile(name: string): Promise<PageFile | undefined> {
     ? new URL(`../../toolkit/dashboard/page/${name}`, import.meta.url).href
     : import.meta.resolve(wanted);
   try {
-    const text = await readFile(fileURLToPath(url), "utf8");
+    const text = await process.getBuiltinModule("node:fs/promises").readFile(new URL(url), "utf8");
     return { type, text: type === TYPES.js ? withPaths(text, name) : text };
   } catch {
     return undefined;

@@ -12,7 +12,7 @@ import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { withDefaults } from "../routing/default_headers.ts";
 import { type GatewayHandler, type Unrouted, withPaths } from "../routing/handler.ts";
 import { offerLastResort } from "../routing/last_resort.ts";
-import { assetsFolder } from "./assets_folder.ts";
+import { assetsFolder, isUnderVite } from "./assets_folder.ts";
 import { checkFolder, diskFolder, mayComeLater, statsOf } from "./disk_folder.ts";
 import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
 import { needsOneSpelling, redirectTo, spellingOf } from "./spelling.ts";
@@ -26,6 +26,10 @@ export interface StaticFilesOptions {
 }
 
 const INDEX = "index.html";
+
+/** Vite serves its own modules below these paths, with names such as `.vite` and `virtual:routes`. */
+const VITE_PATH = /^\/(?:@(?:fs|id)|node_modules)\//;
+const FORBIDDEN_UNDER_VITE = /^\.\.?$|[/\\\0]/;
 
 /** They replace the policies for muon's own pages, which would block an application's fonts, forms and login popups. */
 const HEADERS: Readonly<Record<string, string>> = {
@@ -125,7 +129,8 @@ async function fileAt(files: Folder, asked: Unrouted): Promise<BareAnswer | unde
 function namesIn(path: string): readonly string[] | undefined {
   try {
     const names = path.split("/").map(decodeURIComponent);
-    return names.some((name) => FORBIDDEN_NAME.test(name)) ? undefined : names;
+    const forbidden = isUnderVite() && VITE_PATH.test(path) ? FORBIDDEN_UNDER_VITE : FORBIDDEN_NAME;
+    return names.some((name) => forbidden.test(name)) ? undefined : names;
   } catch {
     return undefined;
   }
