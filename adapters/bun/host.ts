@@ -5,7 +5,7 @@
  */
 
 import process from "node:process";
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { looseText, utf8 } from "../../runtime/util/bytes.ts";
 import type {
@@ -32,6 +32,7 @@ import { isBunBefore } from "../machine/old_bun.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { EventSocket } from "../web/event_socket.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
+import { GracefulStop } from "../web/graceful_stop.ts";
 import { lateRequests } from "../web/late_requests.ts";
 import { broken, type Report, reporter } from "../web/report.ts";
 import { bun, type BunServeOptions, type BunServer, type BunServerSocket } from "./api.ts";
@@ -40,8 +41,6 @@ import { WebRequest } from "../web/web_request.ts";
 
 /** How long an idle HTTP connection is kept, in s. This is Bun's maximum. Go's client closes its own after 90 s. */
 const KEEP_ALIVE = 255;
-/** How often draining checks for open connections, in ms. Bun has no event for the last one. */
-const LOOK = 10;
 /** Bun 1.4.0 can stop writing a large message that is sent during its drain event. */
 const DEFERS_DRAIN = isBunBefore("1.4.1");
 
@@ -265,12 +264,18 @@ class BunHost implements Host {
   readonly #mounts: ProtocolRouter;
   #server: BunServer<Data> | undefined;
   readonly #report: Report;
+  readonly #isExposed: boolean;
+  readonly #stop = new GracefulStop({
+    closePort: () => void this.#server!.stop(false),
+    isIdle: () => this.#server!.pendingRequests + this.#server!.pendingWebSockets === 0,
+  });
   #draining = false;
   /** Requests that arrived while draining. */
   #late = 0;
 
   constructor(clock: Clock, options: HostOptions) {
     this.#clock = clock;
+    this.#isExposed = options.exposed === true;
     this.#report = reporter(options);
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
   }
@@ -297,10 +302,16 @@ class BunHost implements Host {
   }
 
   #respond(request: BunRequest, peer: BunPeer): Promise<Response> | Response {
-    if (this.#draining) {
+    if (this.#draining && !this.#isExposed) {
       this.#late++;
       return toResponse(draining(request));
     }
+    return this.#stop.arrivesLate()
+      ? this.#stop.serveLate(request, () => this.#serve(request, peer))
+      : this.#serve(request, peer);
+  }
+
+  #serve(request: BunRequest, peer: BunPeer): Promise<Response> | Response {
     const protocol = this.#mounts.http(request);
     if (protocol === undefined) return toResponse(this.#mounts.notFound(request));
     try {
@@ -359,14 +370,14 @@ class BunHost implements Host {
     allowLongHeads();
   }
 
+  handOver(signal: AbortSignal): Promise<void> {
+    return this.#stop.handOver(signal);
+  }
+
   async drain(signal: AbortSignal): Promise<void> {
     this.#draining = true;
-    const server = this.#server!;
-    await lateRequests(() => this.#late, { clock: this.#clock, signal });
-    void server.stop(false);
-    while (!signal.aborted && (server.pendingRequests > 0 || server.pendingWebSockets > 0)) {
-      await sleep(this.#clock, LOOK, { signal }).catch(() => {});
-    }
+    if (!this.#isExposed) await lateRequests(() => this.#late, { clock: this.#clock, signal });
+    await this.#stop.drain(signal);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

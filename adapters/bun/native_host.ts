@@ -8,6 +8,7 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { NativeConnection, SiteHostOptions } from "../../runtime/system/native_server.ts";
 import { hostPort } from "../web/address.ts";
+import { GracefulStop } from "../web/graceful_stop.ts";
 import { NativeHost } from "../web/native_host.ts";
 import { WebRequest } from "../web/web_request.ts";
 import { bun, type BunServer } from "./api.ts";
@@ -26,6 +27,14 @@ const RESETS_UPLOADS = bun.version.startsWith("1.4.");
 /** Listens with `Bun.serve`. */
 export class BunNativeHost extends NativeHost {
   readonly addresses: readonly string[];
+  protected readonly stop: GracefulStop = new GracefulStop({
+    closePort: () => void this.#server.stop(false),
+    isIdle: () => {
+      // A request that was running may have opened a further socket.
+      this.#sockets.closeThoseOfApp();
+      return this.#server.pendingRequests + this.#server.pendingWebSockets === 0;
+    },
+  });
   readonly #clock: Clock;
   readonly #server: Server;
   readonly #sockets: SiteSockets;
@@ -33,7 +42,7 @@ export class BunNativeHost extends NativeHost {
 
   /** @throws {Error} If it cannot listen on the address. */
   constructor(options: SiteHostOptions, clock: Clock) {
-    super(options, clock);
+    super(options);
     allowLongHeads();
     this.#clock = clock;
     this.#sockets = new SiteSockets(options.native?.websocket ?? {}, options.maxMessage ?? LIMITS.maxMessage);
@@ -51,15 +60,6 @@ export class BunNativeHost extends NativeHost {
     // The connections close at once. On Bun 1.4, the promise would also wait for a route that never responds.
     void this.#server.stop(true);
     return Promise.resolve();
-  }
-
-  protected async finish(until: (isDone: () => boolean) => Promise<void>): Promise<void> {
-    const server = this.#server;
-    void server.stop(false);
-    await until(() => {
-      this.#sockets.closeThoseOfApp();
-      return server.pendingRequests + server.pendingWebSockets === 0;
-    });
   }
 
   #fetch(request: Request): Promise<Response> {

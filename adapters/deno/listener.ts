@@ -34,8 +34,8 @@ export interface ListenerOwner {
 export class DenoListener implements AsyncDisposable {
   /** `host:port`. */
   readonly address: string;
-  /** The open sockets of {@link DenoListener.upgrade}. */
-  readonly sockets: Set<WebMessageSocket> = new Set();
+  /** The open sockets of {@link DenoListener.upgrade}, each with Deno's own socket. */
+  readonly sockets: Map<WebMessageSocket, WebSocket> = new Map();
   readonly #options: HostOptions;
   readonly #owner: ListenerOwner;
   readonly #end = new AbortController();
@@ -126,10 +126,20 @@ export class DenoListener implements AsyncDisposable {
         forget();
       },
     });
-    this.sockets.add(accepted);
+    this.sockets.set(accepted, socket);
     socket.addEventListener("open", () => open(accepted));
     socket.addEventListener("close", forget);
     return response;
+  }
+
+  /**
+   * Whether a socket is open or still sends. The others may never end: a client that is asleep confirms no close, and
+   * Deno does not report a client that has left during the handshake.
+   */
+  get hasSocketsInUse(): boolean {
+    return [...this.sockets.values()].some(({ readyState, bufferedAmount }) =>
+      readyState === WebSocket.OPEN || bufferedAmount > 0
+    );
   }
 
   /** Closes the port and all WebSockets. Resolves when the running requests have ended. */
@@ -139,7 +149,7 @@ export class DenoListener implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    for (const socket of this.sockets) socket.terminate();
+    for (const socket of this.sockets.keys()) socket.terminate();
     // Aborting a server that was shut down throws from an event listener, where nobody can catch it.
     if (this.#shut) return;
     this.#end.abort();

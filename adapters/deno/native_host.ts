@@ -4,21 +4,37 @@
  * @module
  */
 
+import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import type { SocketAcceptance } from "../../runtime/system/native_server.ts";
+import { machineClock } from "../machine/clock.ts";
 import { hostPort } from "../web/address.ts";
+import { GracefulStop } from "../web/graceful_stop.ts";
+import { lateRequests } from "../web/late_requests.ts";
 import { NativeHost } from "../web/native_host.ts";
 import { DenoListener, type Info } from "./listener.ts";
+import { Uploads } from "./uploads.ts";
 
 /** Listens with `Deno.serve`. */
 export class DenoNativeHost extends NativeHost {
   readonly addresses: readonly string[];
+  protected readonly stop: GracefulStop = new GracefulStop({
+    // A shutdown would cut these bodies, and the calls on these sockets.
+    canClosePort: () => this.#uploads.count === 0 && !this.#listener.hasSocketsInUse,
+    // Turns of the event loop alone do not make this server read its connections.
+    takeWaiting: (count, signal) => lateRequests(count, { clock: machineClock, signal }),
+    closePort: () => void this.#listener.shutdown().catch(() => {}).then(() => this.#isIdle = true),
+    isIdle: () => this.#isIdle,
+  });
   readonly #listener: DenoListener;
+  readonly #uploads: Uploads;
+  #isIdle = false;
 
   /** @throws {Error} If it cannot listen on the address. */
   constructor(options: HostOptions, clock: Clock) {
-    super(options, clock);
+    super(options);
+    this.#uploads = new Uploads(options.maxMessage ?? LIMITS.maxMessage);
     this.#listener = new DenoListener(options, {
       clock,
       answer: (request, info) => this.#fetch(request, info),
@@ -30,18 +46,12 @@ export class DenoNativeHost extends NativeHost {
     return this.#listener[Symbol.asyncDispose]();
   }
 
-  /** The port closes as early as it can, because a proxy tries another server after a refused connection, but not after 503. */
-  protected async finish(until: (isDone: () => boolean) => Promise<void>): Promise<void> {
-    const { sockets } = this.#listener;
-    // A shutdown would cut the calls on these sockets.
-    await until(() => sockets.size === 0);
-    let isDone = false;
-    void this.#listener.shutdown().catch(() => {}).then(() => isDone = true);
-    await until(() => isDone);
-  }
-
   #fetch(request: Request, info: Info): Promise<Response> {
     const { remoteAddr } = info;
+    if (request.method !== "GET" && request.method !== "HEAD") {
+      if (this.stop.hasBegun) this.#uploads.readAhead(request, info);
+      else this.#uploads.add(info);
+    }
     return this.respond(request, { address: hostPort(remoteAddr.hostname, remoteAddr.port) }, {
       bindings: () => ({ remoteAddr, completed: new Completion(info) }),
       upgrade: (how) => this.#upgrade(request, how),

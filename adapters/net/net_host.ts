@@ -11,14 +11,15 @@ import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
 import { captureContext as captureOnNode } from "../machine/async_context.ts";
-import { type Clock, sleep, type Timer } from "../../runtime/system/clock.ts";
+import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import { renewalAge } from "../../runtime/system/connection_times.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
 import { ProtocolRouter } from "../../runtime/system/protocol_router.ts";
 import type { Platform, RunInContext } from "../../runtime/system/platform.ts";
 import { LIMITS, limitsOf } from "../../runtime/model/policy.ts";
 import { hostPort, listenError } from "../web/address.ts";
-import { BACKLOG } from "../web/bounds.ts";
+import { Arrivals, pollUntil } from "../web/arrivals.ts";
+import { BACKLOG, HANDOVER } from "../web/bounds.ts";
 import { type Report, reporter } from "../web/report.ts";
 import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
 import { peekVersion } from "./peek.ts";
@@ -49,8 +50,6 @@ export const FIRST_REQUEST = 60_000;
 export const SWEEP = 30_000;
 /** During shutdown, maximum wait for the first request of a new connection, in ms. */
 const NEWCOMER = 250;
-/** How long the clients of a shared port have for a last request, and how often to look whether all have left, in ms. */
-const HANDOVER = { longest: 1_000, step: 10 } as const;
 
 /**
  * Listens with the net host.
@@ -115,12 +114,12 @@ class NetHost implements Host {
   #server: Server | undefined;
   #sweeper: Timer | undefined;
   #slowClients: Pick<Timer, "cancel"> | undefined;
-  #accepted = 0;
+  readonly #arrivals = new Arrivals();
   #draining = false;
   /** Whether requests are still served, but each response closes its connection. */
   #leaving = false;
   /**
-   * Whether new connections are closed at once. While draining, the host still accepts some, to refuse their requests.
+   * Whether new connections are closed at once. While draining, the host still accepts some, to respond to their requests.
    */
   #closed = false;
   #idle: (() => void) | undefined;
@@ -131,6 +130,8 @@ class NetHost implements Host {
     this.#report = reporter(options);
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved, raw: true });
     const draining = () => this.#draining;
+    // muon's clients try another node after status 503, but browsers and proxies do not.
+    const refuses = (): boolean => this.#draining && options.exposed !== true;
     const { limits, connectionTimes, tls } = options;
     this.#http2 = new NetHttp2({
       clock,
@@ -140,7 +141,7 @@ class NetHost implements Host {
       secure: tls !== undefined,
       mounts: this.#mounts,
       report: this.#report,
-      draining,
+      draining: refuses,
     }, captureContext);
     this.#http1 = new NetHttp1({
       clock,
@@ -151,6 +152,7 @@ class NetHost implements Host {
       keepAlive: KEEP_ALIVE,
       maxMessage: options.maxMessage ?? LIMITS.maxMessage,
       draining,
+      refuses,
       leaving: () => this.#leaving,
     }, captureContext);
   }
@@ -166,7 +168,7 @@ class NetHost implements Host {
     this.addresses = [hostPort(address, port)];
     // Includes sockets whose TLS handshake has not finished. They are not in `#connections` yet.
     server.on("connection", (socket) => {
-      this.#accepted++;
+      this.#arrivals.count++;
       if (limits !== undefined && this.#raw.size >= limits.maxConnections) {
         const reason = `${limits.maxConnections} are open (limit maxConnections)`;
         if (!full) this.#report(`refusing connections on ${this.addresses[0]}`, reason);
@@ -231,7 +233,12 @@ class NetHost implements Host {
     socket.setNoDelay(true);
     if (this.#options.tls !== undefined && process.versions.deno !== undefined) addBackpressure(socket);
     const { raw } = this.#mounts;
-    if (raw.length === 0) return this.#serveHttp(connection);
+    if (raw.length === 0) {
+      const { hold } = this.#arrivals;
+      return hold === undefined
+        ? this.#serveHttp(connection)
+        : void hold.then(() => this.#serveHttp(connection));
+    }
     import("./deprecated/raw_connection.ts").then(async ({ offerConnection }) => {
       connection.detached = await offerConnection(connection, raw);
       if (connection.detached) return;
@@ -281,20 +288,6 @@ class NetHost implements Host {
     }
   }
 
-  /**
-   * Accepts waiting connections, one per turn of the event loop, and reads their requests. A drain refuses these
-   * requests, so that the callers try another node. If the connections were closed instead, the requests would fail.
-   */
-  async #takeWaiting(signal: AbortSignal): Promise<void> {
-    // A count, not a time: a busy machine may need long for those that wait already.
-    const most = this.#accepted + BACKLOG;
-    let before: number;
-    do {
-      before = this.#accepted;
-      for (let turn = 0; turn < 2; turn++) await new Promise((resolve) => setImmediate(resolve));
-    } while (this.#accepted > before && this.#accepted <= most && !signal.aborted);
-  }
-
   #closeIdle(which: (connection: Connection) => boolean): void {
     for (const connection of this.#connections.values()) {
       // Not `destroy`: a response may not be sent completely.
@@ -307,28 +300,25 @@ class NetHost implements Host {
   }
 
   async handOver(signal: AbortSignal): Promise<void> {
-    // Linux resets the connections that still wait when the listener closes.
-    await this.#takeWaiting(signal);
-    this.#server?.close();
+    await this.#arrivals.whenNoneWaits(signal, () => {
+      // At the signal, connections may still wait. The drain has more time for them.
+      if (!signal.aborted || this.#options.reusePort) this.#server?.close();
+    });
     // Only now: the clients that are sent away must not reconnect to this listener.
     this.#leaving = true;
     void this.goAway();
     // Closing an idle connection at once could cross a request on the network.
-    const end = this.#clock.now() + HANDOVER.longest;
-    while (this.#raw.size > 0 && this.#clock.now() < end && !signal.aborted) {
-      await sleep(this.#clock, HANDOVER.step);
-    }
+    await pollUntil(() => this.#raw.size === 0, { signal, longest: HANDOVER });
   }
 
   async drain(signal: AbortSignal): Promise<void> {
     this.#draining = true;
     void this.goAway();
-    await this.#takeWaiting(signal);
+    await this.#arrivals.whenNoneWaits(signal, () => this.#server?.close());
     this.#closed = true;
-    this.#server?.close();
-    this.#closeIdle(({ socket }) => socket.bytesRead > 0);
+    this.#closeIdle(({ served }) => served > 0);
     if (this.#connections.size === 0 || signal.aborted) return;
-    const newcomers = this.#clock.after(NEWCOMER, () => this.#closeIdle(() => true));
+    const newcomers = machineClock.after(NEWCOMER, () => this.#closeIdle(() => true));
     await new Promise<void>((resolve) => {
       this.#idle = resolve;
       signal.addEventListener("abort", () => resolve(), { once: true });

@@ -62,6 +62,8 @@ export interface NetHttp1Options extends UpgradesOptions {
   readonly keepAlive: number;
   /** Whether requests are still served, but each response closes its connection. */
   readonly leaving: () => boolean;
+  /** Whether new requests get status 503. */
+  readonly refuses: () => boolean;
 }
 
 /** Reads the requests of connections, and passes them to the mounted protocols. */
@@ -85,7 +87,7 @@ export class NetHttp1 {
       },
       keepAlive,
       find(head): AnswerProtocol | undefined {
-        const protocol: SiteProtocol | undefined = options.draining() ? undefined : mounts.http(head);
+        const protocol: SiteProtocol | undefined = options.refuses() ? undefined : mounts.http(head);
         // Tracers and error trackers learn of an application's requests only from `node:http`.
         return protocol?.answer === undefined || protocol.hasApp ? undefined : protocol as AnswerProtocol;
       },
@@ -165,7 +167,7 @@ export class NetHttp1 {
     const head = headOf(message);
     // The server closes connections only while it stops, or at their maximum age. Otherwise that is up to the client.
     if (isDraining() || leaving() || connection.aged) response.shouldKeepAlive = false;
-    if (isDraining()) return sendRefusal(draining(head), response);
+    if (this.#options.refuses()) return sendRefusal(draining(head), response);
     const protocol = mounts.http(head);
     if (protocol === undefined) return sendRefusal(mounts.notFound(head), response);
     try {

@@ -20,3 +20,6 @@ export const BACKLOG = 4_096;
 
 /** How long the rest of a request's body is read and ignored once its response is ready, in ms. nginx waits as long. */
 export const LINGER = 30_000;
+
+/** The longest time that a handover gives clients for a last request, in ms. */
+export const HANDOVER = 1_000;

@@ -17,8 +17,8 @@ const STEP = 2;
 const MOST = 250;
 
 /**
- * Waits until requests that are on their way have arrived. The server can then refuse them, and their callers try
- * another node. If the connection were closed instead, they would fail.
+ * Waits until requests that are on their way have arrived. The server can then serve or refuse them.
+ * If the connection were closed instead, they would fail.
  *
  * @param count Returns how many requests have arrived so far.
  */

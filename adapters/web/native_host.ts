@@ -4,33 +4,21 @@
  * @module
  */
 
-import { type Clock, sleep } from "../../runtime/system/clock.ts";
-import type { Host, HostOptions, Peer, Protocol } from "../../runtime/system/host.ts";
+import type { Host, HostOptions, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import {
-  draining,
-  ProtocolRouter,
-  type SiteProtocol,
-  toResponse,
-} from "../../runtime/system/protocol_router.ts";
+import { ProtocolRouter, type SiteProtocol, toResponse } from "../../runtime/system/protocol_router.ts";
+import { asLast, type GracefulStop } from "./graceful_stop.ts";
 import { broken, type Report, reporter } from "./report.ts";
 import { headOf } from "./request_head.ts";
-
-/** How long clients have for a last request before a drain closes their idle connections, in ms. */
-const HANDOVER = 1_000;
-/** How often a drain looks whether the work has ended, in ms. */
-const LOOK = 10;
 
 /** What `Bun.serve` and `Deno.serve` have in common as the host of a site. */
 export abstract class NativeHost implements Host {
   abstract readonly addresses: readonly string[];
-  readonly #clock: Clock;
+  protected abstract readonly stop: GracefulStop;
   readonly #mounts: ProtocolRouter;
   readonly #report: Report;
-  #state: "serving" | "leaving" | "draining" = "serving";
 
-  constructor(options: HostOptions, clock: Clock) {
-    this.#clock = clock;
+  constructor(options: HostOptions) {
     this.#mounts = new ProtocolRouter(options);
     this.#report = reporter(options);
   }
@@ -39,41 +27,35 @@ export abstract class NativeHost implements Host {
     return this.#mounts.mount(protocol);
   }
 
-  async handOver(signal: AbortSignal): Promise<void> {
-    this.#state = "leaving";
-    await sleep(this.#clock, HANDOVER, { signal }).catch(() => {});
+  handOver(signal: AbortSignal): Promise<void> {
+    return this.stop.handOver(signal);
   }
 
-  async drain(signal: AbortSignal): Promise<void> {
-    this.#state = "draining";
-    await this.finish(async (isDone) => {
-      while (!signal.aborted && !isDone()) await sleep(this.#clock, LOOK, { signal }).catch(() => {});
-    });
+  drain(signal: AbortSignal): Promise<void> {
+    return this.stop.drain(signal);
   }
 
   abstract [Symbol.asyncDispose](): Promise<void>;
 
-  /** Closes the port, and lets the running requests end. `until` waits for a condition, unless the time is up. */
-  protected abstract finish(until: (isDone: () => boolean) => Promise<void>): Promise<void>;
-
   /** Responds to a request of the runtime. */
-  protected async respond(request: Request, peer: Peer, connection: NativeConnection): Promise<Response> {
+  protected respond(request: Request, peer: Peer, connection: NativeConnection): Promise<Response> {
     const head = headOf(request);
-    if (this.#state === "draining") return asLast(toResponse(draining(head)));
+    const serve = (): Promise<Response> =>
+      this.#serve(head, (protocol) => protocol.fetch!(request, peer, connection));
+    return this.stop.arrivesLate() ? this.stop.serveLate(head, serve) : serve();
+  }
+
+  async #serve(
+    head: RequestHead,
+    fetch: (protocol: SiteProtocol) => Promise<Response> | Response,
+  ): Promise<Response> {
     const protocol: SiteProtocol | undefined = this.#mounts.http(head);
     if (protocol === undefined) return toResponse(this.#mounts.notFound(head));
     try {
-      const response = await protocol.fetch!(request, peer, connection);
-      return this.#state === "serving" || response.status === 101 ? response : asLast(response);
+      const response = await fetch(protocol);
+      return this.stop.hasBegun ? asLast(response) : response;
     } catch (error) {
       return toResponse(broken(error, { report: this.#report, protocol, request: head }));
     }
   }
-}
-
-/** A further request on this connection could cross its close. */
-function asLast(response: Response): Response {
-  const last = new Response(response.body, response);
-  last.headers.set("connection", "close");
-  return last;
 }

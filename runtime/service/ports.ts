@@ -279,7 +279,7 @@ export class Ports {
     this.#host?.started?.();
   }
 
-  /** Leaves a shared public port to the other processes. Call this while the service still accepts calls. */
+  /** Sends the public port's clients to other processes. Call this while the service still accepts calls. */
   async handOverPublic(signal: AbortSignal): Promise<void> {
     await this.#public?.handOver?.(signal);
   }
@@ -297,6 +297,8 @@ export class Ports {
   /** Stops accepting connections on the public port. Resolves when the existing ones are closed, or at the signal. */
   async drainPublic(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#public?.drain(signal), this.fetchDoor?.drain(signal)]);
+    // The last requests may have begun calls.
+    await drainAll(this.#doors, signal);
   }
 
   /** The same for the service's own port. */

@@ -6,6 +6,7 @@
 
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { deadlineIn, Phases, until } from "../mesh/phases.ts";
+import { LAST_REQUESTS } from "../system/hand_over.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
 /**
@@ -27,16 +28,17 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   const phases = new Phases({ clock, log });
   const errors: unknown[] = [];
   // Before the node leaves the registry: the last requests may call other services of this process.
-  if (how.open?.reusePort) {
-    using share = deadlineIn(clock, stopTimeoutOf(parts) / 4);
-    await ports.handOverPublic(AbortSignal.any([signal, share.signal]));
-  }
+  if (how.open?.reusePort) await handOver(parts, Infinity, signal);
   const left = parts.own.registration?.stop(signal);
   try {
     // The order matters. The node leaves the registry first, so that no new caller finds it. It accepts calls until
     // all connected callers know that it stops. Subscriptions are removed from the registry, too, and may wait for
     // it.
     await phases.do("deregistered", () => leaveRegistry(parts, left));
+    // On a virtual clock, this time might never pass.
+    if (how.open !== undefined && !how.open.reusePort && !clock.virtual) {
+      await handOver(parts, LAST_REQUESTS, signal);
+    }
     // Later calls that still wait when the time is up are refused while their connections are open.
     signal.addEventListener("abort", () => parts.queue?.close(), { once: true });
     const drained = ports.drainCalls(signal);
@@ -49,7 +51,7 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
       await mesh.waited(signal);
     });
     const routes = ports.drainPublic(signal);
-    await untilHandlersDone(parts, calls, signal);
+    await untilHandlersDone(parts, Promise.all([calls, routes]), signal);
     await Promise.all([
       calls,
       phases.do("events handled", () => parts.subscriptions.drain(signal)),
@@ -69,13 +71,19 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   return errors;
 }
 
+/** Sends the clients of the public port away, within `longest` ms and a quarter of `stopTimeout`. */
+async function handOver(parts: ServiceParts, longest: number, signal: AbortSignal): Promise<void> {
+  using share = deadlineIn(parts.how.system.clock, Math.min(longest, stopTimeoutOf(parts) / 4));
+  await parts.ports.handOverPublic(AbortSignal.any([signal, share.signal]));
+}
+
 /**
  * Handlers may publish events for this process, so its subscriptions continue until the handlers in progress are
  * done. This takes at most half of the time: the events received by then need the rest.
  */
 async function untilHandlersDone(
   parts: ServiceParts,
-  calls: Promise<void>,
+  calls: Promise<unknown>,
   signal: AbortSignal,
 ): Promise<void> {
   using half = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 2);

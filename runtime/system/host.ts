@@ -337,12 +337,15 @@ export interface Host extends AsyncDisposable {
   /** Uses other keys and certificates for new connections. Missing if `renewable` was not set. */
   renew?(tls: TlsOptions): void;
   /**
-   * Leaves a shared port to the other processes: stops listening, and closes each connection after its next response.
-   * Unlike `drain`, it refuses no request. Resolves when the clients have had time to move, or at the signal.
+   * Sends clients to other processes: closes each connection after its next response, and stops listening if that leaves
+   * the connections open. It refuses no request. Resolves when the clients have had time to move, or at the signal.
    */
   handOver?(signal: AbortSignal): Promise<void>;
   /** Tells HTTP/2 clients to use other nodes. Resolves when their requests in transit have arrived, within a second. */
   goAway?(): Promise<void>;
-  /** Stops accepting connections. Resolves when the existing ones are closed, or when the signal is aborted. */
+  /**
+   * Stops accepting connections. Requests that still arrive are served if the host is `exposed`, and else get status 503.
+   * Resolves when the connections are closed, or when the signal is aborted.
+   */
   drain(signal: AbortSignal): Promise<void>;
 }

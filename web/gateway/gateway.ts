@@ -168,8 +168,6 @@ export interface CommandRules {
 export interface CommandGateway extends ListedGateway {
   /** As {@link Gateway.fetch}, also for the runtime's own server. */
   respond(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response>;
-  /** Resolves when the work that routes have passed to `waitUntil` has ended, or at the signal. */
-  waited(signal: AbortSignal): Promise<void>;
 }
 
 /** As {@link createGateway}, for a command. */
@@ -262,7 +260,6 @@ export async function openGateway(
       return (site ?? door).paths;
     },
     respond,
-    waited: (signal) => background.ended(signal),
     fetch: (request, { peer = { address: "" } } = {}) => respond(request, peer),
     answer: (request, peer) => front.answer(request, { peer }),
     upgrade: (request, peer) => refuseUpgrade(request) ?? front.answer(request, { peer, isUpgrade: true }),

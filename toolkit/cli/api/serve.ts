@@ -12,6 +12,7 @@ import { CALL_POLICY, type Limits, limitsOf } from "../../../runtime/model/polic
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
+import { LAST_REQUESTS } from "../../../runtime/system/hand_over.ts";
 import { checkNativeServer } from "../../../runtime/system/native_server.ts";
 import { scoped, scopeRunner, type WithScope } from "../../../runtime/system/scopes.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
@@ -207,10 +208,10 @@ async function start(
   const server = await (claimPort === undefined ? listen() : whenPortIsFree(listen));
   opened.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
-    if (claimPort !== undefined) await server.handOver?.(signal);
+    await server.handOver?.(claimPort === undefined ? AbortSignal.timeout(LAST_REQUESTS) : signal);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
-    // The application's last requests may have left further work.
-    await gateway.waited(signal);
+    // The last requests may have begun calls, or left further work.
+    await gateway.drain(signal);
   };
   return { url: server.url, gateway, drain };
 }
