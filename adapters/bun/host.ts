@@ -265,10 +265,7 @@ class BunHost implements Host {
   #server: BunServer<Data> | undefined;
   readonly #report: Report;
   readonly #isExposed: boolean;
-  readonly #stop = new GracefulStop({
-    closePort: () => void this.#server!.stop(false),
-    isIdle: () => this.#server!.pendingRequests + this.#server!.pendingWebSockets === 0,
-  });
+  readonly #stop: GracefulStop;
   #draining = false;
   /** Requests that arrived while draining. */
   #late = 0;
@@ -276,6 +273,12 @@ class BunHost implements Host {
   constructor(clock: Clock, options: HostOptions) {
     this.#clock = clock;
     this.#isExposed = options.exposed === true;
+    this.#stop = new GracefulStop({
+      // A port that refuses requests has waited already.
+      waitsForPause: this.#isExposed ? undefined : false,
+      closePort: () => void this.#server!.stop(false),
+      isIdle: () => this.#server!.pendingRequests + this.#server!.pendingWebSockets === 0,
+    });
     this.#report = reporter(options);
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved });
   }

@@ -8,10 +8,8 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import type { SocketAcceptance } from "../../runtime/system/native_server.ts";
-import { machineClock } from "../machine/clock.ts";
 import { hostPort } from "../web/address.ts";
 import { GracefulStop } from "../web/graceful_stop.ts";
-import { lateRequests } from "../web/late_requests.ts";
 import { NativeHost } from "../web/native_host.ts";
 import { DenoListener, type Info } from "./listener.ts";
 import { Uploads } from "./uploads.ts";
@@ -22,8 +20,8 @@ export class DenoNativeHost extends NativeHost {
   protected readonly stop: GracefulStop = new GracefulStop({
     // A shutdown would cut these bodies, and the calls on these sockets.
     canClosePort: () => this.#uploads.count === 0 && !this.#listener.hasSocketsInUse,
-    // Turns of the event loop alone do not make this server read its connections.
-    takeWaiting: (count, signal) => lateRequests(count, { clock: machineClock, signal }),
+    // Without a pause, even the first requests could wait unnoticed.
+    waitsForPause: true,
     closePort: () => void this.#listener.shutdown().catch(() => {}).then(() => this.#isIdle = true),
     isIdle: () => this.#isIdle,
   });

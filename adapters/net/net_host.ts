@@ -114,7 +114,9 @@ class NetHost implements Host {
   #server: Server | undefined;
   #sweeper: Timer | undefined;
   #slowClients: Pick<Timer, "cancel"> | undefined;
-  readonly #arrivals = new Arrivals();
+  readonly #arrivals: Arrivals = new Arrivals(() =>
+    this.#options.exposed === true && this.#server!.listening && this.#arrivals.count > 0
+  );
   #draining = false;
   /** Whether requests are still served, but each response closes its connection. */
   #leaving = false;

@@ -8,12 +8,12 @@ import { machineClock } from "../machine/clock.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { BACKLOG } from "./bounds.ts";
+import { lateRequests } from "./late_requests.ts";
 
 /** How often {@link pollUntil} checks its condition, in ms. */
 const POLL = 10;
-
-/** Resolves when the server has taken all that waits at its port, or at the signal. `count` returns the arrivals so far. */
-export type TakeWaiting = (count: () => number, signal: AbortSignal) => Promise<void>;
+/** How long a port waits for a pause between arrivals, in ms. */
+const LONGEST_HOLD = 40;
 
 /** Counts the connections or requests that arrive at a port. */
 export class Arrivals {
@@ -21,20 +21,30 @@ export class Arrivals {
   count: number = 0;
   /** While this is set, an arrival must wait for it. A server that is busy with new work would never empty its queue. */
   hold: Promise<void> | undefined;
-  readonly #takeWaiting: TakeWaiting;
+  readonly #mayHaveClients: () => boolean;
 
-  constructor(takeWaiting: TakeWaiting = takeInTurns) {
-    this.#takeWaiting = takeWaiting;
+  /** @param mayHaveClients Whether it is worth waiting for a pause between arrivals. */
+  constructor(mayHaveClients: () => boolean) {
+    this.#mayHaveClients = mayHaveClients;
   }
 
   /** Lets the event loop take all that waits at the port, unless the signal is aborted. Then calls `close` at once. */
   async whenNoneWaits(signal: AbortSignal, close: () => void): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     this.hold = promise;
-    await this.#takeWaiting(() => this.count, signal);
+    const count = (): number => this.count;
+    await takeInTurns(count, signal);
+    const mayHaveClients = this.#mayHaveClients();
+    if (mayHaveClients) {
+      // Connections come in bursts. And Deno notices new ones only when its event loop sleeps.
+      await lateRequests(count, { clock: machineClock, signal, most: LONGEST_HOLD });
+      await takeInTurns(count, signal);
+    }
+    close();
+    // Deno closes the port in a later turn, which the work that is held must not delay.
+    if (mayHaveClients) await sleep(machineClock, 1);
     this.hold = undefined;
     resolve();
-    close();
   }
 }
 

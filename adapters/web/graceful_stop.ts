@@ -7,7 +7,7 @@
 
 import type { RequestHead } from "../../runtime/system/host.ts";
 import { asksForSocket, draining, toResponse } from "../../runtime/system/protocol_router.ts";
-import { Arrivals, pollUntil, type TakeWaiting } from "./arrivals.ts";
+import { Arrivals, pollUntil } from "./arrivals.ts";
 import { HANDOVER } from "./bounds.ts";
 
 /** If the port was open until the time ran out, the requests that came last get this long to finish, in ms. */
@@ -17,8 +17,8 @@ const OVERTIME = 500;
 export interface StoppableServer {
   /** Whether the running work would survive `closePort`. @default {it always does} */
   canClosePort?(): boolean;
-  /** Waits for the requests that have reached the port. @default {some turns of the event loop} */
-  readonly takeWaiting?: TakeWaiting;
+  /** Whether to wait for a pause between requests before the port closes. @default {if any request has arrived} */
+  readonly waitsForPause?: boolean | undefined;
   /** Closes the port and the idle connections. */
   closePort(): void;
   /** Whether all work has ended, once the port is closed. */
@@ -36,7 +36,7 @@ export class GracefulStop {
 
   constructor(server: StoppableServer) {
     this.#server = server;
-    this.#arrivals = new Arrivals(server.takeWaiting);
+    this.#arrivals = new Arrivals(() => server.waitsForPause ?? this.#arrivals.count > 0);
   }
 
   /** Whether the stop has begun. */

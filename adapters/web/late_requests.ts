@@ -24,13 +24,18 @@ const MOST = 250;
  */
 export async function lateRequests(
   count: () => number,
-  { clock, signal }: { readonly clock: Clock; readonly signal: AbortSignal },
+  { clock, signal, most = MOST }: {
+    readonly clock: Clock;
+    readonly signal: AbortSignal;
+    readonly most?: number;
+  },
 ): Promise<void> {
-  const end = clock.now() + MOST;
+  let waited = 0;
   let quiet = 0;
   do {
     const before = count();
     await sleep(clock, STEP, { signal }).catch(() => {});
     quiet = count() > before ? 0 : quiet + STEP;
-  } while (quiet < QUIET && clock.now() < end && !signal.aborted);
+    waited += STEP;
+  } while (quiet < QUIET && waited < most && !signal.aborted);
 }

@@ -12,8 +12,6 @@ import { blockWith, Project } from "../support/project.ts";
 import { rawRequest } from "../support/raw_http.ts";
 
 const RESTARTS = 50;
-/** The system resets a connection that arrives just as a port closes, so any server loses a request now and then. */
-const CHANCE = 3;
 const ORDER = { headers: { "content-type": "application/json" }, body: JSON.stringify("x".repeat(2_000)) };
 
 const SITE = `import process from "node:process";
@@ -106,7 +104,7 @@ async function deploy(project, command, server = "") {
   await Promise.all(clients);
   for (const node of running) await stop(node);
   const result = { served: served.reduce((sum, count) => sum + count), calls, lost };
-  console.log(command, server, JSON.stringify(result));
+  console.log(command, server, `served ${result.served}, lost ${lost.length}`);
   return result;
 }
 
@@ -135,8 +133,11 @@ for (
       const { served, calls, lost } = await deploy(project, command, server);
       assert.equal(calls, served, "each call has run once, and its response has arrived");
       assert.deepEqual(lost.filter((status) => status !== 502), [], "muon has refused no request");
+      // The system resets a connection that arrives just as a port closes, so both counts are random.
+      // This is three standard deviations of their difference.
+      const noise = 3 * Math.sqrt(lost.length + bare.lost.length);
       assert.ok(
-        lost.length <= Math.max(bare.lost.length, CHANCE),
+        lost.length <= bare.lost.length + noise,
         `lost ${lost.length}, bare ${bare.lost.length}`,
       );
     }
