@@ -34,7 +34,9 @@ async function errorsOf(transport, { server, client, folder }) {
   return [await errorOf("Shop.Needs"), await errorOf("Shop.Large")];
 }
 
-const visible = (error) => [error.toJSON(), [...error.header], [...error.trailer]];
+/** Each call has another trace id, and releases before e686ddfc send none. */
+const withoutTraceId = (header) => [...header].filter(([name]) => name !== "muon-trace-id");
+const visible = (error) => [error.toJSON(), withoutTraceId(error.header), [...error.trailer]];
 
 for (const { commit, folder, skip } of RELEASES.map(release)) {
   const load = () => import(pathToFileURL(join(folder, "mod.ts")).href);
