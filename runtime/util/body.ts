@@ -5,6 +5,7 @@
  */
 
 import { EMPTY } from "./bytes.ts";
+import { ChunkReader } from "./chunk_reader.ts";
 import { Reassembly } from "./reassembly.ts";
 import { MuonError, withReason } from "../model/errors.ts";
 
@@ -72,13 +73,13 @@ async function refuse(message: Body, length: string, reading: Reading): Promise<
 
 async function readParts(body: ReadableStream<Uint8Array> | null, reading: Reading): Promise<Uint8Array> {
   if (body === null) return EMPTY;
-  const reader = body.getReader();
+  const reader = new ChunkReader(body);
   const parts = new Reassembly();
   for (;;) {
-    const { done, value } = await reader.read();
-    if (done) break;
+    const value = await reader.read();
+    if (value === undefined) break;
     if (parts.length + value.length > reading.limit) {
-      await reader.cancel().catch(() => {});
+      await reader.cancel();
       throw tooLarge(`more than ${reading.limit}`, reading);
     }
     parts.add(value);

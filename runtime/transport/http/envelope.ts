@@ -7,6 +7,7 @@
  */
 
 import { concat, fromBase64, looseText } from "../../util/bytes.ts";
+import { ChunkReader } from "../../util/chunk_reader.ts";
 import { gunzip } from "../../util/compression.ts";
 import { Reassembly } from "../../util/reassembly.ts";
 import { MuonError, withReason } from "../../model/errors.ts";
@@ -114,12 +115,12 @@ export interface EnvelopeReaderOptions {
 
 /** Reads the messages of a body one by one. */
 export class EnvelopeReader {
-  readonly #reader: ReadableStreamDefaultReader<Uint8Array>;
+  readonly #reader: ChunkReader;
   readonly #options: EnvelopeReaderOptions;
   #chunk: Uint8Array = new Uint8Array(0);
 
   constructor(body: ReadableStream<Uint8Array>, options: EnvelopeReaderOptions) {
-    this.#reader = body.getReader();
+    this.#reader = new ChunkReader(body);
     this.#options = options;
   }
 
@@ -164,7 +165,7 @@ export class EnvelopeReader {
 
   /** Stops reading. */
   cancel(reason?: unknown): void {
-    this.#reader.cancel(reason).catch(() => {});
+    void this.#reader.cancel(reason);
   }
 
   /**
@@ -177,8 +178,8 @@ export class EnvelopeReader {
     while (missing > this.#chunk.length) {
       if (this.#chunk.length > 0) (parts ??= new Reassembly()).add(this.#chunk);
       missing -= this.#chunk.length;
-      const { done, value } = await this.#reader.read();
-      if (done) {
+      const value = await this.#reader.read();
+      if (value === undefined) {
         if (mayEnd && parts === undefined) return undefined;
         throw broken("the stream ends amid an envelope", this.#options.what);
       }
