@@ -28,7 +28,7 @@ function errorOfHttpClient() {
   const kept = { config: { data: "card=leak" }, request: { path: "/?key=leak" }, response: { data: "leak" } };
   const error = new Error("no route to https://bank.example");
   const toJSON = () => ({ message: error.message, stack: error.stack, ...kept });
-  return Object.assign(error, kept, { toJSON });
+  return Object.assign(error, kept, { toJSON, options: { body: "leak" } });
 }
 
 function oddValues() {
@@ -79,7 +79,10 @@ for (const [name, create] of Object.entries(LOGGERS)) {
     test("keeps the other arguments beside an error", () => {
       assert.match(written((log) => log.error(new Error("one"), { error: "another" })), /another/);
       assert.match(written((log) => log.error("failed", "order 7")), /order 7/);
-      assert.match(written((log) => log.error("failed", Object.assign(new Error(), { sku: "a-1" }))), /a-1/);
+      assert.match(
+        written((log) => log.error("failed", Object.assign(new Error(), { response: "550 full" }))),
+        /550 full/,
+      );
     });
 
     test("writes a line, whatever the arguments are", () => {

@@ -42,7 +42,7 @@ export function lineOf(level: LogLevel, base: LogFields | undefined, given: LogA
 /** Returns the fields of both objects. A field whose getter throws becomes a note, so that logging never fails a call. */
 export function mergeFields(base: LogFields | undefined, added: LogFields | undefined): LogFields {
   if (typeof added === "string") return mergeFields(base, { detail: added });
-  if (isError(added)) return withError(mergeFields(base, withoutHttpMembers(readable(added))), added);
+  if (isError(added)) return withError(mergeFields(base, ownFieldsOf(added)), added);
   try {
     return { ...base, ...added };
   } catch {
@@ -55,10 +55,20 @@ export function namedError(fields: LogFields): unknown {
   return Reflect.get(fields, UNNAMED) === fields.error ? undefined : fields.error;
 }
 
-/** Returns a copy of an error's data without the {@link HTTP_MEMBERS}, and without a `toJSON` that would restore them. */
+/** Returns a copy of an error's data without the {@link HTTP_MEMBERS}. */
 export function withoutHttpMembers(data: object): LogFields {
   return Object.fromEntries(
-    Object.entries(data).filter(([key]) => key !== "toJSON" && !HTTP_MEMBERS.includes(key)),
+    Object.entries(data).filter(([key]) => !HTTP_MEMBERS.includes(key)),
+  );
+}
+
+/** Returns the members of an error that is passed as the fields, without its request. got and ky keep that in `options`. */
+function ownFieldsOf(error: LogFields): LogFields {
+  const hidden = [...HTTP_MEMBERS, "options", "toJSON"];
+  return Object.fromEntries(
+    Object.entries(readable(error)).filter(([key, value]) =>
+      Object(value) !== value || !hidden.includes(key)
+    ),
   );
 }
 

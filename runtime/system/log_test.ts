@@ -389,6 +389,7 @@ test("a caller reads plain words after Basic and Bearer, which the log hides", (
     "Upgrade from Basic 2.0 to Basic Plus/Premium...",
     "Ihre Basic Gebühren und die Basic Haftpflichtversicherung",
     "Bearer bonds are bearer instruments",
+    "Basic PayPal, Basic 10GB, Basic B2B and Basic Plus+",
     "BASIC SUBSCRIPTION",
     "basic authorization is required",
   ];

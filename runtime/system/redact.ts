@@ -32,12 +32,19 @@ const SHORT_CREDENTIALS =
   /(\bauthorization["']?\s*[:=]\s*["']?(?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))[\w.~+/=-]+|\b((?:Bearer|Basic)\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?=[\w.~+/=-]*[\dA-Z=_~+/])[\w.~+/=-]{1,7}/g;
 const SHORT_BEARER =
   /\b(Bearer\s+)(?!(?:TOKEN|KEY)(?![\w.~+/=-]))(?!(?:of|or|and|is|was|in|on|for|the|auth|token|tokens|scheme|schemes)\b)[\w.~+/=-]{1,7}(?![\w[])/g;
+/** A bearer token may be any text, so only a single word counts as prose. */
+const BEARER_PROSE = /(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}/;
 /**
- * A scheme and a plain word. A bearer token may be any text, so only a single word counts. Basic credentials are base64, so
- * joined words, capitals and short numbers count, too: "Basic e-mail", "Basic SSL", "Basic 2.0".
+ * Basic credentials are base64. So joined words, capitals and short numbers count as prose, too, and so do short names whose
+ * length base64 cannot have: "Basic e-mail", "Basic 10GB", "Basic PayPal".
  */
-const PLAIN_WORD =
-  /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)(?:(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}|(?:[Bb]asic|BASIC)\s+(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4})\b[./-]?){1,4})\.*(?![\w.~+/=-])/y;
+const BASIC_PROSE =
+  /(?:[Bb]asic|BASIC)\s+(?:(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4}[A-Z]{0,2})\b[./+-]?){1,4}|\w{1,3}|\w{5,7})/;
+const AFTER_NO_HEADER = /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)/;
+const PLAIN_WORD = new RegExp(
+  `${AFTER_NO_HEADER.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source})\\.*(?![\\w.~+/=-])`,
+  "y",
+);
 /** Any word can be a scheme, so only the header's name and the length tell its token from a sentence. */
 const OTHER_SCHEME = /(\bauthorization["']?\s*[:=]\s*["']?[\w.-]+ +)[\w.~+/=-]{20,}/gi;
 const PRIVATE_KEY =

@@ -365,7 +365,7 @@ if (currentRuntime() === "node") {
     }
 
     test("from the package has the files of docsPage only if it imports that handler", async () => {
-      const bundleWith = async (names) =>
+      const bundleWith = async (names: string) =>
         (await bundleFromPackage(`export { defineWeb, ${names} } from "@muon/muon/web";`)).output.text;
       const [plain, withPage] = [await bundleWith("staticFiles"), await bundleWith("staticFiles, docsPage")];
       assert.deepEqual([plain, withPage].map((text) => text.includes("shared.js")), [false, true]);
