@@ -373,8 +373,8 @@ class BunHost implements Host {
     allowLongHeads();
   }
 
-  handOver(signal: AbortSignal): Promise<void> {
-    return this.#stop.handOver(signal);
+  handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
+    return this.#stop.handOver(signal, isBrief);
   }
 
   async drain(signal: AbortSignal): Promise<void> {

@@ -13,6 +13,7 @@ import type { Server as TlsServer, TLSSocket } from "node:tls";
 import { captureContext as captureOnNode } from "../machine/async_context.ts";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import { renewalAge } from "../../runtime/system/connection_times.ts";
+import { LAST_REQUESTS } from "../../runtime/system/hand_over.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
 import { ProtocolRouter } from "../../runtime/system/protocol_router.ts";
 import type { Platform, RunInContext } from "../../runtime/system/platform.ts";
@@ -301,7 +302,7 @@ class NetHost implements Host {
     return this.#http2.goAway();
   }
 
-  async handOver(signal: AbortSignal): Promise<void> {
+  async handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
     await this.#arrivals.whenNoneWaits(signal, () => {
       // At the signal, connections may still wait. The drain has more time for them.
       if (!signal.aborted || this.#options.reusePort) this.#server?.close();
@@ -310,7 +311,7 @@ class NetHost implements Host {
     this.#leaving = true;
     void this.goAway();
     // Closing an idle connection at once could cross a request on the network.
-    await pollUntil(() => this.#raw.size === 0, { signal, longest: HANDOVER });
+    await pollUntil(() => this.#raw.size === 0, { signal, longest: isBrief ? LAST_REQUESTS : HANDOVER });
   }
 
   async drain(signal: AbortSignal): Promise<void> {

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { LAST_REQUESTS } from "../../runtime/system/hand_over.ts";
 import type { RequestHead } from "../../runtime/system/host.ts";
 import { asksForSocket, draining, toResponse } from "../../runtime/system/protocol_router.ts";
 import { Arrivals, pollUntil } from "./arrivals.ts";
@@ -12,6 +13,8 @@ import { HANDOVER } from "./bounds.ts";
 
 /** If the port was open until the time ran out, the requests that came last get this long to finish, in ms. */
 const OVERTIME = 500;
+/** How long the requests that came last have to reach their handlers before the stop goes on, in ms. */
+const HEAD_START = 10;
 
 /** What differs between the servers. */
 export interface StoppableServer {
@@ -65,27 +68,42 @@ export class GracefulStop {
     }
   }
 
-  /** As `Host.handOver`, but the port stays open: closing it would close the idle connections, too. */
-  async handOver(signal: AbortSignal): Promise<void> {
+  /** As `Host.handOver`, but the port stays open meanwhile: closing it would close the idle connections, too. */
+  async handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
     if (!this.hasBegun) this.#state = "leaving";
     // These servers do not tell how many connections they have, so any earlier client may still be connected.
-    await pollUntil(() => this.#arrivals.count === 0, { signal, longest: HANDOVER });
+    await pollUntil(() => this.#arrivals.count === 0, {
+      signal,
+      longest: isBrief ? LAST_REQUESTS : HANDOVER,
+    });
+    if (!isBrief || signal.aborted || !this.#canClose()) return;
+    // The signal `stopping` follows. It ends long polls, whose clients would come again at once.
+    await this.#closePortIf(() => this.#canClose(), signal);
+    await pollUntil(() => this.#late === 0, { signal, longest: HEAD_START });
   }
 
   /** As `Host.drain`. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#state = "draining";
-    const mayClose = (): boolean => signal.aborted || this.#server.canClosePort?.() !== false;
+    const mayClose = (): boolean => signal.aborted || this.#canClose();
     while (this.#isPortOpen) {
       await pollUntil(mayClose, { signal });
-      await this.#arrivals.whenNoneWaits(signal, () => {
-        if (!this.#isPortOpen || !mayClose()) return;
-        this.#isPortOpen = false;
-        this.#server.closePort();
-      });
+      await this.#closePortIf(mayClose, signal);
     }
     if (signal.aborted) await pollUntil(() => this.#late === 0, { longest: OVERTIME });
     await pollUntil(() => this.#server.isIdle(), { signal });
+  }
+
+  #canClose(): boolean {
+    return this.#server.canClosePort?.() !== false;
+  }
+
+  #closePortIf(mayClose: () => boolean, signal: AbortSignal): Promise<void> {
+    return this.#arrivals.whenNoneWaits(signal, () => {
+      if (!this.#isPortOpen || !mayClose()) return;
+      this.#isPortOpen = false;
+      this.#server.closePort();
+    });
   }
 }
 

@@ -27,8 +27,8 @@ export abstract class NativeHost implements Host {
     return this.#mounts.mount(protocol);
   }
 
-  handOver(signal: AbortSignal): Promise<void> {
-    return this.stop.handOver(signal);
+  handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
+    return this.stop.handOver(signal, isBrief);
   }
 
   drain(signal: AbortSignal): Promise<void> {

@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import type { StoppingHost } from "../system/hand_over.ts";
 import type { Host, Protocol } from "../system/host.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { connectionTimesOf } from "../system/connection_times.ts";
@@ -65,7 +66,7 @@ export class Ports {
   #publicPaths: readonly string[] = [];
   readonly #started = Promise.withResolvers<void>();
   #host: Host | undefined;
-  #public: Host | undefined;
+  #public: StoppingHost | undefined;
   #address: string | undefined;
 
   constructor(options: PortsOptions) {
@@ -280,8 +281,8 @@ export class Ports {
   }
 
   /** Sends the public port's clients to other processes. Call this while the service still accepts calls. */
-  async handOverPublic(signal: AbortSignal): Promise<void> {
-    await this.#public?.handOver?.(signal);
+  async handOverPublic(signal: AbortSignal, isBrief: boolean): Promise<void> {
+    await this.#public?.handOver?.(signal, isBrief);
   }
 
   /** Refuses new calls. Resolves when all others are over, or at the signal. */

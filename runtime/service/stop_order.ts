@@ -6,7 +6,6 @@
 
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { deadlineIn, Phases, until } from "../mesh/phases.ts";
-import { LAST_REQUESTS } from "../system/hand_over.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
 /**
@@ -28,16 +27,16 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   const phases = new Phases({ clock, log });
   const errors: unknown[] = [];
   // Before the node leaves the registry: the last requests may call other services of this process.
-  if (how.open?.reusePort) await handOver(parts, Infinity, signal);
+  if (how.open?.reusePort) await handOver(parts, signal);
   const left = parts.own.registration?.stop(signal);
   try {
     // The order matters. The node leaves the registry first, so that no new caller finds it. It accepts calls until
     // all connected callers know that it stops. Subscriptions are removed from the registry, too, and may wait for
     // it.
     await phases.do("deregistered", () => leaveRegistry(parts, left));
-    // On a virtual clock, this time might never pass.
+    // A test on a virtual clock must not wait for real time.
     if (how.open !== undefined && !how.open.reusePort && !clock.virtual) {
-      await handOver(parts, LAST_REQUESTS, signal);
+      await handOver(parts, signal);
     }
     // Later calls that still wait when the time is up are refused while their connections are open.
     signal.addEventListener("abort", () => parts.queue?.close(), { once: true });
@@ -71,10 +70,10 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
   return errors;
 }
 
-/** Sends the clients of the public port away, within `longest` ms and a quarter of `stopTimeout`. */
-async function handOver(parts: ServiceParts, longest: number, signal: AbortSignal): Promise<void> {
-  using share = deadlineIn(parts.how.system.clock, Math.min(longest, stopTimeoutOf(parts) / 4));
-  await parts.ports.handOverPublic(AbortSignal.any([signal, share.signal]));
+/** Sends the clients of the public port away, within a quarter of `stopTimeout`. */
+async function handOver(parts: ServiceParts, signal: AbortSignal): Promise<void> {
+  using share = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 4);
+  await parts.ports.handOverPublic(AbortSignal.any([signal, share.signal]), !parts.how.open!.reusePort);
 }
 
 /**

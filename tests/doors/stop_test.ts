@@ -4,6 +4,7 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { Hono } from "hono";
 import { WebSocket } from "ws";
 import { z } from "zod";
@@ -23,6 +24,11 @@ class Shop {
   async add(text, ctx) {
     await ctx.publish("noted", text.length);
     return text.length;
+  }
+  @Method({ http: "GET /wait" })
+  async wait(_, ctx) {
+    noted.push("waits");
+    await once(ctx.stopping, "abort");
   }
   @Subscribe("noted", { everyNode: true })
   note(length) {
@@ -137,6 +143,31 @@ for (const server of HAS_NATIVE_SERVER ? [undefined, "native"] : [undefined]) {
     assert.deepEqual(new Set(noted), new Set(sizes));
   });
 
+  test(`${name} closes its port before it ends the long polls, whose clients come again at once`, async () => {
+    await using door = await publicDoor([Shop], { web: defineWeb({ server }), stopTimeout });
+    noted.length = 0;
+    const first = door.send("GET /wait");
+    await until(() => noted.length === 1);
+    void door.service.stop();
+    assert.equal((await first).status, 204);
+    assert.equal((await door.send("GET /healthz")).status, 0);
+  });
+
+  test(`${name} gives a connection its last response although the process stands still at first`, async () => {
+    const app = new Hono().post("/echo", (c) => c.text("ok"));
+    await using door = await publicDoor([Shop], { web: defineWeb({ server, app }), stopTimeout });
+    const socket = socketTo(door.address).setMaxListeners(0);
+    using _ = { [Symbol.dispose]: () => socket.destroy() };
+    const post = async () => (socket.write(postHead(0)), await responseOn(socket));
+    await post();
+    void door.service.stop();
+    await sleep(3);
+    for (const end = performance.now() + 150; performance.now() < end;);
+    for (let step = 0; step < 4; step++) await sleep(10);
+    assert.ok(socket.writable, "the connection is still open");
+    assert.equal((await post()).status, 200);
+  });
+
   test(`${name} ends a connection in use with a response, also at a gateway`, async () => {
     const web = defineWeb({ server, app: new Hono().post("/echo", (c) => c.text("ok")) });
     for (
@@ -218,6 +249,21 @@ denoTest("while a socket keeps the port open, it serves POSTs, and those do not 
   await untilClosed(door);
   release();
   assert.equal((await response).text, "20000");
+});
+
+denoTest("a long poll that begins while the port stays open still gets the event of stopping", async () => {
+  const { app, held, release } = holding("/notes");
+  app.get("/poll", async (c) => {
+    await once(c.env.stopping, "abort", { signal: AbortSignal.timeout(realLimit(30_000)) });
+    return c.text(c.env.stopping.reason.status);
+  });
+  await using door = await publicDoor([Shop], { web: defineWeb({ server: "native", app }), stopTimeout });
+  using _ = { [Symbol.dispose]: release };
+  void addNote(door, 1);
+  await until(() => held.length === 1);
+  void door.service.stop();
+  await untilDraining(door);
+  assert.equal((await door.send("GET /poll")).text, "unavailable");
 });
 
 denoTest("a late body that is too large to read ahead keeps the port open", async () => {

@@ -7,6 +7,7 @@
 import { givenReason, MuonError, withReason } from "../../runtime/model/errors.ts";
 import { listenTls } from "../../runtime/service/tls.ts";
 import { isLoopback, parseAddress } from "../../runtime/system/host_port.ts";
+import type { StoppingHost } from "../../runtime/system/hand_over.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import type { Peer } from "../../mod.ts";
@@ -36,7 +37,7 @@ export interface GuardedServer extends AsyncDisposable {
   /** Stops accepting connections. Resolves when the existing ones are closed, or when the signal is aborted. */
   drain(signal: AbortSignal): Promise<void>;
   /** Before a drain, lets clients move to the server that replaces this one without losing a request. */
-  handOver?(signal: AbortSignal): Promise<void> | undefined;
+  handOver?(signal: AbortSignal, isBrief?: boolean): Promise<void> | undefined;
 }
 
 /** What responds to the requests that a guard lets through. */
@@ -112,7 +113,7 @@ export async function serveGuarded(
     }),
     ...(tls === undefined ? {} : { tls }),
   };
-  const host = await platform.serve(listening)
+  const host: StoppingHost = await platform.serve(listening)
     .catch(
       (cause) => {
         if (!(cause instanceof StartError)) throw cause;
@@ -156,7 +157,7 @@ export async function serveGuarded(
   return {
     url: `${tls === undefined ? "http" : "https"}://${host.addresses[0]}`,
     drain: (signal) => host.drain(signal),
-    handOver: (signal) => host.handOver?.(signal),
+    handOver: (signal, isBrief) => host.handOver?.(signal, isBrief),
     [Symbol.asyncDispose]: () => host[Symbol.asyncDispose](),
   };
 }

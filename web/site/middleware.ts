@@ -31,6 +31,9 @@ import { type Passage, socketPassage } from "./passage.ts";
 import { AppRequests, isForwardedHttps, isWebRequest } from "./shown_request.ts";
 import { type CallProgress, corsFor, forTypedClient } from "./typed_refusal.ts";
 
+/** How long a request that begins during a stop has to pass the middleware before its `stopping` is aborted, in ms. */
+const LATE_ABORT = 250;
+
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
   extends
@@ -131,9 +134,19 @@ export class Middleware {
   }
 
   #bindingsOf(request: Request, { peer, environment, connection }: SiteArrival): object {
-    const { trustedProxies = 0, stopping = new AbortController().signal } = this.#options;
+    const { trustedProxies = 0 } = this.#options;
+    const stopping = this.#stoppingFor(connection);
     const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
     return Object.assign(bindings, connection?.bindings(request) ?? connectionBindings(peer), environment);
+  }
+
+  /** Deno's port may stay open during a stop. A route that begins then and listens for the abort would never end. */
+  #stoppingFor(connection: NativeConnection | undefined): AbortSignal {
+    const { clock, stopping = new AbortController().signal } = this.#options;
+    if (connection === undefined || !stopping.aborted || clock.virtual) return stopping;
+    const late = new AbortController();
+    clock.after(LATE_ABORT, () => late.abort(stopping.reason));
+    return late.signal;
   }
 
   readonly #waitUntil = (work: Promise<unknown>): void => {

@@ -12,7 +12,6 @@ import { CALL_POLICY, type Limits, limitsOf } from "../../../runtime/model/polic
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
-import { LAST_REQUESTS } from "../../../runtime/system/hand_over.ts";
 import { checkNativeServer } from "../../../runtime/system/native_server.ts";
 import { scoped, scopeRunner, type WithScope } from "../../../runtime/system/scopes.ts";
 import { RequestRecorder } from "../../../runtime/tracing/requests.ts";
@@ -208,7 +207,7 @@ async function start(
   const server = await (claimPort === undefined ? listen() : whenPortIsFree(listen));
   opened.push(server);
   const drain = async (signal: AbortSignal): Promise<void> => {
-    await server.handOver?.(claimPort === undefined ? AbortSignal.timeout(LAST_REQUESTS) : signal);
+    await server.handOver?.(signal, claimPort === undefined);
     await Promise.all([gateway.drain(signal), server.drain(signal)]);
     // The last requests may have begun calls, or left further work.
     await gateway.drain(signal);
