@@ -86,7 +86,9 @@ function nextOf(error: MuonError, command: CommandFlags | undefined): string {
     return status === "unavailable" ? "muon doctor" : `muon help ${command?.name ?? ""}`.trim();
   }
   const method = endpoint === undefined ? service : `${service} ${memberOfEndpoint(endpoint)}`;
-  if (id === "muon.http" && cause instanceof MuonError && cause.code === 404 && endpoint !== undefined) {
+  const isPlain404 = errorReason(error) === "plain_not_found" ||
+    cause instanceof MuonError && cause.code === 404;
+  if (id === "muon.http" && isPlain404 && endpoint !== undefined) {
     return `check the method's name, and that the program serves POST ${pathOf({ service, endpoint })}`;
   }
   if (declaredOf(error) !== undefined) return `muon get ${method}`;
