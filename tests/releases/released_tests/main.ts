@@ -13,13 +13,12 @@
  */
 
 import { rmSync } from "node:fs";
-import { mkdir, mkdtemp, readFile, realpath, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, realpath, symlink, writeFile } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { parseArgs } from "node:util";
 import { asCount, fromRoot } from "../../../tools/flag_values.ts";
-import { linkPackagesWithHono4 } from "../../../tools/hono_4.ts";
 import { hasCommit, LAST_RELEASE, unpack } from "../../../tools/releases.ts";
 import { ROOT } from "../../../tools/runtimes.ts";
 import { FRUGAL } from "../../../tools/test/frugal.ts";
@@ -144,8 +143,7 @@ async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] 
   for (const name of await replaceSource(root, ROOT, MOVED)) {
     console.log(`Gone, so taken from the release: ${name}`);
   }
-  // The release's tests import modules that Hono 5 no longer has.
-  await linkPackagesWithHono4(root);
+  await symlink(join(ROOT, "node_modules"), join(root, "node_modules"), "junction");
   return { runner, tests };
 }
 
