@@ -107,6 +107,10 @@ for (const transport of ["ws", "http", "mucp", "grpc"]) {
     });
     assert.equal(odd.error!.message, "no such shelf");
     const late = { level: "warn", method: "Shop.Hang", status: "deadline_exceeded" };
+    // A gRPC client cancels without a reason, and a request that was slow to arrive has a later deadline at the server.
+    // The process stands still until that deadline is near, so that the cancel cannot come much too early.
+    entered.hang = Promise.withResolvers();
+    entered.hang.promise.then(() => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 45));
     await fails(() => shop.hang(undefined, { timeout: 50 }), late);
     if (transport !== "ws") return;
     const large = { level: "warn", method: "Shop.Large", status: "resource_exhausted" };
