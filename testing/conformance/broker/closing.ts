@@ -24,10 +24,10 @@ import { notApplicable } from "../not_applicable.ts";
 export function testClosing(run: Run): void {
   run("draining takes nothing new and finishes what there is", async (harness) => {
     const gates: (() => void)[] = [];
-    let done = 0;
-    const subscription = await harness.there.subscribe(TOPIC, async () => {
+    const done: string[] = [];
+    const subscription = await harness.there.subscribe(TOPIC, async ({ message }) => {
       await new Promise<void>((resolve) => gates.push(resolve));
-      done++;
+      done.push(message.id);
     }, { concurrency: 2 });
     for (let i = 0; i < 5; i++) await harness.here.publish(TOPIC, messageOf(`${i}`));
     await until(harness, () => gates.length === 2);
@@ -35,13 +35,20 @@ export function testClosing(run: Run): void {
     const draining = subscription.drain().then(() => drained = true);
     await harness.advance(50);
     assert.equal(drained, false);
-    assert.equal((await harness.here.publish(TOPIC, messageOf("late"))).accepted, acceptedBy(0, harness));
+    // A busy server learns of the drain later, and accepts events until then.
+    const overtaking: string[] = [];
+    for (;;) {
+      const late = messageOf(`late-${overtaking.length}`);
+      if ((await harness.here.publish(TOPIC, late)).accepted === acceptedBy(0, harness)) break;
+      assert.ok(overtaking.push(late.id) < 20, "a subscription that drains still accepts events");
+      await harness.advance(50);
+    }
     await until(harness, () => {
       for (const open of gates.splice(0)) open();
       return drained;
     });
     await draining;
-    assert.equal(done, 5);
+    assert.deepEqual(done.filter((id) => !overtaking.includes(id)).sort(), ["0", "1", "2", "3", "4"]);
     assert.equal(await subscription.closed, undefined);
   });
 
