@@ -14,7 +14,7 @@ const SHOP = { name: "shop", main: "tests/fixtures/cloudflare/metered.ts", ...OB
 
 async function documentedCosts() {
   const page = await readFile(join(ROOT, "docs/guides/cloudflare.md"), "utf8");
-  const section = page.split("\n## ").find((text) => text.startsWith("Costs"));
+  const section = page.split("\n\n").find((text) => text.startsWith("| operation "));
   return Object.fromEntries(
     section.match(/^\|.*/gm).slice(2).map((line) => {
       const [operation, ...counts] = line.split("|").slice(1, -1).map((cell) => cell.trim());

@@ -117,7 +117,10 @@ export class ObjectSql {
   /** Notes something about the object. `undefined` removes the note. */
   setNote(name: Note, value: string | undefined): void {
     if (value === undefined) this.#database.prepare("DELETE FROM muon WHERE name=?").run(name);
-    else this.#database.prepare("INSERT OR REPLACE INTO muon VALUES(?,?)").run(name, value);
+    // `REPLACE` would also write a row of the index, which Cloudflare bills.
+    else {this.#database.prepare(
+        "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value",
+      ).run(name, value);}
   }
 
   /** Returns an entry. */

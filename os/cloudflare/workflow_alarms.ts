@@ -8,7 +8,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { KvStep } from "../store/kv.ts";
-import { timeOf, workflowOf } from "../workflow/store/keys.ts";
+import { DUE, timeOf, workflowOf } from "../workflow/store/keys.ts";
 import type { ObjectSql } from "./object_sql.ts";
 
 /** Times in ms since the epoch, by `service/method`. */
@@ -19,13 +19,13 @@ type Times = Map<string, number>;
  * knows all later times, and sets its own alarm.
  */
 export class WorkflowAlarms {
-  readonly #sql: Pick<ObjectSql, "note" | "setNote">;
+  readonly #sql: Pick<ObjectSql, "note" | "setNote" | "list">;
   readonly #jobs: readonly string[];
   /** What commits have added since the last wake was sent. The look of the woken object may have come too early for that. */
   readonly #sinceWake: Times = new Map();
 
   /** @param jobs The jobs and workflows of the Worker that exports the object's class. */
-  constructor(sql: Pick<ObjectSql, "note" | "setNote">, jobs: readonly string[]) {
+  constructor(sql: Pick<ObjectSql, "note" | "setNote" | "list">, jobs: readonly string[]) {
     this.#sql = sql;
     this.#jobs = jobs;
   }
@@ -59,10 +59,18 @@ export class WorkflowAlarms {
       if (time > now) continue;
       this.#sinceWake.delete(job);
       // A deployment that brings a removed workflow back wakes it with its first request.
-      if (this.#jobs.includes(job)) await wake(job);
-      this.#write(job, this.#sinceWake.get(job));
+      const due = this.#jobs.includes(job) ? this.#earliestOf(job) : undefined;
+      // Most noted times are the ends of leases, whose runs have moved on since.
+      const isDue = due !== undefined && due <= now;
+      if (isDue) await wake(job);
+      this.#write(job, isDue ? this.#sinceWake.get(job) : due);
     }
     return Math.min(...this.#read().values());
+  }
+
+  #earliestOf(job: string): number | undefined {
+    const [first] = this.#sql.list({ prefix: `${DUE}${job}/`, limit: 1 }).entries;
+    return first && timeOf(first.key);
   }
 
   #read(): Times {

@@ -151,11 +151,19 @@ describe("the first request of a service with a workflow fails", () => {
 describe("the alarms of a store", () => {
   function setUp() {
     const notes = new Map();
-    const sql = { note: (name) => notes.get(name), setNote: (name, value) => notes.set(name, value) };
-    const due = (member, time, value = Uint8Array.of(1)) => ({
-      key: new Keys("shop", member).due(time, "a/b"),
-      value,
-    });
+    const stored = new Set();
+    const sql = {
+      note: (name) => notes.get(name),
+      setNote: (name, value) => notes.set(name, value),
+      list: ({ prefix }) => ({
+        entries: [...stored].filter((key) => key.startsWith(prefix)).sort().map((key) => ({ key })),
+      }),
+    };
+    const due = (member, time, value = Uint8Array.of(1)) => {
+      const key = new Keys("shop", member).due(time, "a/b");
+      stored[value === null ? "delete" : "add"](key);
+      return { key, value };
+    };
     return { due, open: (jobs = ["shop/a", "shop/b"]) => new WorkflowAlarms(sql, jobs) };
   }
 
@@ -167,6 +175,15 @@ describe("the alarms of a store", () => {
     const woken = [];
     assert.deepEqual([await open().wakeDue(10, (job) => woken.push(job)), woken], [20, ["shop/a"]]);
     assert.equal(await open(["shop/a"]).wakeDue(20, assert.fail), Infinity);
+  });
+
+  test("wake nobody for a run that has moved on, and keep its new time", async () => {
+    const { due, open } = setUp();
+    open().note([due("a", 10), due("b", 10)]);
+    open().note([due("a", 10, null), due("a", 50), due("b", 10, null)]);
+    assert.equal(await open().wakeDue(10, assert.fail), 50);
+    const woken = [];
+    assert.deepEqual([await open().wakeDue(50, (job) => woken.push(job)), woken], [Infinity, ["shop/a"]]);
   });
 
   test("keep the time of a commit that comes during the wake", async () => {
