@@ -47,6 +47,22 @@ for (const lane of ["common", "service"]) {
   });
 }
 
+test("a trigger ends after five minutes, and the next trigger goes on", async () => {
+  using shop = await shopWith("service", 600);
+  const { app, environment, other, clock } = shop.played;
+  other.slowness = { then: (resolve) => clock.after(1_000, resolve) };
+  let hasEnded = false;
+  app.scheduled({}, environment).then(() => hasEnded = true);
+  await clock.advance(4.5 * MINUTE);
+  assert.equal(hasEnded, false);
+  await clock.advance(MINUTE);
+  assert.ok(hasEnded && other.taken < 600, `${other.taken} events`);
+  other.slowness = undefined;
+  await clock.advance(MINUTE);
+  await shop.trigger();
+  assert.ok(other.taken >= 600, `${other.taken} events`);
+});
+
 test("a trigger only logs a failure, and the next trigger publishes the event", async () => {
   using shop = await shopWith("service", 1);
   const { played, state } = shop;

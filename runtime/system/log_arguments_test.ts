@@ -79,6 +79,7 @@ for (const [name, create] of Object.entries(LOGGERS)) {
     test("keeps the other arguments beside an error", () => {
       assert.match(written((log) => log.error(new Error("one"), { error: "another" })), /another/);
       assert.match(written((log) => log.error("failed", "order 7")), /order 7/);
+      assert.doesNotMatch(written((log) => log.info("paid", {}, "order 7")), /error/);
       assert.match(
         written((log) => log.error("failed", Object.assign(new Error(), { response: "550 full" }))),
         /550 full/,
@@ -132,6 +133,7 @@ test("onError gets an error in any argument, but a warning only with the field e
     const log = create((reported) => void got.push(reported));
     log.warn(error);
     log.warn("failed", error);
+    log.warn(error, new Error("another"));
     log.with(error).warn("failed");
     assert.deepEqual(got, []);
     log.error(error);

@@ -390,6 +390,7 @@ test("a caller reads plain words after Basic and Bearer, which the log hides", (
     "Ihre Basic Gebühren und die Basic Haftpflichtversicherung",
     "Bearer bonds are bearer instruments",
     "Basic PayPal, Basic 10GB, Basic B2B and Basic Plus+",
+    "The Bearer  Certificate has expired",
     "BASIC SUBSCRIPTION",
     "basic authorization is required",
   ];

@@ -90,6 +90,7 @@ test("the policy that counts is the one that the middleware leaves", async () =>
     return lines.splice(0).map(({ hint }) => hint).join();
   };
   assert.equal(await get({ defaultSrc: ["'self'"], sandbox: [] }, "/whole"), "");
+  assert.equal(await get({ sandbox: [] }, "/whole"), "");
   assert.match(await get({ scriptSrc: ["sandbox.example"] }, "/whole"), /give the file a name/);
   assert.match(await get({ scriptSrc: ["'self'"] }, "/whole?policy=sandbox"), /a middleware replaces/);
 });

@@ -161,6 +161,8 @@ for (const { old, contents } of bundled) {
         await workers.printed(new RegExp(`${to} got news 7`));
         await call(workers, "Write");
         assert.deepEqual((await call(workers, "Read")).orders, ["row3", "row2"]);
+        // An object that does not know `offset` must not return the first row instead.
+        if (from === "new") assert.equal(await call(workers, "SecondRow"), "unimplemented");
         const [valid, revoked] = await call(workers, "Tokens");
         await call(workers, "Revoke", revoked);
         await until(async () => await call(workers, "Verify", revoked) === "unauthenticated", {
