@@ -54,6 +54,14 @@ describe("shared reads and connections", { skip }, () => {
     await churnWatches({ here, there }, 1);
   });
 
+  test("the watch of one key does not narrow the watch of the same prefix", async () => {
+    await using kv = await open();
+    await kv.watch("both/a", { exact: true })[Symbol.asyncIterator]().next();
+    const all = await mirror(kv, "both/a");
+    await kv.commit(put("both/ab"));
+    await until(() => all.get("both/ab") === "1");
+  });
+
   for (const count of [2, 40]) {
     test(`${count} watches download no value of another key`, async () => {
       const rows = [];
