@@ -21,6 +21,7 @@ import {
   ProtocolRouter,
   toResponse,
 } from "../../runtime/system/protocol_router.ts";
+import type { RuntimeHost } from "../../runtime/system/native_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { hostPort } from "../web/address.ts";
 import { lateRequests } from "../web/late_requests.ts";
@@ -68,8 +69,9 @@ class DenoPeer implements Peer {
   }
 }
 
-class DenoHost implements Host {
+class DenoHost implements RuntimeHost {
   readonly addresses: readonly string[];
+  readonly hasServeAddress: boolean;
   readonly #clock: Clock;
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
@@ -95,6 +97,7 @@ class DenoHost implements Host {
       socketClosed: () => this.#checkIdle(),
     });
     this.addresses = [this.#listener.address];
+    this.hasServeAddress = this.#listener.hasServeAddress;
   }
 
   mount(protocol: Protocol): Disposable {

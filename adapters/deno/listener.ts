@@ -8,12 +8,14 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { HostOptions, MessageSocket } from "../../runtime/system/host.ts";
 import { DENO_IDLE_TIMEOUT } from "../../runtime/system/pings.ts";
+import { StartError } from "../../runtime/system/start_error.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG } from "../web/bounds.ts";
 import { reporter } from "../web/report.ts";
 import { WebMessageSocket } from "../web/web_socket.ts";
 import { captureContext } from "./async_context.ts";
+import { addressOf, takeServeAddress } from "./serve_address.ts";
 
 /** Delay before a failed server is replaced, in ms. */
 const LISTEN_AGAIN = 50;
@@ -34,6 +36,8 @@ export interface ListenerOwner {
 export class DenoListener implements AsyncDisposable {
   /** `host:port`. */
   readonly address: string;
+  /** Whether it has the address in `DENO_SERVE_ADDRESS`. */
+  readonly hasServeAddress: boolean;
   /** The open sockets of {@link DenoListener.upgrade}, each with Deno's own socket. */
   readonly sockets: Map<WebMessageSocket, WebSocket> = new Map();
   readonly #options: HostOptions;
@@ -53,7 +57,16 @@ export class DenoListener implements AsyncDisposable {
     } catch (error) {
       throw listenError(hostPort(hostname, port), error);
     }
-    this.address = hostPort(this.#server.addr.hostname, this.#server.addr.port);
+    const { addr } = this.#server;
+    this.address = addressOf(addr);
+    this.hasServeAddress = takeServeAddress(addr);
+    if (addr.hostname === undefined && options.exposed !== true) {
+      this.#end.abort();
+      throw new StartError(
+        "DENO_SERVE_ADDRESS has replaced an inner port with a socket that other services cannot call: " +
+          'start with denoDeploy of "@muon/muon/deno", which serves only the site',
+      );
+    }
   }
 
   /**

@@ -8,10 +8,10 @@ import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import type { SocketAcceptance } from "../../runtime/system/native_server.ts";
-import { hostPort } from "../web/address.ts";
 import { GracefulStop } from "../web/graceful_stop.ts";
 import { NativeHost } from "../web/native_host.ts";
 import { DenoListener, type Info } from "./listener.ts";
+import { addressOf } from "./serve_address.ts";
 import { Uploads } from "./uploads.ts";
 
 /** Listens with `Deno.serve`. */
@@ -50,7 +50,7 @@ export class DenoNativeHost extends NativeHost {
       if (this.stop.hasBegun) this.#uploads.readAhead(request, info);
       else this.#uploads.add(info);
     }
-    return this.respond(request, { address: hostPort(remoteAddr.hostname, remoteAddr.port) }, {
+    return this.respond(request, { address: addressOf(remoteAddr) }, {
       bindings: () => ({ remoteAddr, completed: new Completion(info) }),
       upgrade: (how) => this.#upgrade(request, how),
     });

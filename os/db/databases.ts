@@ -74,7 +74,8 @@ export function searchable(kv: Kv): Db {
   if (DB_METHODS.every((method) => method in kv)) return kv as Db;
   throw new MuonError(
     "unimplemented",
-    `The store ${kv.name} cannot search tables. Choose one that can: --db postgres://HOST/DATABASE, or --db sqlite:`,
+    `The store ${kv.name} cannot search tables. Choose one that can: --db postgres://HOST/DATABASE, or --db sqlite:` +
+      (kv.name === "deno" ? ' (on Deno Deploy, use denoDeploy of "@muon/muon/deno")' : ""),
     { id: "muon.db" },
   );
 }

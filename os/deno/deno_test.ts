@@ -32,5 +32,5 @@ test("what Deno lacks fails the first request, with what to add", async () => {
   await plain.ready(/Add to deno.json: "unstable": \["kv", "cron"\]/);
   await using rows = await serve("Rows");
   assert.equal((await rows.get("/healthz")).status, 500);
-  await rows.ready(/The store deno cannot search tables/);
+  await rows.ready(/The store deno cannot search tables.*denoDeploy/);
 });

@@ -1,5 +1,7 @@
 /**
- * Services alone on `deno serve`: Deno KV is their registry and store, and `Deno.cron` wakes their jobs.
+ * `denoDeploy` runs ordinary services on Deno Deploy, with PostgreSQL.
+ *
+ * `deno` runs services alone on `deno serve`: Deno KV is their registry and store, and `Deno.cron` wakes their jobs.
  *
  * ```ts
  * import { deno } from "@muon/muon/deno";
@@ -22,6 +24,8 @@ import { edgeLogger } from "../../runtime/edge/log.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import { MinuteRunner } from "./cron.ts";
 import { MINUTE } from "./wake_times.ts";
+
+export { denoDeploy } from "./deploy.ts";
 
 /** When Deno repeats a call in which the services could not start, in ms. It allows five delays of up to an hour. */
 const RETRIES = [5_000, MINUTE, 10 * MINUTE, 60 * MINUTE, 60 * MINUTE];
@@ -55,6 +59,7 @@ const DENO: EdgeHost = {
   plugins: [registry],
   defaults: { registry: "denokv", kv: "deno:" },
   lasting: true,
+  advice: '. To run events and workflows on PostgreSQL, replace deno with denoDeploy of "@muon/muon/deno"',
 };
 
 /**

@@ -79,6 +79,8 @@ export class Schedule implements Scheduler, RunsOnDemand {
   /** The runs that operators have asked for. A stop waits for them. */
   readonly #onDemand = new Set<Promise<unknown>>();
   #next: Promise<Next> | undefined;
+  /** Set on a platform that stops idle processes. */
+  #staysAwake: (() => boolean) | undefined;
 
   constructor(context: ResourceContext, options: ScheduleOptions) {
     this.#context = context;
@@ -107,19 +109,35 @@ export class Schedule implements Scheduler, RunsOnDemand {
     }));
   }
 
+  /**
+   * For a platform that stops idle processes. Call it before the jobs are scheduled. Each job then makes up for a missed
+   * time, also for its first time.
+   *
+   * @param staysAwake Whether the platform would let a run end. Otherwise the run waits, or is left to another node.
+   */
+  expectSleep(staysAwake: () => boolean): void {
+    this.#staysAwake = staysAwake;
+  }
+
+  /** Whether a job runs, or may be due before a time, in ms since the epoch. */
+  isDueBefore(time: number): boolean {
+    return [...this.#jobs.keys()].some((name) => (this.#due.get(name) ?? -Infinity) < time);
+  }
+
   async schedule(job: Job): Promise<void> {
     const { log, system: { clock } } = this.#context;
     const { name, stopping: signal } = job;
     this.#jobs.set(name, job);
     const started = clock.wall();
     const next = await this.#parse();
-    let due = this.#options.catchUp ? undefined : next(started);
+    const sleeps = this.#staysAwake !== undefined;
+    let due = this.#options.catchUp || sleeps ? undefined : next(started);
     for (let failing = false; !signal.aborted;) {
       try {
         if (due === undefined) {
           const last = await this.#runs.get(name);
           due = Math.min(
-            next(started),
+            next(last === undefined && sleeps ? await this.since(name) : started),
             last === undefined ? Infinity : await this.#dueAfter(name, last, started),
           );
         }
@@ -232,7 +250,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
       }
       return began;
     }
-    if (await job.isLeftToOthers?.()) return undefined;
+    if (this.#staysAwake?.() === false || await job.isLeftToOthers?.()) return undefined;
     await using lease = await this.#lock.for(job.name).try();
     if (lease === undefined || job.stopping.aborted) return undefined;
     const next = await this.#parse();

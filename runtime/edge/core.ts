@@ -270,12 +270,13 @@ export class EdgeCore {
           trusted: true,
         }),
     });
-    return problemOf?.(this.subscriptions, {
+    const problem = problemOf?.(this.subscriptions, {
       calls: Link !== undefined,
       registry: (this.#link?.registry ?? this.#link?.problem) !== undefined,
       place: this.#place !== undefined,
       key: this.#key !== undefined,
     });
+    return problem && problem + (settings.host?.advice ?? "");
   }
 
   /** Returns the names of the protocols for calls. */

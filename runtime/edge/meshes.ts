@@ -89,6 +89,7 @@ export class Meshes {
     };
     const { registry, settings, system: { clock } } = options;
     const os = this.os = new OsLink({
+      advice: settings.host?.advice,
       registry,
       clock,
       token: settings.setting("auth_token")?.value,

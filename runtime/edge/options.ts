@@ -163,6 +163,8 @@ export interface EdgeHost {
   readonly delivers?: boolean;
   /** Whether its store wakes the runs of workflows. @default {false} */
   readonly wakesWorkflows?: boolean;
+  /** Appended to the refusal of a workflow, a subscription or an event. @default {""} */
+  readonly advice?: string;
 }
 
 /** The key under which the entry of a platform adds its {@link EdgeHost} to the options. */

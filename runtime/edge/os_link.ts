@@ -36,6 +36,8 @@ export interface OsBroker {
 
 /** Options of {@link OsLink}. */
 export interface OsLinkOptions {
+  /** What the platform offers in place of the broker of `muon os`. @default {""} */
+  readonly advice?: string | undefined;
   /** The registry; `undefined`: there is none. */
   readonly registry: Registry | undefined;
   /** The token, if the registry has none. */
@@ -56,13 +58,15 @@ export class OsLink {
   readonly publishes: boolean;
   readonly #clock: Clock;
   readonly #registry: Registry | undefined;
+  readonly #advice: string;
   #isInNamespace = false;
   #broker: { readonly found: OsBroker | MuonError; readonly until: number } | undefined;
 
-  constructor({ registry, token: given, publishes, clock }: OsLinkOptions) {
+  constructor({ registry, token: given, publishes, clock, advice = "" }: OsLinkOptions) {
     const channel = this.channel = channelOf(registry);
     this.publishes = publishes;
     this.#clock = clock;
+    this.#advice = advice;
     this.#registry = registry;
     this.credentials = async ({ service }): Promise<Record<string, string>> => {
       const token = service.startsWith("muon.") ? await channel?.token() ?? given : undefined;
@@ -139,7 +143,7 @@ export class OsLink {
     if (known !== undefined && this.#clock.now() < known.until) return known.found;
     const ask = async (): Promise<OsBroker | MuonError> => {
       if ((await registry.getService(EVENT_SERVICE)).length === 0) {
-        return unusable("is not registered: run muon os");
+        return unusable(`is not registered: run muon os${this.#advice}`);
       }
       return await this.call<OsBroker>(caller, [EVENT_SERVICE, "Event.Abilities"], undefined, {
         timeout: TIMEOUT,

@@ -18,7 +18,8 @@ export function checkWorkflows(
   const job = jobs.find(({ workflow }) => workflow !== undefined);
   if (job !== undefined && !host?.wakesWorkflows) {
     throw new StartError(
-      `The workflow ${name}/${job.member} needs a process, or the entry "@muon/muon/cloudflare". Other platforms can only call it`,
+      `The workflow ${name}/${job.member} needs a process, or the entry "@muon/muon/cloudflare". Other platforms can only call it` +
+        (host?.advice ?? ""),
     );
   }
   const inner = endpoints.find(({ metadata }) => metadata?.[MESH_ONLY] === "true");

@@ -37,6 +37,8 @@ export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
 export interface SiteDoorOptions extends LocalDoorOptions {
   /** Lets the stop wait for work, which never rejects. @default {each request brings such a function} */
   readonly waitUntil?: (work: Promise<unknown>) => void;
+  /** The server that the platform requires. @default {the site chooses} */
+  readonly server?: "native";
 }
 
 /** What the edge knows about a request. */

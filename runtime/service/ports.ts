@@ -30,10 +30,16 @@ import {
   type SiteDoorOptions,
 } from "../rest/web.ts";
 import { withSharedTimers } from "../util/timer_wheel.ts";
+import type { RuntimeHost } from "../system/native_server.ts";
+import { StartError } from "../system/start_error.ts";
 import { scoped } from "../system/scopes.ts";
 
 import { RequestRecorder } from "../tracing/requests.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
+
+const PUBLISHED_PORT =
+  "Deno gives DENO_SERVE_ADDRESS to the first server, and muon's first server is the service's own port, where anybody " +
+  'can call every method; start with denoDeploy of "@muon/muon/deno", which serves only the site';
 
 /** Options of {@link Ports}. */
 export interface PortsOptions {
@@ -125,7 +131,7 @@ export class Ports {
    */
   async listen(signal: AbortSignal): Promise<void> {
     const { accept, own, ops, stopping } = this.#options;
-    const { system, components, options, listen, open, tls, routes } = this.#options.how;
+    const { system, components, options, listen, open, tls, routes, onlySite } = this.#options.how;
     const { platform } = system;
     const { transports, broker: { protocol: brokerProtocol }, log } = components;
     const switchedOff: Protocol[] = [];
@@ -150,7 +156,14 @@ export class Ports {
       this.#protocols.filter((one) => !needsHttp2(one)),
     ].flat();
     let app: RoutesProtocol | undefined;
-    if (mounted.length > 0 || routes.length > 0 || open !== undefined) {
+    if (onlySite !== undefined) {
+      if (mounted.length > 0 || routes.length > 0) {
+        throw new StartError(
+          "The site is the only listener, so the broker http and service.app have no port: " +
+            "choose another broker, and move routes to the app of web",
+        );
+      }
+    } else if (mounted.length > 0 || routes.length > 0 || open !== undefined) {
       if (options.ops !== false) mounted.push(createOps(ops()));
       const declared = open === undefined ? undefined : await this.#declaredRoutes(isLoopback(open.hostname));
       app = routes.length === 0 ? undefined : await createRoutes(routes, {
@@ -162,16 +175,7 @@ export class Ports {
       });
       this.appRoutes = app?.paths ?? [];
       if (app !== undefined) mounted.push(app);
-      if (open !== undefined) {
-        const serve = servePublic(open, {
-          platform,
-          log,
-          routes: this.#publicProtocols(declared, app),
-          options,
-        });
-        this.#public = await until(signal, serve, dispose);
-        own(this.#public);
-      }
+      if (open !== undefined) await this.listenPublic(signal, this.#publicProtocols(declared, app));
       const serve = platform.serve({
         ...listen,
         started: this.#started.promise,
@@ -185,6 +189,7 @@ export class Ports {
       });
       this.#host = await until(signal, serve, dispose);
       own(this.#host);
+      if ((this.#host as RuntimeHost).hasServeAddress) log.warn(PUBLISHED_PORT);
       for (const protocol of mounted.flatMap((one) => routesFirst(one, app))) this.#host.mount(protocol);
     }
     if (this.#options.how.hasFetchHandler) this.fetchDoor = await this.#openFetchDoor(app);
@@ -196,6 +201,16 @@ export class Ports {
         id: "muon.service",
       });
     }
+  }
+
+  /** Opens the public port. {@link Ports.listen} does that, unless the site is the only listener. */
+  async listenPublic(
+    signal: AbortSignal,
+    routes: readonly Protocol[] = this.#publicProtocols(undefined, undefined),
+  ): Promise<void> {
+    const { own, how: { open, options, system: { platform }, components: { log } } } = this.#options;
+    this.#public = await until(signal, servePublic(open!, { platform, log, routes, options }), dispose);
+    own(this.#public);
   }
 
   get #services(): readonly ServiceDefinition[] {
@@ -242,7 +257,8 @@ export class Ports {
     declared: DeclaredRoutes | undefined,
     app: RoutesProtocol | undefined,
   ): readonly Protocol[] {
-    const { mesh, stopping, how: { options: { web }, components: { log, inScope } } } = this.#options;
+    const { mesh, stopping, how: { onlySite, options: { web }, components: { log, inScope } } } =
+      this.#options;
     if (web === undefined) {
       this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
       return declared === undefined
@@ -256,6 +272,7 @@ export class Ports {
     }
     const options: SiteDoorOptions = {
       ...this.#doorOptions,
+      ...onlySite && { ...onlySite, server: "native" },
       // Each request has a deadline, and each body a timeout.
       clock: withSharedTimers(this.#options.how.system.clock),
       stopping,

@@ -37,6 +37,7 @@ import { openMesh } from "./connect.ts";
 import { handledOf, subscribedOf } from "./declarations.ts";
 import type { HotRun } from "./hot_runs.ts";
 import { Lifecycle } from "./lifecycle.ts";
+import type { OnlySite } from "./start_options.ts";
 import { StopSignals } from "./stop_signals.ts";
 import { asksForDescription, asksForHelp, asksForProto, findFlag } from "../config/command_line.ts";
 import { readSettings, type Settings, withSettings } from "../config/flags.ts";
@@ -66,6 +67,7 @@ export class ServiceCore implements Service {
   readonly #routes: Routes[] = [];
   readonly #life: Lifecycle;
   #hasFetchHandler = false;
+  #onlySite: OnlySite | undefined;
   #hotRun: HotRun | undefined;
 
   /** @param settings Flags and variables that a command has read already. */
@@ -89,6 +91,7 @@ export class ServiceCore implements Service {
         subscribed: this.#subscribed,
         routes: this.#routes,
         hasFetchHandler: () => this.#hasFetchHandler,
+        onlySite: () => this.#onlySite,
       },
       service: this,
       settings,
@@ -109,6 +112,16 @@ export class ServiceCore implements Service {
         (await import("./fetch_door.ts")).unavailable(request, service.#notOpen().detail);
     const idle = async (): Promise<void> => await life.parts?.mesh.waited(new AbortController().signal);
     return Object.assign(fetch, { idle });
+  }
+
+  /** Makes the site the only listener of a service that has not started, on the runtime's own server. */
+  static serveOnlySite(service: ServiceCore, how: OnlySite): void {
+    service.#onlySite = how;
+  }
+
+  /** Returns the parts of a running service. */
+  static partsOf(service: ServiceCore): ServiceRuntime {
+    return service.#parts();
   }
 
   handle(target: object, implementation?: object): this {

@@ -246,6 +246,8 @@ export class ServiceRuntime implements ServiceParts {
         closing: this.#closing,
       }, signal);
     await phases.do("registered", register, `the registry "${registry.name}" to take the record`);
+    // The platform sends a request as soon as the site listens, and an event of that request needs its queues.
+    if (this.how.onlySite !== undefined) await this.ports.listenPublic(signal);
     this.ports.started();
     if (this.neighbour !== undefined) this.neighbour.isStarting = false;
     this.#loadClientsSoon();
@@ -274,7 +276,7 @@ export class ServiceRuntime implements ServiceParts {
   #loadClientsSoon(): void {
     const { clock, platform } = this.how.system;
     const { loadDialers } = platform as ModuleLoading;
-    if (loadDialers === undefined || this.ports.hosts.length === 0) return;
+    if (loadDialers === undefined || this.ports.hosts.length === 0 || this.how.onlySite !== undefined) return;
     let loading: Promise<unknown> | undefined;
     let timer = clock.after(LOAD_CLIENTS, function load(): void {
       const dialers = loadDialers();

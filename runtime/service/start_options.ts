@@ -21,6 +21,12 @@ import { checkExposure, checkTls, listenTls } from "./tls.ts";
 import { tlsReader } from "./tls_renewal.ts";
 import { checkOthers } from "./wait_for.ts";
 
+/** How a process whose only listener is its site serves that site. */
+export interface OnlySite {
+  /** Whether the platform routes by host name, so that every name is the site's own. */
+  readonly routesByHost: boolean;
+}
+
 /** Options of the parts of a service. */
 export interface ServiceRuntimeOptions extends Pick<Declared, "handled" | "routes"> {
   /** Clock, random numbers and platform. */
@@ -41,6 +47,8 @@ export interface ServiceRuntimeOptions extends Pick<Declared, "handled" | "route
   readonly tls: TlsOptions | undefined;
   /** Whether another server hands over requests. @default {false} */
   readonly hasFetchHandler?: boolean;
+  /** Set if the site is the only listener. @default {the service has its own port} */
+  readonly onlySite?: OnlySite | undefined;
   /** Returns the state of the service, for `Debug.Health`, `/healthz` and `/readyz`. */
   readonly health: () => string;
 }
@@ -57,6 +65,8 @@ export interface Declared {
   readonly routes: readonly Routes[];
   /** Returns whether the program has called `fetchHandler`. @default {it has not} */
   readonly hasFetchHandler?: () => boolean;
+  /** Returns a value if the site is the only listener. @default {the service has its own port} */
+  readonly onlySite?: () => OnlySite | undefined;
 }
 
 /** What a service starts with. */
@@ -108,6 +118,7 @@ export function startOptions(
       handled,
       routes: declared.routes,
       hasFetchHandler,
+      onlySite: declared.onlySite?.(),
     },
     warnings,
   };

@@ -53,7 +53,7 @@ interface Open {
 /** Options of {@link Subscriptions}. */
 export interface SubscriptionsOptions {
   /** The topics, and what handles their events. */
-  readonly how: Pick<ServiceRuntimeOptions, "system" | "components" | "options" | "handled">;
+  readonly how: Pick<ServiceRuntimeOptions, "system" | "components" | "options" | "handled" | "onlySite">;
   /** Makes the calls of handlers, and publishes their events. */
   readonly outgoing: Outgoing;
   /** Learns of each handled event, so that a node with work repeats its checks. */
@@ -136,7 +136,7 @@ export class Subscriptions {
 
   /** Subscribes to all topics at the same time, as a server may take seconds for each. */
   async subscribe(signal: AbortSignal): Promise<void> {
-    const { how: { system, components, options, handled }, outgoing, stopping, own, lateDrain } =
+    const { how: { system, components, options, handled, onlySite }, outgoing, stopping, own, lateDrain } =
       this.#options;
     const { readiness, storedQueues } = this.#options;
     const { broker, codecs, log, recorder, registry } = components;
@@ -167,6 +167,9 @@ export class Subscriptions {
       const stats = this.#counting(definition, shared);
       const othersMayRead = queue === undefined
         ? undefined
+        // Such a process sees no other node, not even during a deployment.
+        : onlySite !== undefined
+        ? (): Promise<boolean> => Promise.resolve(true)
         : otherVersionsOf(definition, { registry, clock: system.clock, handled });
       const handleAll = allOf(methods.map((method, at) => {
         const subscription = { ...method.subscription };

@@ -5,7 +5,7 @@
  */
 
 import type { Limits } from "../model/policy.ts";
-import type { HostOptions, MessageSocket } from "./host.ts";
+import type { Host, HostOptions, MessageSocket } from "./host.ts";
 import { StartError } from "./start_error.ts";
 
 /** What a site asks of the runtime's server. */
@@ -20,6 +20,12 @@ export interface NativeOptions {
 export interface SiteHostOptions extends HostOptions {
   /** Selects `Bun.serve` or `Deno.serve`, which give every request to `fetch`. Node ignores it. @default {none} */
   readonly native?: NativeOptions | undefined;
+}
+
+/** A host on the runtime's own server. */
+export interface RuntimeHost extends Host {
+  /** Whether Deno has given it the address in `DENO_SERVE_ADDRESS`, as far as muon can tell. @default {false} */
+  readonly hasServeAddress?: boolean;
 }
 
 /** How to accept the WebSocket of a method. Its messages are text. */

@@ -39,8 +39,13 @@ export async function shareOwnPackage(project: string): Promise<OwnPackage | und
       filter: (path) => existsSync(path) && !path.endsWith(".mts"),
     });
   }
-  // Package managers would try to build a folder that has these.
-  const manifest = { ...found.manifest, scripts: undefined, devDependencies: undefined };
+  // Package managers would try to build a folder that has the first two, and Deno warns about the third.
+  const manifest = {
+    ...found.manifest,
+    scripts: undefined,
+    devDependencies: undefined,
+    overrides: undefined,
+  };
   await writeFile(join(project, VENDOR, "package.json"), `${JSON.stringify(manifest, null, 2)}\n`);
   await writeFile(
     join(project, VENDOR, ".gitignore"),

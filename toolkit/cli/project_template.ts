@@ -80,42 +80,106 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
   deno: {
     install: "deno install",
     muon: "deno task muon",
-    manifests: (_, { path, isClone }) => ({
-      "deno.json": json({
-        links: [path],
-        imports: {
-          ...(isClone ? {} : {
-            "@muon/muon": `npm:@muon/muon@${VERSION}`,
-            "@types/node": `npm:@types/node@${NODE_TYPES["@types/node"]}`,
-          }),
-          zod: `npm:zod@${ZOD}`,
-        },
-        // With "auto", each process copies a linked package anew, while the other processes read that copy.
-        nodeModulesDir: isClone ? "auto" : "manual",
-        exclude: ["vendor"],
-        // For the registry denokv and the store deno, also in the muon command.
-        unstable: ["kv"],
-        tasks: {
-          start: "deno run -A main.ts",
-          test: "deno test -A main_test.ts",
-          muon: `deno run -A ${isClone ? `--config deno.json "${path}/toolkit/cli/muon.ts"` : "@muon/muon"}`,
-        },
-      }),
+    manifests: (_, muon) => ({
+      "deno.json": json(denoConfigOf(muon)),
       ".gitignore": "node_modules\n",
     }),
   },
 };
 
-/** The template of `--edge`. wrangler needs Node. */
-export const EDGE_TEMPLATE: Template = {
+/** The parts of a `deno.json` that a template extends. */
+type DenoConfig = Readonly<Record<string, unknown> & Record<"imports" | "tasks", object>>;
+
+function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
+  return {
+    links: [path],
+    imports: {
+      ...(isClone ? {} : {
+        "@muon/muon": `npm:@muon/muon@${VERSION}`,
+        "@types/node": `npm:@types/node@${NODE_TYPES["@types/node"]}`,
+      }),
+      zod: `npm:zod@${ZOD}`,
+    },
+    // With "auto", each process copies a linked package anew, while the other processes read that copy.
+    nodeModulesDir: isClone ? "auto" : "manual",
+    exclude: ["vendor"],
+    // For the registry denokv and the store deno, also in the muon command.
+    unstable: ["kv"],
+    tasks: {
+      start: "deno run -A main.ts",
+      test: "deno test -A main_test.ts",
+      muon: `deno run -A ${isClone ? `--config deno.json "${path}/toolkit/cli/muon.ts"` : "@muon/muon"}`,
+    },
+  };
+}
+
+/** A template of `--edge`. */
+export interface EdgeTemplate extends Template {
+  /** The command that serves the site on this machine. */
+  readonly dev: string;
+  /** The port of that site. */
+  readonly port: number;
+}
+
+const DENO_DEPLOY: EdgeTemplate = {
+  ...TEMPLATES.deno!,
+  dev: "deno task start",
+  port: 8000,
+  manifests(name, muon) {
+    const config = denoConfigOf(muon);
+    return {
+      "deploy.ts": `import { denoDeploy } from "@muon/muon/deno";
+import { ${namesOf(name).type} } from "./main.ts";
+import project from "./${PROJECT_FILE}" with { type: "json" };
+import web from "./web.ts";
+
+// Strangers reach only what \`web\` serves. On Deno Deploy, assign a PostgreSQL database to the app.
+await denoDeploy([${namesOf(name).type}], { namespace: project.namespace, web });
+`,
+      ...TEMPLATES.deno!.manifests(name, muon),
+      "deno.json": json({
+        ...config,
+        // The platform runs Deno 2.5, which links only packages that are also on npm.
+        ...!muon.isClone && { links: undefined, workspace: [muon.path], nodeModulesDir: "auto" },
+        // Deno cannot read the range of Hono's versions in the manifest of a workspace's member.
+        imports: {
+          ...config.imports,
+          ...!muon.isClone && { hono: "npm:hono@^5.0.0" },
+          postgres: "npm:postgres@^4.0.0",
+        },
+        // Only these tools leave out the project's copy of muon, which the platform needs.
+        exclude: undefined,
+        fmt: { exclude: config.exclude },
+        lint: { exclude: config.exclude },
+        unstable: ["kv", "cron"],
+        tasks: {
+          ...config.tasks,
+          start: "deno run -A deploy.ts",
+          ...!muon.isClone && { muon: `deno run -A ${muon.path}/dist/bin/muon.mjs` },
+        },
+        deploy: { install: "deno install", runtime: { type: "dynamic", entrypoint: "./deploy.ts" } },
+      }),
+    };
+  },
+};
+
+const CLOUDFLARE: EdgeTemplate = {
   ...TEMPLATES.node!,
+  dev: "npm run dev",
+  port: 8787,
   manifests: (name, muon) => ({
     "worker.ts": `import { cloudflare } from "@muon/muon/cloudflare";
+import { fromEnv } from "@muon/muon/edge";
 import { ${namesOf(name).type} } from "./main.ts";
 import web from "./web.ts";
 
+// Env has the variables and bindings of wrangler.jsonc. \`npm run check\` generates this type.
+const service = fromEnv(${namesOf(name).type}, (env: Cloudflare.Env) => new ${
+      namesOf(name).type
+    }(env.GREETING));
+
 // Strangers reach only what \`web\` serves. Other Workers reach all methods, through \`internal\`.
-const app = cloudflare(${namesOf(name).type}, { web });
+const app = cloudflare(service, { web });
 
 export default app;
 export const { internal, MuonObject } = app;
@@ -133,13 +197,16 @@ export const { internal, MuonObject } = app;
       scripts: {
         dev: "wrangler dev",
         deploy: "wrangler deploy",
-        check: "tsc",
+        check: "wrangler types --strict-vars=false && tsc",
         test: "tsx --test main_test.ts",
       },
     }),
-    ".gitignore": "node_modules\n.wrangler\n.dev.vars\n",
+    ".gitignore": "node_modules\n.wrangler\n.dev.vars\nworker-configuration.d.ts\n",
   }),
 };
+
+/** The templates of `--edge`, by runtime. wrangler needs Node. */
+export const EDGE_TEMPLATES: Readonly<Record<string, EdgeTemplate>> = { node: CLOUDFLARE, deno: DENO_DEPLOY };
 
 function wranglerOf(name: string): string {
   // A Worker and its queue have names of up to 63 letters, digits and dashes.
@@ -149,6 +216,10 @@ function wranglerOf(name: string): string {
   "main": "worker.ts",
   "compatibility_date": "2026-07-01",
   "compatibility_flags": ["nodejs_compat"],
+  "minify": true,
+  "upload_source_maps": true,
+  // After a change of variables or bindings, "npm run check" writes their type Env anew.
+  "vars": { "GREETING": "Hello" },
   // main.ts starts a server only in a process.
   "define": { "import.meta.main": "false" },
   // For kv, table, lock and @Every.
@@ -198,11 +269,13 @@ function namesOf(name: string): { readonly type: string; readonly handler: strin
 /**
  * Returns a service of this name, its test, its site, and the file with its namespace.
  *
- * @param options `route`: whether its method has an `http` route, as on the edge.
+ * @param options `route`: whether its method has an `http` route, and its constructor a setting, as on the edge.
  */
 export function sourcesOf(name: string, { route = false }: { readonly route?: boolean } = {}): Files {
   const { type, handler } = namesOf(name);
   const http = route ? ', http: "GET /hello/:name"' : "";
+  const constructor = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
+  const greeting = route ? "${this.greeting}" : "Hello";
   return {
     "main.ts": `import { Method, run, Service } from "@muon/muon";
 import * as z from "zod";
@@ -215,9 +288,9 @@ const HelloReply = z.object({ greeting: z.string() });
 // The edition turns on safe defaults. Give it to each service that you add.
 @Service("${name}", { edition: 2027, version: "0.1.0"${handler} })
 export class ${type} {
-  @Method({ input: HelloRequest, output: HelloReply, readOnly: true, description: "Greets by name"${http} })
+${constructor}  @Method({ input: HelloRequest, output: HelloReply, readOnly: true, description: "Greets by name"${http} })
   hello({ name }: z.infer<typeof HelloRequest>) {
-    return { greeting: \`Hello \${name}\` };
+    return { greeting: \`${greeting} \${name}\` };
   }
 }
 
@@ -246,8 +319,9 @@ test("hello greets by name", async () => {
 
 function siteOf(name: string, isForEdge: boolean): string {
   const lines = [
-    ...isForEdge ? [] : ['import { docsPage } from "@muon/muon/gateway";'],
-    'import { defineWeb, openApiDocument, typedCalls } from "@muon/muon/web";',
+    `import { defineWeb, ${
+      isForEdge ? "" : "docsPage, "
+    }openApiDocument, typedCalls } from "@muon/muon/web";`,
     "",
     "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
     "// A page calls a method with createClient of @muon/muon/browser. Give that client a contract, which tells it the routes:",

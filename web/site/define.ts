@@ -114,7 +114,7 @@ function openDoor(
     paths: site.paths,
     matches: () => true,
     declares: (path) => site.declares(path),
-    ...needsOf(web),
+    ...needsOf({ ...web, server: options.server ?? web.server }),
     answer: (request, peer) =>
       site.answer(request, {
         peer: app === undefined ? peer : withDestination(peer, request, sentUrlOf(request)),

@@ -20,4 +20,11 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
 ];
 
 /** The accepted changes of golden files, sorted by file and line. */
-export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
+export const ACCEPTED_LINES: readonly AcceptedLine[] = [{
+  file: "new.txt",
+  line: 25,
+  was: "2> error  --edge takes no other runtime than node, which wrangler needs",
+  now: ["2> error  --edge takes the runtime node for Cloudflare Workers, or deno for Deno Deploy"],
+  kind: "text of a message",
+  reason: "--edge takes a further runtime.",
+}];

@@ -5,4 +5,7 @@
  */
 
 /** The present words, by those of the release. They are replaced wherever a golden file of the release has them. */
-export const REWORDED_HELP: Readonly<Record<string, string>> = {};
+export const REWORDED_HELP: Readonly<Record<string, string>> = {
+  "For Cloudflare Workers, with a wrangler configuration":
+    "For Cloudflare Workers; with --runtime deno, for Deno Deploy",
+};

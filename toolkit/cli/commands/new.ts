@@ -6,7 +6,7 @@ import { fileReason } from "../../../runtime/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { nameDeclarationsInFull, shareOwnPackage, VENDOR } from "../own_package.ts";
-import { EDGE_TEMPLATE, namespaceOf, sourcesOf, TEMPLATES } from "../project_template.ts";
+import { EDGE_TEMPLATES, namespaceOf, sourcesOf, TEMPLATES } from "../project_template.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -17,7 +17,7 @@ export default defineCommand({
   examples: ["new hello", "new shop.orders --runtime bun", "new hello --edge"],
   flags: {
     runtime: { type: "string", help: "deno, bun or node (default: the one that runs muon)" },
-    edge: { type: "boolean", help: "For Cloudflare Workers, with a wrangler configuration" },
+    edge: { type: "boolean", help: "For Cloudflare Workers; with --runtime deno, for Deno Deploy" },
   },
   needs: "nothing",
   changes: true,
@@ -28,16 +28,17 @@ export default defineCommand({
     await checked(() => checkServiceName(name), "muon new hello");
     const { edge = false } = line.flags;
     const chosen = line.flags.runtime ?? (edge ? "node" : line.system.platform.runtime);
-    if (edge && chosen !== "node") {
+    if (edge && !Object.hasOwn(EDGE_TEMPLATES, chosen)) {
       throw wrongUse(
-        "--edge takes no other runtime than node, which wrangler needs",
+        "--edge takes the runtime node for Cloudflare Workers, or deno for Deno Deploy",
         "muon new hello --edge",
       );
     }
     if (!Object.hasOwn(TEMPLATES, chosen)) {
       throw wrongUse(`--runtime must be deno, bun or node: current value is "${chosen}"`, "muon help new");
     }
-    const runtime = edge ? EDGE_TEMPLATE : TEMPLATES[chosen]!;
+    const onEdge = edge ? EDGE_TEMPLATES[chosen] : undefined;
+    const runtime = onEdge ?? TEMPLATES[chosen]!;
     await mkdir(name).catch((cause: NodeJS.ErrnoException) => {
       if (cause.code === "EEXIST") {
         throw new CommandError(`${name} already exists`, {
@@ -74,12 +75,12 @@ export default defineCommand({
       return 0;
     }
     const { bold } = styleOf(io);
-    const then = edge
-      ? `Then:  ${bold("curl http://localhost:8787/hello/John")}`
+    const then = onEdge
+      ? `Then:  ${bold(`curl http://localhost:${onEdge.port}/hello/John`)}`
       : `Then open the page that it prints, or:  ${bold(`${runtime.muon} call ${name} hello name=John`)}`;
-    const dev = edge ? "npm run dev" : `${runtime.muon} dev`;
+    const dev = onEdge?.dev ?? `${runtime.muon} dev`;
     io.out(`${paths.join("  ")}\n`);
-    // A Worker is called by its URL, not through a registry.
+    // A service on the edge is called by its URL, not through a registry.
     if (!edge) {
       const namespace = namespaceOf(name);
       io.out(
