@@ -28,7 +28,7 @@ import { assembler } from "./assembler.ts";
 import type { System } from "./runtime/system/platform.ts";
 import { connectMesh } from "./runtime/service/connect.ts";
 import type { Mesh } from "./runtime/mesh/mesh.ts";
-import type { MeshOptions, ServiceOptions } from "./runtime/config/options.ts";
+import type { ConnectOptions, ServiceOptions } from "./runtime/config/options.ts";
 import type { OwnFlags } from "./runtime/model/custom_flags.ts";
 import type { FetchHandler, Service as ServiceInterface } from "./runtime/service/service.ts";
 import { ServiceCore } from "./runtime/service/service_core.ts";
@@ -47,7 +47,7 @@ import { ServiceCore } from "./runtime/service/service_core.ts";
  * console.log((await greeter.hello({ name: "John" })).greeting);
  * ```
  */
-export function connect(options: MeshOptions = {}): Promise<Mesh> {
+export function connect(options: ConnectOptions = {}): Promise<Mesh> {
   return connectMesh(assembler, options);
 }
 

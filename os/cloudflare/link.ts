@@ -43,6 +43,9 @@ export type Link = <K extends keyof Operations>(
   signal?: AbortSignal,
 ) => Promise<Awaited<ReturnType<Operations[K]>>>;
 
+/** What the name of an operation begins with if `withAdmin` has passed it on. */
+export const FOR_ADMIN = "admin/";
+
 let marshal: Marshal | undefined;
 
 /** Encodes a value as CBOR, in a buffer of its own. */
@@ -92,12 +95,17 @@ export async function respond(request: Request, perform: Link): Promise<Response
     const operation = new URL(request.url).pathname.slice(1) as keyof Operations;
     return new Response(encode(await perform(operation, decode(await request.arrayBuffer()))));
   } catch (error) {
-    const { status, detail, id, details } = sqlFailure(error) === "full"
-      ? new MuonError(
-        "resource_exhausted",
-        "The Durable Object is full: give some buckets an object of their own",
-      )
-      : MuonError.from(error);
-    return new Response(encode({ status, detail, id, details }), { status: 500 });
+    return new Response(encode(failureOf(error)), { status: 500 });
   }
+}
+
+/** Returns what a response says of an error. */
+export function failureOf(error: unknown): Pick<MuonError, "status" | "detail" | "id" | "details"> {
+  const { status, detail, id, details } = sqlFailure(error) === "full"
+    ? new MuonError(
+      "resource_exhausted",
+      "The Durable Object is full: give some buckets an object of their own",
+    )
+    : MuonError.from(error);
+  return { status, detail, id, details };
 }

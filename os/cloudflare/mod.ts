@@ -32,12 +32,14 @@ import { QueueConsumer } from "./consumer.ts";
 import { postponeBatch } from "./failed_start.ts";
 import { JobWakes, wakeJob } from "./job_wakes.ts";
 import type { QueueMessage } from "./mailbox.ts";
-import { type Basics, type MuonObjectClass, objectClass } from "./object.ts";
+import { type Basics, type MuonObjectClass, objectClass, type ObjectHost } from "./object.ts";
 import { LATER, LETTERS, manageLater, manageLetters, refusalOf, WORKFLOWS } from "./operator.ts";
 import { fetchOver, RECORDS, REGISTRY, type WorkerRecords } from "./registry.ts";
 import { STORES } from "./store.ts";
 import { warmUpFor } from "./warm_up.ts";
+import { WORKER_PARTS, type WorkerParts } from "./worker_parts.ts";
 
+export { withAdmin } from "./admin/with_admin.ts";
 export type { MuonObjectClass } from "./object.ts";
 
 /** A Worker: its default export, with the other two exports as properties. */
@@ -156,16 +158,19 @@ export function cloudflare(
     if (url.pathname === LATER) return await manageLater(request, broker);
     return await manageLetters(request, broker.deadLetters!);
   };
+  const objectHost: ObjectHost = {
+    jobs,
+    timesOf: (job) => schedulers.get(job)?.times,
+    basics,
+    start: app[CORE],
+    wake: wakeJob,
+  };
+  const parts: WorkerParts = { objectHost, options: hosted, enter };
   return {
+    ...{ [WORKER_PARTS]: parts },
     fetch: answering(false),
     internal: { fetch: answering(true) },
-    MuonObject: objectClass({
-      jobs,
-      timesOf: (job) => schedulers.get(job)?.times,
-      basics,
-      start: app[CORE],
-      wake: wakeJob,
-    }),
+    MuonObject: objectClass(objectHost),
     async queue(batch, beside, context) {
       const { messages } = batch as { readonly messages: readonly QueueMessage[] };
       const environment = beside as EdgeEnvironment;

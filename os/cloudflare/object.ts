@@ -17,7 +17,7 @@ import { SqlUnique } from "../store/sql_unique.ts";
 import type { JobTimes } from "../sync/every.ts";
 import { OBJECTS, queuesOf } from "./bindings.ts";
 import { DUE, releaseDue } from "./kept_events.ts";
-import { type Link, type Operations, respond } from "./link.ts";
+import { FOR_ADMIN, type Link, type Operations, respond } from "./link.ts";
 import { ObjectSql, type ObjectStorage } from "./object_sql.ts";
 import { ObjectOutbox, outboxTimeOf } from "./outbox.ts";
 import { pauseAfter } from "./pauses.ts";
@@ -56,6 +56,18 @@ export interface ObjectHost {
   readonly start: (environment: EdgeEnvironment, waitUntil: WaitUntil) => Promise<EdgeCore>;
   /** Wakes the object of one of its jobs. */
   readonly wake: (job: string, core: EdgeCore, environment: EdgeEnvironment) => Promise<void>;
+  /** Returns the operations of `withAdmin`, by name. @default {the Worker has none} */
+  readonly adminOperations?: (parts: ObjectParts) => object;
+}
+
+/** The inside of an object. */
+export interface ObjectParts {
+  /** What it does for Workers. */
+  readonly operations: Operations;
+  /** Its entries. */
+  readonly sql: ObjectSql;
+  /** Makes its alarm look for due work now. */
+  readonly wake: () => void;
 }
 
 interface ObjectState {
@@ -108,6 +120,8 @@ class MuonObject {
     this.#alarm = Infinity;
     let failingSince: string | undefined;
     try {
+      // The end of the restore sets the alarm again.
+      if (this.#sql.restoring !== undefined) return;
       failingSince = this.#sql.note("failing");
       if (this.#sql.needsCleanUp) this.#sql.cleanUp();
       this.#wakeAt(await this.#work());
@@ -195,18 +209,37 @@ class MuonObject {
   }
 
   readonly #perform: Link = async (operation, input): Promise<never> => {
-    if (Object.hasOwn(this.#operations, operation)) {
-      return await this.#operations[operation](input as never) as never;
-    }
+    const isForAdmin = operation.startsWith(FOR_ADMIN);
+    if (!isForAdmin) this.#refuseDuringRestore();
+    const operations = isForAdmin ? this.#adminOperations() : this.#operations;
+    const name = isForAdmin ? operation.slice(FOR_ADMIN.length) : operation;
+    if (Object.hasOwn(operations, name)) return await Reflect.get(operations, name)(input) as never;
     throw ownError(
       "unimplemented",
       `The Durable Object has no operation "${operation}": update its Worker`,
     );
   };
 
+  #adminOperations(): object {
+    const wake = (): void => this.#wakeAt(this.#system.clock.wall());
+    const operations = this.#host.adminOperations?.({ operations: this.#operations, sql: this.#sql, wake });
+    if (operations !== undefined) return operations;
+    throw ownError(
+      "failed_precondition",
+      "The Worker of this store must export the MuonObject of withAdmin(app)",
+    );
+  }
+
+  /** Jobs and workflows have alarms in other objects, so only this keeps them away from half of the entries. */
+  #refuseDuringRestore(): void {
+    if (this.#sql.restoring === undefined) return;
+    const text = "The store is being restored. If muon store restore was interrupted, repeat it";
+    throw new MuonError("unavailable", text, { id: "muon.cloudflare" });
+  }
+
   /** The alarm's own commits leave no events to a request, and the alarm finds its next time by itself. */
   readonly #performInAlarm: Link = async (operation, input): Promise<never> =>
-    (operation === "commit"
+    (operation === "commit" && this.#sql.restoring === undefined
       ? this.#sql.commit(input as KvStep[])
       : await this.#perform(operation, input)) as never;
 
@@ -250,6 +283,7 @@ class MuonObject {
   }
 
   #wakeAt(time: number): void {
+    if (this.#opened?.restoring !== undefined) return;
     const now = this.#system.clock.wall();
     if (time === Infinity || (time >= this.#alarm && this.#alarm > now - OVERDUE)) return;
     this.#alarm = Math.max(now, Math.min(time, this.#alarm));

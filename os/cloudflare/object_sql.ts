@@ -57,7 +57,7 @@ export interface Changes {
   readonly revision: number;
 }
 
-type Note = "format" | "job" | "plan" | "workflows" | "failing";
+type Note = "format" | "job" | "plan" | "workflows" | "failing" | "restoring";
 type Row = Record<string, SqlValue>;
 
 /** Reads and writes the entries. */
@@ -70,6 +70,7 @@ export class ObjectSql {
   readonly #table: KvTable;
   readonly #waiting = new Set<{ readonly prefix: string; wake(): void }>();
   #reports: ChangeReports | undefined;
+  #restoring: string | undefined;
   #commits = 0;
   /** Whether the alarm should call {@link ObjectSql.cleanUp}. No request waits for the rows that this reads. */
   needsCleanUp = false;
@@ -96,6 +97,7 @@ export class ObjectSql {
       this.setNote("format", "1");
     });
     checkFormat("the entries of a Durable Object", this.note("format"));
+    this.#restoring = this.note("restoring");
     this.#table = new KvTable(database, { cleansUp: false });
     this.constraints = new SqliteConstraints({
       read: async (work) => await work(database),
@@ -121,6 +123,21 @@ export class ObjectSql {
     else {this.#database.prepare(
         "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value",
       ).run(name, value);}
+  }
+
+  /** The id of the restore that has not ended, if there is one. */
+  get restoring(): string | undefined {
+    return this.#restoring;
+  }
+
+  set restoring(id: string | undefined) {
+    this.setNote("restoring", id);
+    this.#restoring = id;
+  }
+
+  /** Returns the revision of the last change. */
+  revision(): number {
+    return this.#table.revision();
   }
 
   /** Returns an entry. */
@@ -177,17 +194,21 @@ export class ObjectSql {
     }
   }
 
-  /** Returns the first entries with a prefix, after a key. */
+  /** Returns the first entries with a prefix, after a key. `withTtl` adds the time that each has left, or `null`. */
   list(
     { prefix, after = "", before, limit = PAGE }: KvRange & { readonly prefix: string },
+    { withTtl = false }: { readonly withTtl?: boolean } = {},
   ): Page {
+    const now = this.#clock.wall();
+    const ttl = withTtl ? ", expires-? AS ttl" : "";
     const rows = this.#storage.sql.exec(
-      `SELECT key, value, revision FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`,
+      `SELECT key, value, revision${ttl} FROM kv WHERE key>=? AND key<? AND key<>? AND ${ALIVE} ORDER BY key LIMIT ?`,
       ...[
+        ...withTtl ? [now] : [],
         byUtf8(after, prefix) > 0 ? after : prefix,
         endOfRange(prefix, before),
         after,
-        this.#clock.wall(),
+        now,
         limit,
       ],
     );

@@ -142,14 +142,24 @@ function beyond(limit: string): MuonError {
 function create(
   { address = "", namespace, system, log }: Pick<PluginContext, "address" | "namespace" | "system" | "log">,
 ): Db {
+  const { binding, name } = objectAt(address, namespace);
+  const objects = objectsOf(system.platform.bindings ?? {}, "The store", binding);
+  return new ObjectStore(linkTo(objects, name, log), system.clock);
+}
+
+/**
+ * Returns the binding and the name of a store's object.
+ *
+ * @throws {TypeError} If the address is invalid.
+ */
+export function objectAt(address: string, namespace: string | undefined): { binding: string; name: string } {
   const [, binding, object = "main"] = /^(\w*)(?:\/([\w.-]+))?$/.exec(address) ?? [];
   if (binding === undefined) {
     throw new TypeError(
       `The URL must be like cloudflare:BINDING/OBJECT: current value is cloudflare:${address}`,
     );
   }
-  const objects = objectsOf(system.platform.bindings ?? {}, "The store", binding || OBJECTS);
-  return new ObjectStore(linkTo(objects, nameIn(namespace, `store/${object}`), log), system.clock);
+  return { binding: binding || OBJECTS, name: nameIn(namespace, `store/${object}`) };
 }
 
 /** The plugins for `MUON_KV` and `MUON_DB`. */

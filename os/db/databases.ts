@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Resource, ResourceContext } from "../../runtime/model/resource.ts";
+import { type Resource, type ResourceContext, WORKER_STORE } from "../../runtime/model/resource.ts";
 import { definePlugin, type Plugin } from "../../runtime/plugin/plugin.ts";
 import { type Kv, KV_METHODS } from "../store/kv.ts";
 import type { StoreKind } from "../kv/kinds.ts";
@@ -32,6 +32,7 @@ export const KIND: StoreKind = {
     opensearch: () => import("../../engines/elasticsearch/store/elasticsearch.ts"),
     registry: () => import("./registered.ts"),
     muon: () => import("./service.ts"),
+    [WORKER_STORE]: () => import("../cloudflare/admin/remote_store.ts"),
   },
 };
 

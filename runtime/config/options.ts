@@ -395,6 +395,17 @@ export const SERVICE_DEFAULTS = {
   checkTimeout: 1_000,
 } as const;
 
+/** The options of a mesh, and those that only `connect` has. */
+export type ConnectOptions = MeshOptions & {
+  /**
+   * The URL of a Cloudflare Worker that has `withAdmin`. The mesh then uses the services, the broker and the stores of that
+   * Worker, whatever other options and variables choose. The variable `MUON_ADMIN_SECRET` must have the Worker's secret.
+   *
+   * @default {none}
+   */
+  readonly worker?: string | undefined;
+};
+
 /** Names of all options of a mesh. Any other name is an error. */
 export const MESH_OPTIONS: Readonly<Record<keyof MeshOptions, true>> = {
   namespace: true,

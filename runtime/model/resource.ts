@@ -63,3 +63,6 @@ export function usesProblem(holder: object): string | undefined {
   const wrong = problems.findIndex((problem) => problem !== undefined);
   return wrong < 0 ? undefined : `uses[${wrong}]: ${problems[wrong]}`;
 }
+
+/** The key under which a table of built-in stores has the store of the option `worker`, which no other process can choose. */
+export const WORKER_STORE: unique symbol = /* @__PURE__ */ Symbol.for("muon.workerStore");

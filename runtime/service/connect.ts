@@ -12,7 +12,7 @@ import { readSettings, type Settings, withSettings } from "../config/flags.ts";
 import type { Mesh } from "../mesh/mesh.ts";
 import { MeshCore } from "../mesh/mesh_core.ts";
 import type { PartOptions } from "../mesh/part_factory.ts";
-import { MESH_OPTIONS, type MeshOptions } from "../config/options.ts";
+import { type ConnectOptions, MESH_OPTIONS, type MeshOptions } from "../config/options.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
@@ -27,19 +27,23 @@ import { warnOfMisspelt } from "./variable_reports.ts";
  * @param given The program's options.
  * @throws {TypeError} If an option is unknown, or an implementation lacks a method.
  */
-export async function connectMesh(assembler: Assembler, given: MeshOptions): Promise<Mesh> {
+export async function connectMesh(assembler: Assembler, given: ConnectOptions): Promise<Mesh> {
   const options = withoutNull(given);
-  checkOptions(options, { of: "connect", names: MESH_OPTIONS });
+  checkOptions(options, { of: "connect", names: { ...MESH_OPTIONS, worker: true } });
   checkMeshOptions(options);
   checkWaiting(options);
   providePackages(options.packages);
   const system = inSandbox(options.system ?? await assembler.system(), options);
-  const settings = await readSettings(system.platform, {
+  let settings = await readSettings(system.platform, {
     args: false,
     scope: "mesh",
     catalog: new PluginCatalog({ platform: system.platform, builtIn: assembler.builtIn, options }),
     code: options,
   });
+  if (options.worker !== undefined) {
+    const { settingsAt } = await import("./worker/settings.ts");
+    settings = await settingsAt(options.worker, { settings, code: options, system });
+  }
   return await openMesh(assembler, { system, options: withSettings(options, settings), settings });
 }
 

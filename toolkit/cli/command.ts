@@ -68,6 +68,14 @@ export const PROXY_FLAGS = {
   proxy_token: { type: "string", help: "The token of that sidecar" },
 } as const satisfies OwnFlags;
 
+/** The flag of the commands that can work with a Cloudflare Worker. */
+export const WORKER_FLAGS = {
+  worker: { type: "string", help: "Its URL; its secret is MUON_ADMIN_SECRET" },
+} as const satisfies OwnFlags;
+
+/** The names of those commands. */
+export const WORKER_COMMANDS: readonly string[] = ["list", "get", "health", "call", "store"];
+
 /** What one of a command's words is, so that completion can offer those that exist. */
 export type Word = "command" | "service" | "method" | "topic" | "shell" | "any";
 

@@ -11,7 +11,15 @@ import { StartError } from "../../runtime/system/start_error.ts";
 import { type CommandLine, readCommandLine } from "../process/command_line.ts";
 import type { MeshOptions } from "../../mod.ts";
 import type { OwnFlags, System } from "../../plugin.ts";
-import { checkCommonFlags, COMMON_FLAGS, type Io, PROXY_FLAGS, Terminated } from "./command.ts";
+import {
+  checkCommonFlags,
+  COMMON_FLAGS,
+  type Io,
+  PROXY_FLAGS,
+  Terminated,
+  WORKER_COMMANDS,
+  WORKER_FLAGS,
+} from "./command.ts";
 import type { CommandEntry } from "./commands.ts";
 import { bugOf, failureOf, writeFailure, writeNote } from "./errors.ts";
 import { type CommandFlags, unusedVariables, withoutUnusedFlags } from "./global_flags.ts";
@@ -51,7 +59,9 @@ export async function run(
     test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !withoutVariables.includes(flag),
   };
   const own = { ...COMMON_FLAGS, ...command.flags };
-  const flags = remote ? { ...own, ...PROXY_FLAGS } : own;
+  // Only where it is written, because a plugin may have a flag of this name.
+  const hasWorker = WORKER_COMMANDS.includes(name) && args.some((word) => /^--worker(=|$)/.test(word));
+  const flags = { ...own, ...remote && PROXY_FLAGS, ...hasWorker && WORKER_FLAGS } as typeof own;
   const known = { name, flags: [...Object.keys(flags), ...serviceFlags] };
   const project = command.hasProjectSection
     ? await (await import("./project_defaults.ts")).withProjectFlags(args, {

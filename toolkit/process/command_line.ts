@@ -10,6 +10,7 @@ import { asVariables } from "../../runtime/config/command_line.ts";
 import { readOwnFlags, readSettings, withSettings } from "../../runtime/config/flags.ts";
 import type { OwnFlags, OwnFlagValues } from "../../runtime/model/custom_flags.ts";
 import { type MeshOptions, type ServiceOptions } from "../../runtime/config/options.ts";
+import { UsageError } from "../../runtime/config/usage_error.ts";
 import { isConfigured } from "../../runtime/plugin/plugin.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
 import type { Registry } from "../../runtime/registry/registry.ts";
@@ -23,6 +24,9 @@ import type { Service } from "../../runtime/service/service.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { type Logger, loggerFor } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
+
+/** The variables of the flags whose values `--worker` replaces. */
+const CHOSEN_BY_WORKER = /^MUON_(kv|db|(registry|broker|transport)(_address)?)$/i;
 
 /** Options that override the command line. `undefined` restores the default. */
 export type ServiceOverrides = { readonly [K in keyof ServiceOptions]?: ServiceOptions[K] | undefined };
@@ -126,7 +130,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     options: code,
     own: flags,
   });
-  const read = await readSettings(system.platform, {
+  let read = await readSettings(system.platform, {
     args,
     scope: "mesh",
     serviceFlags,
@@ -136,6 +140,15 @@ export async function readCommandLine<const F extends OwnFlags>(
     catalog,
     code,
   });
+  if (typeof read.own.worker === "string") {
+    const other = Object.keys(asVariables(args)).find((name) => CHOSEN_BY_WORKER.test(name));
+    if (other !== undefined || read.own.proxy_address !== undefined) {
+      const flag = other?.slice("MUON_".length).toLowerCase() ?? "proxy_address";
+      throw new UsageError(`--worker and --${flag} name different places: leave one out`);
+    }
+    const { settingsAt } = await import("../../runtime/service/worker/settings.ts");
+    read = await settingsAt(read.own.worker, { settings: read, code, system });
+  }
   const timeout = timeoutFlag === undefined ? undefined : read.own[timeoutFlag];
   const settings = typeof timeout === "number" && timeout > 0
     ? { ...read, policy: { ...read.policy, timeout } }

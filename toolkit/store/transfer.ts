@@ -129,6 +129,7 @@ export async function transfer(
   };
   const events: Copied[] = [];
   const advice = `${target.url} has only a part of the entries: repeat the command with --force`;
+  await options.beforeWrites?.();
   signal.throwIfAborted();
   using _warning = onInterruption(signal, () => options.note(advice));
   try {
@@ -226,12 +227,13 @@ class Writer {
   }
 }
 
-async function checkEmpty(
+/** @throws {MuonError} `failed_precondition`, if the target has an entry, other than a lock, that `covers` accepts. */
+export async function checkEmpty(
   target: OpenStore,
   context: TransferContext,
   covers: (key: string) => boolean,
 ): Promise<void> {
-  const bucket = (await firstKey(target, context, covers))?.split("/", 1)[0];
+  const bucket = (await firstKey(target, context, (key) => isData(key) && covers(key)))?.split("/", 1)[0];
   if (bucket === undefined) return;
   throw refusal(
     `${target.url} has entries already, such as in ${bucket}. --force overwrites those with the same keys; --replace also deletes the others`,

@@ -53,6 +53,8 @@ export interface TransferOptions extends TransferContext {
   readonly existing: "refuse" | "overwrite" | "replace";
   /** Whether the target may grant lower fencing tokens than the source has. */
   readonly allowLowerTokens: boolean;
+  /** Awaited after all checks, and before the first entry is written. @default {nothing} */
+  readonly beforeWrites?: () => Promise<void>;
   /** Told how many entries are written, of how many. */
   readonly progress: (done: number, total: number) => void;
 }

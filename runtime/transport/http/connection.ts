@@ -309,7 +309,8 @@ export class HttpConnection implements Connection, OutboundHost {
   }
 }
 
-function streamOf(body: Uint8Array): ReadableStream<Uint8Array> {
+/** Returns a body that `fetch` cannot send twice. */
+export function streamOf(body: Uint8Array): ReadableStream<Uint8Array> {
   return new ReadableStream({
     start(controller) {
       if (body.length > 0) controller.enqueue(body);

@@ -29,7 +29,7 @@ import { createGossipRegistry } from "../../../runtime/registry/gossip/gossip.ts
 import { debugEntries } from "../../../runtime/server/debug.ts";
 import { OPS_PATHS } from "../../../runtime/server/ops.ts";
 import { createVirtualSystem, VirtualClock, VirtualNetwork } from "../../../testing.ts";
-import { COMMON_FLAGS, PROXY_FLAGS } from "../../../toolkit/cli/command.ts";
+import { COMMON_FLAGS, PROXY_FLAGS, WORKER_COMMANDS, WORKER_FLAGS } from "../../../toolkit/cli/command.ts";
 import { COMMANDS } from "../../../toolkit/cli/commands.ts";
 import { COMMAND_VARIABLES } from "../../../runtime/config/unknown_variables.ts";
 import { main } from "../../../toolkit/cli/main.ts";
@@ -106,7 +106,12 @@ async function addSettings(list: List): Promise<void> {
   }
   for (const { name, aliases = [], remote, load } of COMMANDS) {
     const { flags, serviceFlags = [] } = (await load()).default;
-    const own = { ...COMMON_FLAGS, ...remote && PROXY_FLAGS, ...flags };
+    const own = {
+      ...COMMON_FLAGS,
+      ...remote && PROXY_FLAGS,
+      ...WORKER_COMMANDS.includes(name) && WORKER_FLAGS,
+      ...flags,
+    };
     add(list, "commands", [name, ...aliases]);
     add(list, `flags muon ${name}`, [...Object.keys(own), ...serviceFlags]);
     await read({ scope: "mesh", own, ownVariables: COMMAND_VARIABLES });

@@ -54,7 +54,10 @@ export class PlayedCloudflare implements Disposable {
   readonly #objects = new Map<string, StoredObject>();
   readonly #opening = new Map<string, Promise<SqlDatabase>>();
 
-  constructor(service: object, variables: object = {}) {
+  readonly #wrap: (app: CloudflareWorker) => CloudflareWorker;
+
+  constructor(service: object, variables: object = {}, wrap = (app: CloudflareWorker) => app) {
+    this.#wrap = wrap;
     this.own.deliver = (body, delay) =>
       this.#deliver({ body, timestamp: new Date(this.clock.wall()) }, delay, 1);
     this.deploy(service, variables);
@@ -80,10 +83,10 @@ export class PlayedCloudflare implements Disposable {
   newIsolate(service: object): void {
     const endOfTurn: Platform["endOfTurn"] = (work, ...args) => queueMicrotask(() => work(...args));
     const platform = { ...system().platform, bindings: this.environment, endOfTurn };
-    this.app = cloudflare(service, {
+    this.app = this.#wrap(cloudflare(service, {
       system: { ...system(), clock: this.clock, platform },
       log: this.#logged.log,
-    });
+    }));
   }
 
   /** Removes the objects from memory. */

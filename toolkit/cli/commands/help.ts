@@ -1,7 +1,16 @@
 /** `muon help` */
 import { nearest } from "../../../runtime/util/suggest.ts";
 import { flagsHelp } from "../../process/command_line.ts";
-import { type Command, COMMON_FLAGS, defineCommand, type Io, PROXY_FLAGS, wrongUse } from "../command.ts";
+import {
+  type Command,
+  COMMON_FLAGS,
+  defineCommand,
+  type Io,
+  PROXY_FLAGS,
+  WORKER_COMMANDS,
+  WORKER_FLAGS,
+  wrongUse,
+} from "../command.ts";
 import { type CommandEntry, COMMANDS, findCommand } from "../commands.ts";
 import { commandFlagLines, flagLines } from "../view/flag_lines.ts";
 import { jsonLine } from "../view/json.ts";
@@ -18,7 +27,10 @@ export default defineCommand({
     if (topic === undefined) await showAll(io);
     else if (topic === "flags") {
       const proxy = flagLines(PROXY_FLAGS).map((line) => `  ${line}\n`).join("");
-      const text = `${await flagsHelp()}\nFor services that this machine cannot reach:\n${proxy}`;
+      const worker = `For a Cloudflare Worker, with ${WORKER_COMMANDS.join(", ")}:\n  ${
+        flagLines(WORKER_FLAGS)[0]
+      }\n`;
+      const text = `${await flagsHelp()}\nFor services that this machine cannot reach:\n${proxy}\n${worker}`;
       io.out(io.json ? `${jsonLine({ text })}\n` : text);
     } else await showCommand(io, topic);
     return 0;

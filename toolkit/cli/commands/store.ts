@@ -2,6 +2,7 @@
 import { stores } from "../../../os/kv/stores.ts";
 import { parseUrls } from "../../../os/kv/urls.ts";
 import type { Db, DbField } from "../../../os/store/db.ts";
+import { liveStoreOf } from "../../../os/store/live_store.ts";
 import { isName } from "../../../os/store/names.ts";
 import type { Resource } from "../../../mod.ts";
 import type { Clock } from "../../../plugin.ts";
@@ -10,6 +11,7 @@ import { type BackupOptions, backupSource, streamBackup, writeBackup } from "../
 import { chosenSource } from "../../store/chosen_source.ts";
 import { isStoreUrl, OpenedStores } from "../../store/opened_stores.ts";
 import { isPipe, openPipe, spool } from "../../store/pipes.ts";
+import { restore } from "../../store/restore.ts";
 import type { Selection } from "../../store/selection.ts";
 import {
   groupsIn,
@@ -21,8 +23,7 @@ import {
   storeSource,
   type TransferContext,
 } from "../../store/transfer.ts";
-import { addUniqueFields, uniqueFieldsOf } from "../../store/unique_fields.ts";
-import { transferWithWorkflows } from "../../store/workflows.ts";
+import { uniqueFieldsOf } from "../../store/unique_fields.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { jsonLine } from "../view/json.ts";
@@ -89,7 +90,10 @@ export default defineCommand({
         HELP,
       );
     }
-    if (action === "backup" && isStoreUrl(words[0]!)) {
+    if (
+      action === "backup" &&
+      (isStoreUrl(words[0]!) || "worker" in line.flags && words[0]!.startsWith("cloudflare:"))
+    ) {
       throw wrongUse(
         "The word after backup names a store, but the file comes first. For a file of that name, begin with ./",
         "muon store backup FILE STORE",
@@ -136,6 +140,10 @@ export default defineCommand({
       if (store.isCreated || flags.force) return await opened.open(url, source);
       throw refusal(`${store.url} does not exist: check its address and namespace`);
     };
+    const noteChanges = ({ kv, url }: OpenStore, result: string): void => {
+      if (!liveStoreOf(kv)?.changedDuringDump()) return;
+      context.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
+    };
     if (action === "migrate") {
       for (const url of words.length > 0 ? words : urls) {
         const store = await opened.inspect(url, namespace);
@@ -154,7 +162,9 @@ export default defineCommand({
     if (action === "backup") {
       const store = await openSource(urlOf(words[1]));
       const about = { store: store.url, time: Math.round(system.clock.wall()), selection, progress };
-      return await backUp(io, choose(await sourceOf(store)), { ...about, signal: io.signal, to: words[0]! });
+      await backUp(io, choose(await sourceOf(store)), { ...about, signal: io.signal, to: words[0]! });
+      noteChanges(store, "file");
+      return 0;
     }
     const from = action === "copy" ? await openSource(words[0]!) : undefined;
     const to = await opened.open(urlOf(words[1]), namespace);
@@ -166,7 +176,7 @@ export default defineCommand({
       : undefined;
     const all = from === undefined ? backupSource(piped?.path ?? words[0]!, words[0]!) : await sourceOf(from);
     const part = choose(all, to);
-    const result = await transferWithWorkflows(
+    const result = await restore(
       part,
       to,
       {
@@ -176,7 +186,7 @@ export default defineCommand({
         progress,
       },
     );
-    await addUniqueFields(part, to, context);
+    if (from !== undefined) noteChanges(from, "copy");
     if (from !== undefined && await heldLocks(from, context) > 0) context.note(IN_USE);
     return print(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
   },

@@ -1,0 +1,127 @@
+/**
+ * The paths under `/.muon/admin/`, for requests whose proof has been checked.
+ *
+ * @module
+ */
+
+import type { Broker, Message, PublishMessageOptions } from "../../../runtime/broker/broker.ts";
+import type { EdgeCore } from "../../../runtime/edge/core.ts";
+import type { EdgeEnvironment } from "../../../runtime/edge/options.ts";
+import type { EdgeSettings } from "../../../runtime/edge/settings.ts";
+import type { WaitUntil } from "../../../runtime/edge/visit.ts";
+import { placeName } from "../../../runtime/events/broker_name.ts";
+import { messageOf } from "../../../runtime/model/errors.ts";
+import { ownError } from "../../../runtime/model/own_errors.ts";
+import { splitUrl } from "../../../runtime/plugin/plugin.ts";
+import { isNamespace } from "../../../runtime/system/namespace.ts";
+import {
+  ADMIN_PATH,
+  MAX_ADMIN_REQUEST,
+  OTHER_STORE,
+  type WorkerSettings,
+} from "../../../runtime/system/worker_admin.ts";
+import { readBody } from "../../../runtime/util/body.ts";
+import { parseUrls } from "../../kv/urls.ts";
+import { OBJECTS, objectsOf } from "../bindings.ts";
+import { decode, encode, FOR_ADMIN } from "../link.ts";
+import { objectAt } from "../store.ts";
+
+/** What the endpoints need of an invocation. */
+export interface AdminInvocation {
+  /** Options and variables. */
+  readonly settings: EdgeSettings;
+  /** Variables and bindings. */
+  readonly environment: EdgeEnvironment;
+  /** Starts the services. Their start may need the store, so a restore must work without them. */
+  start(): Promise<{ readonly core: EdgeCore; readonly waitUntil: WaitUntil }>;
+}
+
+/** Returns the response to a request. */
+export async function respondToAdmin(request: Request, invocation: AdminInvocation): Promise<Response> {
+  const { pathname, searchParams } = new URL(request.url);
+  const body = await readBody(request, { limit: MAX_ADMIN_REQUEST, what: "input", id: "muon.cloudflare" });
+  switch (pathname.slice(ADMIN_PATH.length)) {
+    case "store":
+      return await forwardToStore(searchParams, body, invocation);
+    case "settings":
+      return new Response(encode(workerSettings(invocation.settings)));
+    case "records":
+      return new Response(encode((await invocation.start()).core.recordsAt(decode(body))));
+    case "publish": {
+      const { topic, message, at, delay } = decode<
+        { topic: string; message: Message } & PublishMessageOptions
+      >(body);
+      return await withBroker(invocation, (broker) => broker.publish(topic, message, { at, delay }));
+    }
+    case "cancel": {
+      const { topic, id } = decode<{ topic: string; id: string }>(body);
+      return await withBroker(invocation, (broker) => broker.cancel?.(topic, id) ?? false);
+    }
+    default:
+      throw ownError("unimplemented", `The Worker has no endpoint ${pathname}: update its muon`);
+  }
+}
+
+async function withBroker(
+  { start, environment }: AdminInvocation,
+  work: (broker: Broker) => unknown,
+): Promise<Response> {
+  const { core, waitUntil } = await start();
+  const visit = core.visit(waitUntil, environment);
+  return new Response(encode(await visit.during(() => work(visit.mesh.broker))));
+}
+
+function workerSettings(settings: EdgeSettings): WorkerSettings {
+  const listOf = (kind: "kv" | "db"): string =>
+    storesOf(settings, kind).map(([bucket, url]) => bucket === "" ? url : `${bucket}=${url}`).join();
+  const { name, address } = settings.choice("broker", { registry: {}, broker: {} }) ??
+    settings.options.broker as Broker;
+  return {
+    namespace: settings.options.namespace,
+    kv: listOf("kv"),
+    db: listOf("db"),
+    broker: placeName(name, address),
+  };
+}
+
+function storesOf(settings: EdgeSettings, kind: "kv" | "db"): (readonly [bucket: string, url: string])[] {
+  const urls = new Map(parseUrls({ setting: () => settings.setting(kind)?.value as string }, kind));
+  // A process would otherwise use its own default, a file on its machine.
+  if (kind === "kv" && !urls.has("")) urls.set("", OTHER_STORE);
+  return Array.from(
+    urls,
+    ([bucket, url]) => [bucket, splitUrl(url).name === "cloudflare" ? url : OTHER_STORE],
+  );
+}
+
+/** Passes the bytes on as they are, because a Worker may have only 10 ms of CPU time for a request. */
+async function forwardToStore(
+  query: URLSearchParams,
+  body: Uint8Array,
+  { settings, environment }: AdminInvocation,
+): Promise<Response> {
+  const { address = "", namespace = "", operation = "" } = Object.fromEntries(query);
+  const url = `cloudflare:${address}`;
+  if (url === OTHER_STORE) {
+    throw ownError(
+      "failed_precondition",
+      "The Worker keeps this data outside of Durable Objects: use that store directly",
+    );
+  }
+  if (!/^\w+$/.test(operation) || (namespace !== "" && !isNamespace(namespace))) {
+    throw ownError("invalid_argument", "The operation or the namespace is invalid");
+  }
+  const { binding, name } = objectAt(address, namespace || undefined);
+  const isUsed = namespace === (settings.options.namespace ?? "") &&
+    [...storesOf(settings, "kv"), ...storesOf(settings, "db")].some(([, used]) => used === url);
+  // Another binding may lead to the program's own class, or to the other stores of another Worker.
+  if (binding !== OBJECTS && !isUsed) {
+    throw ownError("permission_denied", `The Worker does not use the store ${url}`);
+  }
+  const objects = objectsOf(environment, "The store", binding);
+  return await objects.get(objects.idFromName(name))
+    .fetch(`http://muon.invalid/${FOR_ADMIN}${operation}`, { method: "POST", body: body as BodyInit })
+    .catch((cause) => {
+      throw ownError("unavailable", `The Durable Object "${name}" does not respond: ${messageOf(cause)}`);
+    });
+}

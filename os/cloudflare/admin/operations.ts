@@ -1,0 +1,88 @@
+/**
+ * What a Durable Object does for the owner of its Worker. These operations also work during a restore.
+ *
+ * @module
+ */
+
+import type { MuonError } from "../../../runtime/model/errors.ts";
+import { ownError } from "../../../runtime/model/own_errors.ts";
+import type { KvDumped, KvStep } from "../../store/kv.ts";
+import { failureOf, type Operations } from "../link.ts";
+import type { ObjectParts } from "../object.ts";
+
+/** The most entries in a page of a dump. */
+const PAGE = 1_000;
+
+/** The result of one commit in a batch. */
+export interface CommitOutcome {
+  /** What the commit has returned. */
+  readonly revision?: number | undefined;
+  /** Why it has failed. */
+  readonly failure?: Pick<MuonError, "status" | "detail" | "id" | "details">;
+}
+
+/** A part of a dump. */
+export interface DumpPage {
+  /** The entries. */
+  readonly entries: readonly KvDumped[];
+  /** Whether more may follow. */
+  readonly more: boolean;
+  /** The last revision of the store. */
+  readonly revision: number;
+}
+
+/** The operations of a store, and those for moving its entries. */
+export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
+  /** Performs commits one after the other. Each succeeds or fails alone. */
+  commitEach(commits: readonly (readonly KvStep[])[]): Promise<readonly CommitOutcome[]>;
+  /** Returns the entries after a key, with the time that they have left. */
+  dump(after: string): DumpPage;
+  /** See `LiveStore`. */
+  restoring(): string | undefined;
+  /** See `LiveStore`. */
+  beginRestore(id: string): void;
+  /** See `LiveStore`. */
+  endRestore(id: string): void;
+}
+
+/** Returns the operations of one object. */
+export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOperations {
+  const { wake: _wake, resend: _resend, ...ofStore } = operations;
+  return {
+    ...ofStore,
+    async commitEach(commits) {
+      const outcomes: CommitOutcome[] = [];
+      for (const steps of commits) {
+        try {
+          outcomes.push({ revision: await operations.commit(steps) });
+        } catch (error) {
+          outcomes.push({ failure: failureOf(error) });
+        }
+      }
+      return outcomes;
+    },
+    dump(after) {
+      if (sql.restoring !== undefined) {
+        throw ownError(
+          "failed_precondition",
+          "The store has only a part of its entries, because a restore has not ended",
+        );
+      }
+      return { ...sql.list({ prefix: "", after, limit: PAGE }, { withTtl: true }), revision: sql.revision() };
+    },
+    restoring: () => sql.restoring,
+    beginRestore(id) {
+      sql.restoring = id;
+    },
+    endRestore(id) {
+      if (sql.restoring !== id) {
+        throw ownError(
+          "aborted",
+          "Another restore has written to the store meanwhile: repeat one with --replace",
+        );
+      }
+      sql.restoring = undefined;
+      wake();
+    },
+  };
+}

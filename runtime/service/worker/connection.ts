@@ -1,0 +1,136 @@
+/**
+ * Sends requests to a Cloudflare Worker that has `withAdmin`.
+ *
+ * @module
+ */
+
+import { cbor } from "../../codec/cbor/cbor.ts";
+import type { Marshal } from "../../codec/codec.ts";
+import { UsageError } from "../../config/usage_error.ts";
+import { MuonError, type Status } from "../../model/errors.ts";
+import { ownError } from "../../model/own_errors.ts";
+import type { EdgeKey } from "../../system/edge_key.ts";
+import { fetchOf, whyFetchFailed } from "../../system/fetch.ts";
+import { isLoopback } from "../../system/host_port.ts";
+import type { PeerTlsOptions, System } from "../../system/platform.ts";
+import {
+  ADMIN_PATH,
+  ADMIN_PROOF,
+  ADMIN_RESPONSE,
+  ADMIN_SUBJECT,
+  adminKey,
+  MAX_ADMIN_REQUEST,
+} from "../../system/worker_admin.ts";
+import { streamOf } from "../../transport/http/connection.ts";
+import { readBody, type Reading } from "../../util/body.ts";
+import { text } from "../../util/bytes.ts";
+
+/** How long a request may take, in ms. A watch waits for 20 s, and an object may compute for 30 s. */
+const PATIENCE = 60_000;
+/** No Worker has the memory for a larger response. */
+const RESPONSE: Reading = { limit: 128 * 2 ** 20, what: "answer", id: "muon.cloudflare" };
+
+/** Options of {@link WorkerConnection}. */
+export interface WorkerConnectionOptions {
+  /** The value of `MUON_ADMIN_SECRET`. */
+  readonly secret: string | undefined;
+  /** Clock and `fetch`. */
+  readonly system: System;
+  /** Certificates of this process. */
+  readonly tls: PeerTlsOptions | undefined;
+}
+
+/** The way to one Worker. */
+export class WorkerConnection {
+  /** The Worker's URL, which has only a scheme, a host and a port. */
+  readonly url: URL;
+  readonly #key: EdgeKey;
+  readonly #system: System;
+  readonly #fetch: typeof fetch;
+  readonly #marshal: Marshal = cbor().bind();
+
+  /** @throws {UsageError} If the URL or the secret cannot be used. */
+  constructor(url: string, { secret, system, tls }: WorkerConnectionOptions) {
+    this.url = parseUrl(url);
+    const key = adminKey(secret, system.clock);
+    if (key === undefined) {
+      throw new UsageError(
+        "Set the variable MUON_ADMIN_SECRET to the Worker's secret, of at least 16 characters",
+      );
+    }
+    this.#key = key;
+    this.#system = system;
+    this.#fetch = fetchOf(system.platform, tls);
+  }
+
+  /** Returns the header that proves the secret for a few minutes. */
+  async headers(): Promise<Record<string, string>> {
+    return { [ADMIN_PROOF]: await this.#key.proofFor(ADMIN_SUBJECT) };
+  }
+
+  /**
+   * Performs an operation, and never repeats it.
+   *
+   * @throws {MuonError} The error of the operation, or `unavailable` if the Worker does not respond.
+   */
+  async request<T>(path: string, input?: unknown, signal?: AbortSignal): Promise<T> {
+    const body = this.#marshal.encode(input ?? null).slice();
+    if (body.length > MAX_ADMIN_REQUEST) {
+      throw this.#error("resource_exhausted", `takes at most ${MAX_ADMIN_REQUEST} bytes in one request`);
+    }
+    const late = new AbortController();
+    const timer = this.#system.clock.after(
+      PATIENCE,
+      () => late.abort(new Error(`${PATIENCE} ms have passed`)),
+    );
+    try {
+      const response = await this.#fetch(this.url.origin + ADMIN_PATH + path, {
+        method: "POST",
+        headers: await this.headers(),
+        // Deno sends a request again after a lost connection, unless the body is a stream.
+        body: this.#system.platform.runtime === "deno" ? streamOf(body) : body,
+        redirect: "manual",
+        signal: signal === undefined ? late.signal : AbortSignal.any([signal, late.signal]),
+      });
+      return await this.#outputOf(response) as T;
+    } catch (error) {
+      signal?.throwIfAborted();
+      if (error instanceof MuonError) throw error;
+      throw this.#error("unavailable", `does not respond: ${whyFetchFailed(error)}`);
+    } finally {
+      timer.cancel();
+    }
+  }
+
+  async #outputOf(response: Response): Promise<unknown> {
+    const code = response.status;
+    if (!response.headers.has(ADMIN_RESPONSE)) {
+      await response.body?.cancel();
+      throw code >= 500 || code === 429
+        ? this.#error("unavailable", `responds with HTTP ${code}: see its log`)
+        : this.#error(
+          "failed_precondition",
+          `responds with HTTP ${code}: check the URL, and that it exports withAdmin(app)`,
+        );
+    }
+    const body = await readBody(response, RESPONSE);
+    if (code === 403) throw this.#error("permission_denied", `refuses. ${JSON.parse(text(body)).message}`);
+    if (code === 200) return this.#marshal.decode(body);
+    const { status, detail, id, details } = this.#marshal.decode(body) as MuonError;
+    throw ownError(status, detail, { id, ...details && { details } });
+  }
+
+  #error(status: Status, what: string): MuonError {
+    return new MuonError(status, `The Worker at ${this.url.origin} ${what}`, { id: "muon.cloudflare" });
+  }
+}
+
+/** The error does not show the value, which may have a password. */
+function parseUrl(given: string): URL {
+  const url = URL.canParse(given) ? new URL(given) : undefined;
+  const isLocal = url?.protocol === "http:" && isLoopback(url.hostname.replaceAll(/[[\]]/g, ""));
+  if ((isLocal || url?.protocol === "https:") && url.href === `${url.origin}/`) return url;
+  throw new UsageError(
+    "The URL of a Worker must be like https://shop.example.com, or http://localhost:8787 on this machine",
+  );
+}

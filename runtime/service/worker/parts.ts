@@ -1,0 +1,99 @@
+/**
+ * The registry, the transport and the broker of a process that works with one Cloudflare Worker.
+ *
+ * @module
+ */
+
+import type { Broker } from "../../broker/broker.ts";
+import type { MeshOptions } from "../../config/options.ts";
+import { MuonError } from "../../model/errors.ts";
+import type { ServiceRecord } from "../../model/record/record.ts";
+import { definePlugin } from "../../plugin/plugin.ts";
+import { createFollowedRegistry, type FollowedBackend } from "../../registry/followed.ts";
+import type { WorkerSettings } from "../../system/worker_admin.ts";
+import { createHttpTransport } from "../../transport/http/http.ts";
+import type { Transport } from "../../transport/transport.ts";
+import type { WorkerConnection } from "./connection.ts";
+
+/** Time between two reads of the services, in ms. Only a deployment changes them, and each request is billed. */
+const POLL = 60_000;
+
+/** Returns the options that choose the three parts. */
+export function partsAt(worker: WorkerConnection, { namespace, broker }: WorkerSettings): MeshOptions {
+  return {
+    registry: definePlugin({
+      kind: "registry",
+      name: "cloudflare",
+      namespaces: true,
+      create: ({ system: { clock }, log }) =>
+        createFollowedRegistry(servicesAt(worker), { namespace, clock, log, poll: POLL }),
+    })(),
+    transport: definePlugin({
+      kind: "transport",
+      name: "cloudflare",
+      create: ({ system, limits, tls }) => withProofs(createHttpTransport({ system, limits, tls }), worker),
+    })(),
+    broker: definePlugin({
+      kind: "broker",
+      name: "cloudflare",
+      namespaces: true,
+      create: () => brokerAt(worker, broker),
+    })(),
+  };
+}
+
+function placeOf({ url }: WorkerConnection): { readonly address: string; readonly secure: boolean } {
+  const secure = url.protocol === "https:";
+  return { address: `${url.hostname}:${url.port || (secure ? 443 : 80)}`, secure };
+}
+
+function servicesAt(worker: WorkerConnection): FollowedBackend {
+  return {
+    name: "cloudflare",
+    address: worker.url.origin,
+    writer: "deploy the Worker with the services that it should have",
+    async read(service, signal) {
+      const records = await worker.request<ServiceRecord[]>("records", placeOf(worker), signal);
+      // Each isolate has an id of its own, but all of them are one node.
+      return records.filter(({ name }) => service === undefined || name === service)
+        .map((record) => ({ ...record, nodes: record.nodes.map((node) => ({ ...node, id: "worker" })) }));
+    },
+  };
+}
+
+/** A call may name any address, and only the Worker may see the proof. */
+function withProofs(http: Transport, worker: WorkerConnection): Transport {
+  const { address, secure } = placeOf(worker);
+  return {
+    ...http,
+    dial(node, options) {
+      const isWorker = node.address === address && (node.metadata.secure === "true") === secure;
+      return http.dial(node, isWorker ? { ...options, headers: () => worker.headers() } : options);
+    },
+  };
+}
+
+function brokerAt(worker: WorkerConnection, name: string): Broker {
+  return {
+    name,
+    can: {
+      durable: true,
+      ack: true,
+      replay: false,
+      ordered: false,
+      delay: true,
+      wildcard: false,
+      schedule: true,
+    },
+    publish: (topic, message, { at, delay, signal } = {}) =>
+      worker.request("publish", { topic, message, at, delay }, signal),
+    cancel: (topic, id) => worker.request("cancel", { topic, id }),
+    subscribe: (topic) =>
+      Promise.reject(
+        new MuonError("unimplemented", `Only the Worker itself can subscribe to "${topic}"`, {
+          id: "muon.broker",
+        }),
+      ),
+    [Symbol.asyncDispose]: () => Promise.resolve(),
+  };
+}

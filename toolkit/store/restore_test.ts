@@ -1,0 +1,221 @@
+// test: heavy
+/** Backups and restores of a Worker, whose services cannot be stopped. */
+import assert from "node:assert/strict";
+import { copyFileSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import * as z from "zod";
+import { Method, Service, Subscribe, topic } from "../../mod.ts";
+import { event, Every, kv, table, Workflow, workflows } from "../../os/mod.ts";
+import { runMuon } from "../../tests/support/command.ts";
+import { adminWorld, SECRET } from "../../tests/support/worlds/admin_world.ts";
+
+const MINUTE = 60_000;
+const users = table("users", z.object({ email: z.string() }), { unique: ["email"] });
+const notes = kv("notes", z.string());
+const reminded = topic("reminded", z.string());
+
+@Service("shop", { uses: [notes] })
+class Shop {
+  done = new Set();
+
+  @Method({ input: z.string() })
+  async note(key, ctx) {
+    await ctx.use(notes).set(key, "live");
+    return "noted";
+  }
+
+  @Method()
+  async begin(_, ctx) {
+    await ctx.use(notes).set("brief", "a", {
+      ttl: 60 * MINUTE,
+      publish: event(reminded, "event", { delay: MINUTE }),
+    });
+    await workflows(ctx, "shop").wait("1").start();
+    return "begun";
+  }
+
+  @Workflow({ expose: ["start", "status", "result", "send", "cancel", "resume"] })
+  async wait(_, flow) {
+    await flow.sleep("pause", MINUTE);
+    await flow.step("end", () => void this.done.add("run"));
+  }
+
+  @Subscribe(reminded, { queue: "shop" })
+  remind(text) {
+    this.done.add(text);
+  }
+
+  @Every(MINUTE)
+  tick() {
+    this.done.add("job");
+  }
+}
+
+async function filled(rows = 300) {
+  const world = await adminWorld(Shop);
+  await using mesh = await world.connect();
+  await mesh.client("shop").begin();
+  await Promise.all(
+    Array.from({ length: rows }, (_, at) => mesh.use(users).set(`u${at}`, { email: `e${at}` })),
+  );
+  await world.played.clock.advance(5_000);
+  return world;
+}
+
+/** Returns a Worker that has run for a moment, with the backup of another Worker in `~/file`. */
+async function target() {
+  using from = await filled();
+  assert.match(await from.muon("store backup ~/file"), /^\d+ entries from cloudflare: to \S+\n$/m);
+  const shop = new Shop();
+  const world = await adminWorld(shop);
+  copyFileSync(join(from.folder, "file"), join(world.folder, "file"));
+  await world.played.fetch("/healthz");
+  await world.played.clock.advance(10_000);
+  const count = (prefix) =>
+    world.played.database.prepare("SELECT count(*) AS n FROM kv WHERE key GLOB ?").get(`${prefix}*`).n;
+  return Object.assign(world, { done: shop.done, count });
+}
+
+/** Runs a restore whose connection is lost before an operation, once some rows are written. */
+async function interrupted(world, { at = "commitEach", flags = "" } = {}) {
+  world.before = (operation) => {
+    if (operation === at && world.count("users/") > 0) throw new Error("connection lost");
+  };
+  const output = await world.muon(`store restore ~/file ${flags}`);
+  assert.match(output, /cannot use cloudflare: until a restore has ended[^]*connection lost[^]*exit 1/);
+  world.before = () => {};
+}
+
+const RESTORED = /\d+ entries from \S+ to cloudflare:.*\n$/;
+
+test("a restore brings expiries and unique rules, into a store that has only the notes of jobs", async () => {
+  using world = await target();
+  assert.ok(world.count("muon.jobs/") > 0);
+  assert.match(await world.muon("store restore ~/file"), RESTORED);
+  await using mesh = await world.connect();
+  await assert.rejects(mesh.use(table("users", z.any())).set("new", { email: "e1" }), {
+    status: "already_exists",
+  });
+  await world.played.clock.advance(55 * MINUTE);
+  assert.equal(await mesh.use(notes).get("brief"), "a");
+  await world.played.clock.advance(5 * MINUTE);
+  assert.equal(await mesh.use(notes).get("brief"), undefined);
+  assert.equal(await mesh.use(users).count(), 300);
+});
+
+test("a backup or a copy says if the store has changed between its pages", async () => {
+  using world = await filled(1_100);
+  assert.doesNotMatch(await world.muon("store backup ~/file"), /snapshot|exit/);
+  assert.equal(readFileSync(join(world.folder, "file"), "utf8").match(/"users\//g).length, 1_100);
+  world.before = (operation) => operation === "dump" && world.played.call("Note", "a");
+  assert.match(await world.muon("store backup ~/file"), /so the file is no snapshot of one moment\n$/);
+  assert.match(
+    await world.muon("store copy cloudflare: cloudflare:MUON/b --buckets notes --allow_lower_tokens"),
+    /the copy is no snapshot/,
+  );
+});
+
+test("a store with entries is refused, and never held", async () => {
+  using world = await target();
+  await world.played.call("Note", "a");
+  assert.match(await world.muon("store restore ~/file"), /^error .*has entries already, such as in notes/);
+  assert.ok(!world.played.calls.includes("admin/beginRestore"));
+  assert.match(await world.muon("store restore ~/file --buckets users"), RESTORED);
+  assert.match(await world.muon("store restore ~/file --force"), RESTORED);
+  assert.equal(world.count("notes/a"), 1);
+  assert.match(await world.muon("store restore ~/file --replace"), RESTORED);
+  assert.equal(world.count("notes/a"), 0);
+});
+
+test("a write just before the restore stops it, and the store opens again", async () => {
+  using world = await target();
+  world.before = (operation) => operation === "beginRestore" && world.played.call("Note", "a");
+  assert.match(await world.muon("store restore ~/file"), /^error .*has entries already/);
+  assert.equal(world.count("users/"), 0);
+  assert.equal(await world.played.call("Note", "b"), "noted");
+});
+
+for (const at of ["commitEach", "addUnique", "endRestore"]) {
+  test(`after an interruption at ${at}, nothing runs until the same command has ended`, async () => {
+    using world = await target();
+    for (const _ of [1, 2]) {
+      await interrupted(world, { at });
+      await world.played.clock.advance(MINUTE);
+      world.played.evict();
+      assert.equal(await world.played.call("Note", "a"), "unavailable");
+    }
+    assert.deepEqual([...world.done], []);
+    assert.match(await world.muon("store backup ~/half"), /a restore has not ended[^]*exit 1/);
+
+    assert.match(await world.muon("store restore ~/file"), RESTORED);
+    await world.played.clock.advance(MINUTE);
+    assert.deepEqual([...world.done].sort(), ["event", "job", "run"]);
+    assert.equal(world.count("users/"), 300);
+    world.played.evict();
+    assert.equal(await world.played.call("Note", "a"), "noted");
+    assert.match(await world.muon("store restore ~/file"), /has entries already/);
+  });
+}
+
+test("an alarm that was set before the restore waits, too", async () => {
+  using world = await target();
+  await world.played.call("Begin");
+  await world.played.clock.advance(5_000);
+  await interrupted(world, { flags: "--replace" });
+  await world.played.clock.advance(3 * MINUTE);
+  assert.deepEqual([...world.done], []);
+  assert.equal(world.played.logged(/alarm has failed/), 0);
+  assert.match(await world.muon("store restore ~/file"), /Another restore .* has not ended/);
+  assert.match(await world.muon("store restore ~/file --replace"), RESTORED);
+  await world.played.clock.advance(MINUTE);
+  assert.deepEqual([...world.done].sort(), ["event", "job", "run"]);
+});
+
+test("other entries do not end an interrupted restore", async () => {
+  using world = await target();
+  await interrupted(world, { flags: "--buckets users" });
+  assert.match(await world.muon("store restore ~/file --buckets notes"), /Another restore .* has not ended/);
+  assert.equal(await world.played.call("Note", "a"), "unavailable");
+  assert.match(await world.muon("store restore ~/file --replace"), RESTORED);
+});
+
+test("a restore does not open the store that a later restore holds", async () => {
+  using world = await target();
+  world.before = (operation) =>
+    operation === "endRestore" && interrupted(world, { at: "addUnique", flags: "--force" });
+  assert.match(await world.muon("store restore ~/file"), /Another restore has written[^]*exit 1/);
+  assert.equal(await world.played.call("Note", "a"), "unavailable");
+});
+
+test("Ctrl-C says that the store stays closed", async () => {
+  using world = await target();
+  const muon = world.start("store restore ~/file");
+  world.before = () => void (world.count("users/") > 0 && muon[Symbol.asyncDispose]());
+  assert.equal(await muon.exited, 130);
+  assert.equal(muon.output.match(/until a restore has ended/g).length, 1);
+});
+
+test("an event in the outbox follows a move to SQLite and back", async () => {
+  using world = await target();
+  const local = (line) =>
+    runMuon(`${line} --kv sqlite:~/kv.db --registry memory`.replaceAll("~", world.folder), world.options);
+  await local("store restore ~/file");
+  assert.match(await local("events --reassign cloudflare"), /Reassigned 1 event to memory/);
+  assert.match(await local("events --reassign memory --to cloudflare"), /Reassigned 1 event/);
+  await local("store backup ~/back");
+  await world.played.clock.advance(1_000);
+  assert.match(await world.muon("store restore ~/back"), RESTORED);
+  await world.played.clock.advance(MINUTE);
+  assert.ok(world.done.has("event"));
+});
+
+test("a Worker that has got a namespace can copy its earlier entries", async () => {
+  using world = await filled();
+  world.played.deploy(Shop, { MUON_ADMIN_SECRET: SECRET, MUON_NAMESPACE: "shop" });
+  await world.played.clock.advance(1_000);
+  world.before = () => world.played.clock.block(1);
+  assert.match(await world.muon("store copy cloudflare: cloudflare: --from_namespace="), RESTORED);
+  await using mesh = await world.connect();
+  assert.equal(await mesh.use(users).count(), 300);
+});
