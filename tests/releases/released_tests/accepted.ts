@@ -19,12 +19,36 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
   },
 ];
 
+const WORKER_HELP: readonly string[] = [
+  "For a Cloudflare Worker, with list, get, health, call, store:",
+  "  --worker TEXT  Its URL; its secret is MUON_ADMIN_SECRET",
+];
+
 /** The accepted changes of golden files, sorted by file and line. */
-export const ACCEPTED_LINES: readonly AcceptedLine[] = [{
-  file: "new.txt",
-  line: 25,
-  was: "2> error  --edge takes no other runtime than node, which wrangler needs",
-  now: ["2> error  --edge takes the runtime node for Cloudflare Workers, or deno for Deno Deploy"],
-  kind: "text of a message",
-  reason: "--edge takes a further runtime.",
-}];
+export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  {
+    file: "help.txt",
+    line: 801,
+    was: "  --proxy_token TEXT    The token of that sidecar",
+    now: ["  --proxy_token TEXT    The token of that sidecar", "", ...WORKER_HELP],
+    kind: "text of a message",
+    reason: "The help lists the new flag --worker.",
+  },
+  {
+    file: "help.txt",
+    line: 815,
+    was: "The token of that sidecar",
+    isPart: true,
+    now: [["The token of that sidecar", "", ...WORKER_HELP].join("\\n")],
+    kind: "text of a message",
+    reason: "The same, as JSON.",
+  },
+  {
+    file: "new.txt",
+    line: 25,
+    was: "2> error  --edge takes no other runtime than node, which wrangler needs",
+    now: ["2> error  --edge takes the runtime node for Cloudflare Workers, or deno for Deno Deploy"],
+    kind: "text of a message",
+    reason: "--edge takes a further runtime.",
+  },
+];
