@@ -350,6 +350,7 @@ if (currentRuntime() === "node") {
         alias: {
           "@muon/muon": join(folder, "muon", "mod.js"),
           "@muon/muon/edge": join(folder, "muon", "edge.js"),
+          "@muon/muon/cloudflare": join(folder, "muon", "os", "cloudflare", "mod.js"),
           "@muon/muon/web": join(folder, "muon", "web", "site", "mod.js"),
           zod: join(ROOT, "node_modules", "zod", "index.js"),
         },
@@ -370,6 +371,13 @@ if (currentRuntime() === "node") {
       const [plain, withPage] = [await bundleWith("staticFiles"), await bundleWith("staticFiles, docsPage")];
       assert.deepEqual([plain, withPage].map((text) => text.includes("shared.js")), [false, true]);
       assert.ok(withPage.length - plain.length < 100_000);
+    });
+
+    test("from the package has the endpoints of withAdmin only if it imports that function", async () => {
+      for (const [names, has] of [["cloudflare", false], ["cloudflare, withAdmin", true]] as const) {
+        const { output } = await bundleFromPackage(`export { ${names} } from "@muon/muon/cloudflare";`);
+        assert.equal(/muon-admin|commitEach|beginRestore/.test(output.text), has);
+      }
     });
 
     const EVERY_EXPORT = 'export * as main from "@muon/muon"; export * as edge from "@muon/muon/edge";';

@@ -1,4 +1,4 @@
-// test: heavy
+// test: very heavy
 /** Backups and restores of a Worker, whose services cannot be stopped. */
 import assert from "node:assert/strict";
 import { copyFileSync, readFileSync } from "node:fs";
@@ -51,6 +51,9 @@ class Shop {
     this.done.add("job");
   }
 }
+
+@Service("shop")
+class Idle {}
 
 async function filled(rows = 300) {
   const world = await adminWorld(Shop);
@@ -120,12 +123,22 @@ test("a store with entries is refused, and never held", async () => {
   using world = await target();
   await world.played.call("Note", "a");
   assert.match(await world.muon("store restore ~/file"), /^error .*has entries already, such as in notes/);
+  assert.match(await world.muon("store restore ~/file cloudflare:MUON/b --buckets notes"), /^1 entry/m);
+  world.played.calls.length = 0;
+  assert.match(await world.muon("store copy cloudflare:MUON/b cloudflare:"), /has entries already/);
   assert.ok(!world.played.calls.includes("admin/beginRestore"));
   assert.match(await world.muon("store restore ~/file --buckets users"), RESTORED);
   assert.match(await world.muon("store restore ~/file --force"), RESTORED);
   assert.equal(world.count("notes/a"), 1);
   assert.match(await world.muon("store restore ~/file --replace"), RESTORED);
   assert.equal(world.count("notes/a"), 0);
+});
+
+test("a restore that fails before its first write leaves the store open", async () => {
+  using world = await target();
+  world.before = (operation) => operation === "listUnique" && new Response("", { status: 502 });
+  assert.match(await world.muon("store restore ~/file"), /^error .*HTTP 502: see its log/);
+  assert.equal(await world.played.call("Note", "a"), "noted");
 });
 
 test("a write just before the restore stops it, and the store opens again", async () => {
@@ -170,6 +183,28 @@ test("an alarm that was set before the restore waits, too", async () => {
   assert.match(await world.muon("store restore ~/file --replace"), RESTORED);
   await world.played.clock.advance(MINUTE);
   assert.deepEqual([...world.done].sort(), ["event", "job", "run"]);
+});
+
+test("an alarm that is publishing when the restore begins writes nothing", async () => {
+  using world = await target();
+  const sending = Promise.withResolvers();
+  await world.played.call("Begin");
+  world.played.own.slowness = sending.promise;
+  await world.played.clock.advance(MINUTE + 500);
+  assert.equal(world.played.own.tries, 1);
+  await interrupted(world, { flags: "--force" });
+  sending.resolve();
+  await world.played.clock.advance(1_000);
+  assert.equal(world.count("muon.outbox.for/"), 1);
+});
+
+test("the writes of a restore set no alarms, which are billed", async () => {
+  using world = await target();
+  await interrupted(world, { at: "endRestore", flags: "--buckets users,muon.outbox" });
+  world.played.deploy(Idle, { MUON_ADMIN_SECRET: SECRET });
+  world.played.calls.length = 0;
+  await world.played.clock.advance(2 * MINUTE);
+  assert.deepEqual(world.played.calls, ["alarm"], "only the last alarm of the removed job");
 });
 
 test("other entries do not end an interrupted restore", async () => {
