@@ -116,9 +116,9 @@ test("the shop moves from SQLite to a Worker and back, with its sessions, waitin
   await sh(`deno run -A seed.ts ${url}`);
   await muon("call catalog add id=emma title=Emma cents=400");
   assert.deepEqual((await customer(url)("/books")).map(({ title }) => title), ["Emma", "Dune"]);
+  assert.match(await sh(`bun many.ts rewrite ${url}`), /"written":100000,/);
   const bob = await customer(url)("/login", { code: "p7Wm4zR8" });
   const bobsOrder = await reserve(customer(url, bob), "dune");
-  assert.match(await sh(`bun many.ts rewrite ${url}`), /"written":100000,/);
   await muon("store backup back.jsonl");
   assert.ok(!(dev.stdout + dev.stderr).includes(SECRET));
   const backup = await readFile(join(project.folder, "back.jsonl"), "utf8");
