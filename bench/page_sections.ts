@@ -477,6 +477,13 @@ muon does that once in an isolate, and asks for revoked tokens every 2 s.`,
     head: "a store and a login",
     onWorkerd: true,
     rows: worker("edge_store", { ...ISOLATE, read: "a later read, µs", write: "a later write, µs" }),
+  }, {
+    text:
+      `The shop has two services, a workflow and the page for its API. It is compared with the same small Worker of Hono. Its first
+request lists the books. Cloudflare allows the global scope one second.`,
+    head: "the tutorial's shop",
+    onWorkerd: true,
+    rows: worker("edge_shop", { size: "the minified bundle, kB", ...ISOLATE }),
   }],
 };
 

@@ -39,7 +39,10 @@ function question(
     variants: names.map((name) => ({
       name,
       kind: name === HONO ? "peer" : "muon",
-      load: { script: "edge/load.ts", args: [FILES[name]!, worker] },
+      load: {
+        script: "edge/load.ts",
+        args: [FILES[name]!, name === HONO && worker === "shop" ? "store" : worker],
+      },
       // The runtime only sends the requests.
       runtimes: ["bun"],
     })),
@@ -82,6 +85,17 @@ const questions: readonly Question[] = [
       goal("read", "a warm read", 2),
       goal("write", "a warm write", 2),
     ],
+  }),
+  question("shop", [HONO, MUON], {
+    asks:
+      "How large is the tutorial's shop, and how much CPU time does it take, beside Hono's Worker with a login?",
+    measures: MEASURES,
+    goals: [{
+      says: "the global scope ≤ Cloudflare's limit of 1,000 ms",
+      measure: "global",
+      divide: MUON,
+      atMost: 1_000,
+    }],
   }),
 ];
 export default questions;

@@ -16,6 +16,8 @@ type Send = (url: string) => Promise<void>;
 export interface WorkerRequests {
   /** The number of warm requests that are measured. */
   readonly calls: number;
+  /** Whether the Worker is the tutorial's shop, which gets requests for its empty list of books. */
+  readonly isShop: boolean;
   /** The headers of a request to the greeter. */
   readonly headers: Readonly<Record<string, string>>;
 }
@@ -25,13 +27,15 @@ export interface WorkerRequests {
  */
 export async function measureWorker(
   options: IsolatesOptions,
-  { calls, headers }: WorkerRequests,
+  { calls, isShop, headers }: WorkerRequests,
 ): Promise<Record<string, number>> {
   const startOfOne = await cpuOfStart({ ...options, count: 1 });
   await using isolates = await startIsolates(options);
   const global = (isolates.cpu() - startOfOne) / (options.count - 1);
   const [home = "", ...fresh] = isolates.urls;
-  const requests = options.hasObject
+  const requests = isShop
+    ? { read: listBooks }
+    : options.hasObject
     ? await noteRequests(home)
     : { read: (url: string) => greet(url, headers) };
   // On Cloudflare, too, a new isolate starts in a process that is warm.
@@ -63,6 +67,10 @@ async function cpuOf(isolates: Isolates, work: () => Promise<void>): Promise<num
 
 async function greet(url: string, headers: WorkerRequests["headers"]): Promise<void> {
   await expect(await fetch(`${url}/hello/John`, { headers }), '{"greeting":"Hello John"}');
+}
+
+async function listBooks(url: string): Promise<void> {
+  await expect(await fetch(`${url}/books`), "[]");
 }
 
 /** Logs in, and writes the note that the requests then read and replace. */

@@ -20,6 +20,8 @@ export interface IsolatesOptions {
   readonly count: number;
   /** Whether the Worker exports `MuonObject`. All copies use the objects of the first copy. */
   readonly hasObject: boolean;
+  /** Whether the Worker needs the binding of a queue. Nothing consumes that queue. */
+  readonly hasQueue: boolean;
   /** A folder for the configuration and the objects' files. */
   readonly directory: string;
 }
@@ -61,7 +63,7 @@ export async function startIsolates(options: IsolatesOptions): Promise<Isolates>
   };
 }
 
-function configurationOf({ count, hasObject }: IsolatesOptions): string {
+function configurationOf({ count, hasObject, hasQueue }: IsolatesOptions): string {
   const { publicKey, privateKey } = generateKeyPairSync("ed25519");
   const bindings = Object.entries({ PUBLIC_KEY: publicKey, PRIVATE_KEY: privateKey }).map(([name, key]) =>
     `(name = "${name}", text = ${JSON.stringify(JSON.stringify(key.export({ format: "jwk" })))})`
@@ -69,6 +71,7 @@ function configurationOf({ count, hasObject }: IsolatesOptions): string {
   if (hasObject) {
     bindings.push('(name = "MUON", durableObjectNamespace = (className = "MuonObject", serviceName = "0"))');
   }
+  if (hasQueue) bindings.push('(name = "MUON_QUEUE", queue = "0")');
   const objects = `durableObjectStorage = (localDisk = "disk"),
     durableObjectNamespaces = [(className = "MuonObject", uniqueKey = "objects", enableSql = true)],`;
   const copies = Array.from({ length: count }, (_, n) => n);
