@@ -118,11 +118,10 @@ export class ObjectSql {
 
   /** Notes something about the object. `undefined` removes the note. */
   setNote(name: Note, value: string | undefined): void {
-    if (value === undefined) this.#database.prepare("DELETE FROM muon WHERE name=?").run(name);
     // `REPLACE` would also write a row of the index, which Cloudflare bills.
-    else {this.#database.prepare(
-        "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value",
-      ).run(name, value);}
+    const upsert = "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value";
+    if (value === undefined) this.#database.prepare("DELETE FROM muon WHERE name=?").run(name);
+    else this.#database.prepare(upsert).run(name, value);
   }
 
   /** The id of the restore that has not ended, if there is one. */

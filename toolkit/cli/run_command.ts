@@ -59,8 +59,7 @@ export async function run(
     test: (flag: string): boolean => COMMAND_VARIABLES.test(flag) && !withoutVariables.includes(flag),
   };
   const own = { ...COMMON_FLAGS, ...command.flags };
-  // Only where it is written, because a plugin may have a flag of this name.
-  const hasWorker = WORKER_COMMANDS.includes(name) && args.some((word) => /^--worker(=|$)/.test(word));
+  const hasWorker = WORKER_COMMANDS.includes(name);
   const flags = { ...own, ...remote && PROXY_FLAGS, ...hasWorker && WORKER_FLAGS } as typeof own;
   const known = { name, flags: [...Object.keys(flags), ...serviceFlags] };
   const project = command.hasProjectSection

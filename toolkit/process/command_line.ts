@@ -124,11 +124,13 @@ export async function readCommandLine<const F extends OwnFlags>(
   },
 ): Promise<CommandLine<F>> {
   const system = given ?? await systemOfRuntime();
+  // A plugin may have a flag of this name, which then wins.
+  const { worker: _, ...reserved } = flags;
   const catalog = new PluginCatalog({
     platform: system.platform,
     builtIn: BUILT_IN,
     options: code,
-    own: flags,
+    own: reserved,
   });
   let read = await readSettings(system.platform, {
     args,
@@ -140,7 +142,7 @@ export async function readCommandLine<const F extends OwnFlags>(
     catalog,
     code,
   });
-  if (typeof read.own.worker === "string") {
+  if (typeof read.own.worker === "string" && !catalog.flags.has("worker")) {
     const other = Object.keys(asVariables(args)).find((name) => CHOSEN_BY_WORKER.test(name));
     if (other !== undefined || read.own.proxy_address !== undefined) {
       const flag = other?.slice("MUON_".length).toLowerCase() ?? "proxy_address";

@@ -6,7 +6,10 @@ import { createServer } from "node:http";
 import { test } from "node:test";
 import * as z from "zod";
 import { connect, Method, Service, Subscribe, topic } from "../../../mod.ts";
+import { definePlugin } from "../../../plugin.ts";
+import { createMemoryRegistry } from "../../../runtime/registry/memory.ts";
 import { EdgeKey } from "../../../runtime/system/edge_key.ts";
+import { runMuon } from "../../../tests/support/command.ts";
 import { OPERATOR_TOKEN } from "../../../tests/support/fakes/played_cloudflare.ts";
 import { adminWorld, SECRET, WORKER } from "../../../tests/support/worlds/admin_world.ts";
 import { allow, event, kv, rewrite, table } from "../../mod.ts";
@@ -164,6 +167,18 @@ test("a wrong command line sends nothing", async () => {
   assert.deepEqual(world.requests, []);
 });
 
+test("a plugin's own flag --worker wins", async () => {
+  const got = [];
+  const registry = definePlugin({
+    kind: "registry",
+    name: "own",
+    flags: { worker: { type: "number", help: "Its number" } },
+    create: ({ options, system }) => (got.push(options.worker), createMemoryRegistry({ system })),
+  })();
+  assert.doesNotMatch(await runMuon("list --worker 3", { code: { registry } }), /exit/);
+  assert.deepEqual(got, [3]);
+});
+
 test("the proof follows no redirect", async () => {
   const paths = [];
   const server = createServer((request, response) => {
@@ -211,6 +226,14 @@ test("a script has the namespace and the objects of the Worker", async () => {
   assert.match(await world.muon("store backup ~/file"), /several stores/);
   assert.match(await world.muon("store backup cloudflare:MUON/tables"), /the file comes first/);
   assert.match(await world.muon("store backup ~/file cloudflare:MUON/tables --namespace shop"), /^1 entry/);
+});
+
+test("a project's namespace does not keep it from a Worker that has none", async () => {
+  using world = await adminWorld(Shop);
+  await using mesh = await world.connect({ namespace: "shop" });
+  await mesh.use(likes).set("dune", 3);
+  assert.equal(await mesh.client("shop").likes("dune"), 3);
+  assert.match(await world.muon("list --namespace shop"), /has no namespace, but this process has "shop"/);
 });
 
 test("a Worker without a default store does not leave a script with a local file", async () => {

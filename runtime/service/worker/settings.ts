@@ -28,10 +28,12 @@ export async function settingsAt(
   own: { readonly settings: Settings; readonly code: MeshOptions; readonly system: System },
 ): Promise<Settings> {
   const { settings, code, system } = own;
-  const { tls, namespace } = withSettings(code, settings);
+  const { tls, namespace: ofProcess } = withSettings(code, settings);
   const secret = settings.resources.setting(ADMIN_SECRET)?.value;
   const worker = new WorkerConnection(url, { secret, system, tls });
   const found = await worker.request<WorkerSettings>("settings");
+  // A project's namespace keeps its processes apart from others on one machine, so its Worker may have none.
+  const namespace = found.namespace === undefined ? settings.options.namespace : ofProcess;
   if (namespace !== undefined && namespace !== found.namespace) {
     const has = found.namespace === undefined ? "no namespace" : `the namespace "${found.namespace}"`;
     throw new UsageError(

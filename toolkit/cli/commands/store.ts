@@ -90,10 +90,9 @@ export default defineCommand({
         HELP,
       );
     }
-    if (
-      action === "backup" &&
-      (isStoreUrl(words[0]!) || "worker" in line.flags && words[0]!.startsWith("cloudflare:"))
-    ) {
+    const namesObject = Reflect.get(line.flags, "worker") !== undefined &&
+      words[0]?.startsWith("cloudflare:");
+    if (action === "backup" && (namesObject || isStoreUrl(words[0]!))) {
       throw wrongUse(
         "The word after backup names a store, but the file comes first. For a file of that name, begin with ./",
         "muon store backup FILE STORE",
