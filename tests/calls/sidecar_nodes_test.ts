@@ -19,7 +19,7 @@ async function programs(described) {
   const registry = parts.use(createMemoryRegistry({ system, store: new MemoryRegistryStore(system.clock) }));
   const runs = [];
   const addresses = {};
-  for (const [id, { version = "1", respond, hasSidecar = true }] of Object.entries(described)) {
+  for (const [id, { version = "1", respond, hasSidecar = true, lacks }] of Object.entries(described)) {
     const host = parts.use(await system.platform.serve({}));
     host.mount({
       name: "program",
@@ -34,6 +34,7 @@ async function programs(described) {
     const address = addresses[id] = host.addresses[0];
     const metadata = { muon: "connect", ...hasSidecar && { sidecar: `ws://${address}` } };
     const endpoints = Object.entries({ "Billing.Charge": {}, "Billing.Get": { idempotent: "true" } })
+      .filter(([name]) => name !== lacks)
       .map(([name, metadata]) => ({ name, request: null, response: null, metadata }));
     const record = { name: "billing", version, metadata: {}, endpoints, nodes: [{ id, address, metadata }] };
     await registry.register(record, { ttl: 600_000 });
@@ -64,6 +65,14 @@ test("each other version gets one attempt, whatever the retries and their budget
   });
   for (let i = 0; i < 80; i++) assert.equal(await world.call("Charge", { strategy, retries: 0 }), "charged");
   assert.equal(world.runs.join(""), "abd".repeat(80));
+});
+
+test("a program that describes its methods can gain a method without a new version", async () => {
+  await using world = await programs({
+    a: { respond: notFound, lacks: "Billing.Charge" },
+    b: { respond: charged },
+  });
+  assert.equal(await world.call("Charge"), "charged");
 });
 
 test("if the other version is down, the caller gets the 404, and the first node no second call", async () => {
