@@ -29,8 +29,15 @@ export const machineClock: Clock = (globalThis as { [CLOCK]?: Clock })[CLOCK] ??
       signal.addEventListener("abort", callback);
       return { cancel: () => signal.removeEventListener("abort", callback) };
     }
-    const timeout = setTimeout(callback, ms);
+    // Deno 2.5 still fires a timer that is cleared in the turn in which it is due.
+    let isCanceled = false;
+    const timeout = setTimeout(() => isCanceled || callback(), ms);
     if (options?.background ?? true) timeout.unref();
-    return { cancel: () => clearTimeout(timeout) };
+    return {
+      cancel() {
+        isCanceled = true;
+        clearTimeout(timeout);
+      },
+    };
   },
 };

@@ -77,6 +77,7 @@ test("on the platform, the start refuses to keep data on the disk, or to sleep w
   for (
     const [env, message] of [
       [{ MUON_KV: "memory:" }, /Assign a PostgreSQL database/],
+      [{ MUON_KV: "memory:,counts=sqlite:", MUON_BROKER: "memory" }, /Assign a PostgreSQL database/],
       [{ MUON_KV: "counts=memory:", MUON_BROKER: "memory" }, /Assign a PostgreSQL database/],
       [{ MUON_KV: "memory:", MUON_BROKER: "memory" }, /need Deno\.cron/],
     ]

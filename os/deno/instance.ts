@@ -8,6 +8,7 @@ import { assembler } from "../../assembler.ts";
 import type { ServiceOptions } from "../../runtime/config/options.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
+import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { ServiceCore } from "../../runtime/service/service_core.ts";
 import type { ServiceParts } from "../../runtime/service/service_parts.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
@@ -78,10 +79,12 @@ function platformCheck(lacksCron: boolean): Resource<void> {
   return {
     name: "Deno Deploy",
     open(context): void {
-      if (!parseUrls(context, "kv").has("") || partsOf(context).broker?.name === "sqlite") {
+      const [kv, db] = [parseUrls(context, "kv"), parseUrls(context, "db")];
+      const namesFile = [...kv.values(), ...db.values()].some((url) => splitUrl(url).name === "sqlite");
+      if (!kv.has("") || namesFile || partsOf(context).broker?.name === "sqlite") {
         throw new StartError(
           "Each instance has its own disk, and loses it when it stops. Assign a PostgreSQL database to the app, which " +
-            "sets DATABASE_URL. If you set MUON_KV or MUON_BROKER, name a server for all buckets and for the events",
+            "sets DATABASE_URL. If you set MUON_KV, MUON_DB or MUON_BROKER, name a server for all buckets and for the events",
         );
       }
       if (lacksCron) {

@@ -1,12 +1,13 @@
 /** The project of `muon new --edge --runtime deno`, from the built package, also on the version that Deno Deploy runs. */
 // test: once
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { chmod, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import process from "node:process";
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
-import { binaryOf } from "../../tools/runtimes.ts";
+import { binaryOf, ROOT } from "../../tools/runtimes.ts";
 import { unpackedFromNpm } from "../../tools/servers/install.ts";
 import { startServer } from "../../tools/servers/server.ts";
 import { SERVERS } from "../../tools/servers/servers.ts";
@@ -24,6 +25,12 @@ async function hostedDeno() {
 
 const skip = NEEDS_LINUX || without("postgres");
 
+test("a timer that is canceled late does not fire on Deno 2.5", { skip }, async () => {
+  const args = ["run", "-A", "--no-config", join(ROOT, "tests/fixtures/edge/late_cancel.ts")];
+  const env = { ...process.env, DENO_NO_UPDATE_CHECK: "1" };
+  assert.equal(execFileSync(await hostedDeno(), args, { env, encoding: "utf8" }), "0 late\n");
+});
+
 test("a new project greets, and then runs the tutorial's shop on Deno 2.5", { skip }, async () => {
   await using project = await Project.of("greeter");
   await project.link(["zod"]);
@@ -32,7 +39,7 @@ test("a new project greets, and then runs the tutorial's shop on Deno 2.5", { sk
   });
   const cwd = join(project.parent, "shop");
   await project.sh(
-    "deno install && deno add npm:jose npm:croner && deno check *.ts && deno task test && deno task muon openapi main.ts",
+    "deno install && deno add npm:jose npm:croner && deno task check && deno task test && deno task muon openapi main.ts",
     { cwd },
   );
   {

@@ -155,6 +155,7 @@ await denoDeploy([${namesOf(name).type}], { namespace: project.namespace, web })
         tasks: {
           ...config.tasks,
           start: "deno run -A deploy.ts",
+          check: "deno check *.ts",
           ...!muon.isClone && { muon: `deno run -A ${muon.path}/dist/bin/muon.mjs` },
         },
         deploy: { install: "deno install", runtime: { type: "dynamic", entrypoint: "./deploy.ts" } },
