@@ -11,7 +11,7 @@ import { StartError } from "../../runtime/system/start_error.ts";
 import { pathOf } from "../../runtime/transport/http/paths.ts";
 import type { Status } from "../../plugin.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
-import { CommandError, type Io } from "./command.ts";
+import { CommandError, type Io, WORKER_COMMANDS } from "./command.ts";
 import type { CommandFlags } from "./global_flags.ts";
 import { memberOfEndpoint } from "./services.ts";
 import { jsonLine, jsonText } from "./view/json.ts";
@@ -74,6 +74,9 @@ export function bugOf(thrown: unknown): Failure {
 /** Returns the help page that lists the flag in a message. */
 function helpFor(error: Error, command: CommandFlags | undefined): string {
   const flag = /--(\w+)/.exec(error.message)?.[1] ?? "";
+  if (flag === "worker" && errorReason(error) === "unknown_flag") {
+    return `only ${WORKER_COMMANDS.join(", ")} take --worker`;
+  }
   const isOwn = command !== undefined &&
     (command.flags.includes(flag) || errorReason(error) === "unknown_flag");
   return `muon help ${isOwn ? command.name : "flags"}`;

@@ -149,7 +149,7 @@ export async function readCommandLine<const F extends OwnFlags>(
       throw new UsageError(`--worker and --${flag} name different places: leave one out`);
     }
     const { settingsAt } = await import("../../runtime/service/worker/settings.ts");
-    read = await settingsAt(read.own.worker, { settings: read, code, system });
+    read = await settingsAt(read.own.worker, { settings: read, code, system, mayRestore: true });
   }
   const timeout = timeoutFlag === undefined ? undefined : read.own[timeoutFlag];
   const settings = typeof timeout === "number" && timeout > 0

@@ -117,6 +117,7 @@ export function backupSource(path: string, name: string = path): Source {
     revision: () => Promise.resolve(revision),
     unique: () => Promise.resolve(unique),
     covers: (key) => isChosen(selection, key),
+    isPartial: () => isPartial(selection),
     async *entries() {
       if (await startOf(path).catch(unreadable) !== START) {
         throw refusal(`${name} is no backup of muon store`);

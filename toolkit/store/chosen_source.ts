@@ -31,6 +31,7 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
     unique: async () =>
       (await source.unique?.() ?? []).filter(({ table }) => isChosen(selection, `${table}/`)),
     covers: (key) => isChosen(selection, key) && (source.covers?.(key) ?? true),
+    isPartial: () => true,
     async *entries() {
       const groups = new Set<string>();
       let isEmpty = true;

@@ -7,6 +7,7 @@
 
 import { createHash } from "node:crypto";
 import { type LiveStore, liveStoreOf } from "../../os/store/live_store.ts";
+import { notUniqueField } from "../../os/store/unique.ts";
 import { onInterruption } from "./interruption.ts";
 import { checkEmpty, refusal, type Source, type TransferOptions, type Transferred } from "./transfer.ts";
 import { addUniqueFields } from "./unique_fields.ts";
@@ -36,11 +37,16 @@ async function restoreLive(
 ): Promise<Transferred> {
   const { live, url } = target;
   const { existing, signal, note } = options;
-  const id = await idOf(source, options);
+  // A restore with the same id writes over all that the interrupted restore has left, and over nothing else.
+  const keys = await hashOfKeys(source, options);
+  const id = `${existing} ${keys}`;
   const unfinished = await live.restoring(options);
   const mustBeEmpty = existing === "refuse" && unfinished !== id;
-  if (mustBeEmpty && unfinished !== undefined) {
-    throw refusal(`Another restore into ${url} has not ended. Repeat that command, or add --replace`);
+  const replacesAll = existing === "replace" && !source.isPartial?.();
+  if (![undefined, id, `refuse ${keys}`].includes(unfinished) && !replacesAll) {
+    throw refusal(
+      `Another restore into ${url} has not ended. Repeat that command, or restore all buckets with --replace`,
+    );
   }
   const check = async (): Promise<void> => {
     if (mustBeEmpty) {
@@ -73,14 +79,15 @@ async function restoreLive(
     await live.endRestore(id, options);
     return result;
   } catch (error) {
-    if (!signal.aborted) warn();
+    // The entries are complete, and the owner needs the store to remove the duplicates.
+    if (notUniqueField(Object(error).cause) !== undefined) await live.endRestore(id, options);
+    else if (!signal.aborted) warn();
     throw error;
   }
 }
 
-/** A restore with the same id writes over all that the interrupted restore has left, and over nothing else. */
-async function idOf(source: Source, { existing, signal }: TransferOptions): Promise<string> {
-  const hash = createHash("sha256").update(existing);
+async function hashOfKeys(source: Source, { signal }: TransferOptions): Promise<string> {
+  const hash = createHash("sha256");
   for await (const { key } of source.entries()) {
     signal.throwIfAborted();
     hash.update(JSON.stringify(key));

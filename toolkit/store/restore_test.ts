@@ -119,6 +119,46 @@ test("a backup or a copy says if the store has changed between its pages", async
   );
 });
 
+test("a backup in which a unique value has moved is restored with all rows, and without that rule", async () => {
+  using world = await filled(1_100);
+  await using mesh = await world.connect();
+  await mesh.use(table("vips", z.any(), { unique: ["email"] })).set("a", { email: "a" });
+  let pages = 0;
+  world.before = async (operation) => {
+    if (operation !== "dump" || ++pages !== 2) return;
+    await mesh.use(users).delete("u10");
+    await mesh.use(users).set("zy", { email: "e10" });
+  };
+  assert.match(await world.muon("store backup ~/file"), /no snapshot/);
+  assert.match(
+    await world.muon("store restore ~/file --replace"),
+    /"u10","zy".*muon store drop_unique users email/,
+  );
+  for (const [table, field] of [["users", "email"], ["vips", "email"]]) {
+    assert.doesNotMatch(await world.muon(`store drop_unique ${table} ${field}`), /exit/);
+  }
+  assert.match(
+    await world.muon("store restore ~/file --replace"),
+    /^error .*has all entries, but .*"u10","zy"[^]*exit 1/m,
+  );
+  assert.equal(await world.played.call("Note", "a"), "noted");
+  assert.equal(await mesh.use(table("users", z.any())).count(), 1_101);
+  await assert.rejects(mesh.use(table("vips", z.any())).set("b", { email: "a" }), {
+    status: "already_exists",
+  });
+});
+
+test("a script can neither read nor write a store that is half restored", async () => {
+  using world = await target();
+  await using mesh = await world.connect();
+  await mesh.use(notes).get("a");
+  await interrupted(world);
+  await assert.rejects(mesh.use(notes).get("a"), /a restore has not ended/);
+  await assert.rejects(mesh.use(notes).set("a", "b"), /a restore has not ended/);
+  assert.match(await world.muon("store restore ~/file --force"), RESTORED);
+  assert.equal(await mesh.use(notes).get("brief"), "a");
+});
+
 test("a store with entries is refused, and never held", async () => {
   using world = await target();
   await world.played.call("Note", "a");
@@ -210,7 +250,12 @@ test("the writes of a restore set no alarms, which are billed", async () => {
 test("other entries do not end an interrupted restore", async () => {
   using world = await target();
   await interrupted(world, { flags: "--buckets users" });
-  assert.match(await world.muon("store restore ~/file --buckets notes"), /Another restore .* has not ended/);
+  for (const flag of ["", "--force", "--replace"]) {
+    assert.match(
+      await world.muon(`store restore ~/file --buckets notes ${flag}`),
+      /Another restore .* has not ended/,
+    );
+  }
   assert.equal(await world.played.call("Note", "a"), "unavailable");
   assert.match(await world.muon("store restore ~/file --replace"), RESTORED);
 });

@@ -27,6 +27,8 @@ export interface Source {
    * its entries were read. @default {it stands for all buckets}
    */
   readonly covers?: ((key: string) => boolean) | undefined;
+  /** Whether `covers` refuses any key, once the entries have been read. @default {false} */
+  isPartial?(): boolean;
 }
 
 /** An open store. */

@@ -8,7 +8,7 @@ import { createHash } from "node:crypto";
 import type { Db, DbField } from "../../os/store/db.ts";
 import { bucketOf, type Kv, type KvEntry } from "../../os/store/kv.ts";
 import { fieldOf } from "../../os/store/memory_search.ts";
-import { notUniqueError } from "../../os/store/unique.ts";
+import { notUniqueError, notUniqueField } from "../../os/store/unique.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { OpenStore, Source, TransferContext, TransferOptions } from "./transfer_types.ts";
 
@@ -19,7 +19,8 @@ export async function uniqueFieldsOf(kv: Kv & Partial<Db>): Promise<readonly DbF
 
 /**
  * Checks that a transfer leaves no duplicate in a unique field of the source or the target. It keeps the keys of one
- * table in memory at a time.
+ * table in memory at a time. A source that is no snapshot may break its own rule, and then passes if the target lacks
+ * that rule: {@link addUniqueFields} reports the duplicates, and no row is lost.
  *
  * @returns The keys of the target's rows that must be deleted first, because the source gives one of their values to
  * another row. The transfer would overwrite or delete each of these rows anyway.
@@ -46,14 +47,19 @@ export async function addUniqueFields(
   { note }: TransferContext,
 ): Promise<void> {
   const db: Partial<Db> = target.kv;
+  const broken: MuonError[] = [];
   for (const { table, field } of await source.unique?.() ?? []) {
     const problem = `${target.url} has all entries, but does not keep ${field} of the table ${table} unique`;
     if (db.addUnique === undefined) note(problem);
     await db.addUnique?.({ table, field }).catch((cause) => {
       const { status, detail } = MuonError.from(cause);
-      throw new MuonError(status, `${problem}. ${detail}`, { id: "muon.db", cause });
+      const error = new MuonError(status, `${problem}. ${detail}`, { id: "muon.db", cause });
+      if (notUniqueField(cause) === undefined) throw error;
+      broken.push(error);
     });
   }
+  for (const { detail } of broken.slice(1)) note(detail);
+  if (broken.length > 0) throw broken[0];
 }
 
 async function checkField(
@@ -74,6 +80,10 @@ async function checkField(
     written.add(entry.key);
     hold(hashOf(entry, field), entry.key);
   }
+  const hasRule = (fields: readonly DbField[] = []): boolean =>
+    fields.some((unique) => unique.table === table && unique.field === field);
+  const breaksOwnRule = holders.values().some((keys) => keys.length > 1) && hasRule(await source.unique?.());
+  if (breaksOwnRule && !hasRule(await uniqueFieldsOf(target.kv))) return [];
   const inTheWay: string[] = [];
   for await (const entry of target.kv.list(`${table}/`, { signal })) {
     const hash = hashOf(entry, field);
@@ -83,7 +93,10 @@ async function checkField(
   const groups = [...holders.values()].filter((keys) => keys.length > 1);
   if (groups.length === 0) return inTheWay;
   const { status, detail, id, details } = notUniqueError({ table, field }, groups);
-  throw new MuonError(status, `${target.url} would get duplicates. ${detail}`, { id, details });
+  const advice = breaksOwnRule
+    ? `. To write all rows first, run muon store drop_unique ${table} ${field}`
+    : "";
+  throw new MuonError(status, `${target.url} would get duplicates. ${detail}${advice}`, { id, details });
 }
 
 function hashOf(entry: KvEntry, field: string): string | undefined {

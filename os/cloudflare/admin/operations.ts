@@ -1,5 +1,5 @@
 /**
- * What a Durable Object does for the owner of its Worker. These operations also work during a restore.
+ * What a Durable Object does for the owner of its Worker. Most of these operations also work during a restore.
  *
  * @module
  */
@@ -37,6 +37,8 @@ export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
   commitEach(commits: readonly (readonly KvStep[])[]): Promise<readonly CommitOutcome[]>;
   /** Returns the entries after a key, with the time that they have left. */
   dump(after: string): DumpPage;
+  /** Performs another of these operations, unless a restore has not ended. */
+  ifWhole(request: { readonly operation: string; readonly input: unknown }): unknown;
   /** See `LiveStore`. */
   restoring(): string | undefined;
   /** See `LiveStore`. */
@@ -48,8 +50,23 @@ export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
 /** Returns the operations of one object. */
 export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOperations {
   const { wake: _wake, resend: _resend, ...ofStore } = operations;
-  return {
+  const mustBeWhole = (): void => {
+    if (sql.restoring === undefined) return;
+    throw ownError(
+      "failed_precondition",
+      "The store has only a part of its entries, because a restore has not ended",
+    );
+  };
+  const all: AdminOperations = {
     ...ofStore,
+    ifWhole({ operation, input }) {
+      mustBeWhole();
+      if (Object.hasOwn(all, operation)) return Reflect.get(all, operation)(input);
+      throw ownError(
+        "unimplemented",
+        `The Durable Object has no operation "${operation}": update its Worker`,
+      );
+    },
     async commitEach(commits) {
       const outcomes: CommitOutcome[] = [];
       for (const steps of commits) {
@@ -62,12 +79,7 @@ export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOp
       return outcomes;
     },
     dump(after) {
-      if (sql.restoring !== undefined) {
-        throw ownError(
-          "failed_precondition",
-          "The store has only a part of its entries, because a restore has not ended",
-        );
-      }
+      mustBeWhole();
       return { ...sql.list({ prefix: "", after, limit: PAGE }, { withTtl: true }), revision: sql.revision() };
     },
     restoring: () => sql.restoring,
@@ -85,4 +97,5 @@ export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOp
       wake();
     },
   };
+  return all;
 }

@@ -97,10 +97,16 @@ export default definePlugin({
   name: "cloudflare",
   namespaces: true,
   create({ address = "", namespace = "", options, system }) {
-    const { worker } = options as { readonly worker: WorkerConnection };
+    const { worker, mayRestore } = options as {
+      readonly worker: WorkerConnection;
+      readonly mayRestore: boolean;
+    };
     const query = new URLSearchParams({ address, namespace });
     return new RemoteStore(
-      (operation, input, signal) => worker.request(`store?${query}&operation=${operation}`, input, signal),
+      (operation, input, signal) =>
+        mayRestore
+          ? worker.request(`store?${query}&operation=${operation}`, input, signal)
+          : worker.request(`store?${query}&operation=ifWhole`, { operation, input }, signal),
       system,
     );
   },

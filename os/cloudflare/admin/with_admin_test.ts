@@ -163,7 +163,7 @@ test("a wrong command line sends nothing", async () => {
   for (const flag of ["kv", "registry", "proxy_address"]) {
     assert.match(await world.muon(`list --${flag} memory`), new RegExp(`--worker and --${flag} name`));
   }
-  assert.match(await world.muon("events"), /--worker[^]*exit 2/);
+  assert.match(await world.muon("events"), /--worker[^]*only list, get, health, call, store[^]*exit 2/);
   assert.deepEqual(world.requests, []);
 });
 
@@ -261,6 +261,8 @@ test("the owner reaches only stores, and of other bindings only those that the W
       "constructor": "unimplemented",
     })
   ) assert.equal((await asOwner(world, `store?operation=${query}`)).status, status, query);
+  const inherited = encode({ operation: "constructor" });
+  assert.equal((await asOwner(world, "store?operation=ifWhole", inherited)).status, "unimplemented");
   assert.equal((await asOwner(world, "other")).status, "unimplemented");
   assert.equal((await asOwner(world, "settings", new Uint8Array(16_000_001))).status, "resource_exhausted");
   world.played.failure = new Error("overloaded");

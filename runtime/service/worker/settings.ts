@@ -19,15 +19,21 @@ import { partsAt } from "./parts.ts";
 /**
  * Returns the settings with the namespace, the services, the broker and the stores of a Worker.
  *
- * @param own `code`: the options that the program has passed.
+ * @param own `code`: the options that the program has passed. `mayRestore`: whether the process may use a store that
+ * is half restored.
  * @throws {UsageError} If the URL or the secret cannot be used, or the process is in another namespace.
  * @throws {MuonError} If the Worker refuses, or does not respond.
  */
 export async function settingsAt(
   url: string,
-  own: { readonly settings: Settings; readonly code: MeshOptions; readonly system: System },
+  own: {
+    readonly settings: Settings;
+    readonly code: MeshOptions;
+    readonly system: System;
+    readonly mayRestore?: boolean;
+  },
 ): Promise<Settings> {
-  const { settings, code, system } = own;
+  const { settings, code, system, mayRestore = false } = own;
   const { tls, namespace: ofProcess } = withSettings(code, settings);
   const secret = settings.resources.setting(ADMIN_SECRET)?.value;
   const worker = new WorkerConnection(url, { secret, system, tls });
@@ -44,13 +50,13 @@ export async function settingsAt(
   return {
     ...settings,
     options: { ...settings.options, ...partsAt(worker, found), namespace: found.namespace },
-    resources: withStores(settings.resources, worker, found),
+    resources: withStores(settings.resources, { worker, mayRestore }, found),
   };
 }
 
 function withStores(
   resources: ResourceSettings,
-  worker: WorkerConnection,
+  access: { readonly worker: WorkerConnection; readonly mayRestore: boolean },
   found: WorkerSettings,
 ): ResourceSettings {
   return {
@@ -64,7 +70,7 @@ function withStores(
       if (name !== "cloudflare" || choice.kind === "auth") return await resources.plugin(choice);
       return {
         plugin: await loadPlugin(Reflect.get(choice.builtIn, WORKER_STORE)),
-        settings: { address, worker },
+        settings: { address, ...access },
       };
     },
   };
