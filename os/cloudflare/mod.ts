@@ -32,25 +32,16 @@ import { QueueConsumer } from "./consumer.ts";
 import { postponeBatch } from "./failed_start.ts";
 import { JobWakes, wakeJob } from "./job_wakes.ts";
 import type { QueueMessage } from "./mailbox.ts";
-import { type Basics, type MuonObjectClass, objectClass, type ObjectHost } from "./object.ts";
+import { type Basics, objectClass, type ObjectHost } from "./object.ts";
 import { LATER, LETTERS, manageLater, manageLetters, refusalOf, WORKFLOWS } from "./operator.ts";
 import { fetchOver, RECORDS, REGISTRY, type WorkerRecords } from "./registry.ts";
 import { STORES } from "./store.ts";
 import { warmUpFor } from "./warm_up.ts";
-import { WORKER_PARTS, type WorkerParts } from "./worker_parts.ts";
+import { type CloudflareWorker, WORKER_PARTS, type WorkerParts } from "./worker_parts.ts";
 
 export { withAdmin } from "./admin/with_admin.ts";
 export type { MuonObjectClass } from "./object.ts";
-
-/** A Worker: its default export, with the other two exports as properties. */
-export interface CloudflareWorker extends Edge {
-  /** Runs the handlers of `@Subscribe` for a batch of the Worker's queue. */
-  queue(batch: unknown, environment: unknown, context: unknown): Promise<void>;
-  /** The entry point for service bindings, at which all methods are open. Export it under this name. */
-  readonly internal: Pick<Edge, "fetch">;
-  /** The class of the Durable Objects. Export it under this name. */
-  readonly MuonObject: MuonObjectClass;
-}
+export type { CloudflareWorker } from "./worker_parts.ts";
 
 const DEFAULTS = { registry: "cloudflare", broker: "cloudflare", kv: "cloudflare:" };
 /** For a caller that passes no `ctx`. Work that is left after the response may then be cut off. */

@@ -1,13 +1,24 @@
 /**
- * What the result of `cloudflare` gives to `withAdmin`.
+ * The result of `cloudflare`, and what that result gives to `withAdmin`.
  *
  * @module
  */
 
+import type { Edge } from "../../edge.ts";
 import type { EdgeCore } from "../../runtime/edge/core.ts";
 import type { EdgeEnvironment, HostedOptions } from "../../runtime/edge/options.ts";
 import type { WaitUntil } from "../../runtime/edge/visit.ts";
-import type { ObjectHost } from "./object.ts";
+import type { MuonObjectClass, ObjectHost } from "./object.ts";
+
+/** A Worker: its default export, with the other two exports as properties. */
+export interface CloudflareWorker extends Edge {
+  /** Runs the handlers of `@Subscribe` for a batch of the Worker's queue. */
+  queue(batch: unknown, environment: unknown, context: unknown): Promise<void>;
+  /** The entry point for service bindings, at which all methods are open. Export it under this name. */
+  readonly internal: Pick<Edge, "fetch">;
+  /** The class of the Durable Objects. Export it under this name. */
+  readonly MuonObject: MuonObjectClass;
+}
 
 /** The key of the {@link WorkerParts}. */
 export const WORKER_PARTS: unique symbol = Symbol("worker parts");

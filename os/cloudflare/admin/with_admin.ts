@@ -18,9 +18,8 @@ import {
   adminKey,
 } from "../../../runtime/system/worker_admin.ts";
 import { encode, failureOf } from "../link.ts";
-import type { CloudflareWorker } from "../mod.ts";
 import { objectClass } from "../object.ts";
-import { WORKER_PARTS, type WorkerParts } from "../worker_parts.ts";
+import { type CloudflareWorker, WORKER_PARTS, type WorkerParts } from "../worker_parts.ts";
 import { respondToAdmin } from "./endpoints.ts";
 import { adminOperations } from "./operations.ts";
 
