@@ -11,7 +11,12 @@ import { ROOT } from "../tools/runtimes.ts";
 import type { Question, Variant } from "./question.ts";
 
 /** What the benchmarks share with the tests, and an earlier commit may lack. */
-const HELPERS = ["engines/postgres/test_support/growth.ts", "tools/servers/denokv.ts"];
+const HELPERS = [
+  "engines/postgres/test_support/growth.ts",
+  "tests/support/snippets.ts",
+  "tests/support/tutorial_shop.ts",
+  "tools/servers/denokv.ts",
+];
 /** Starts the server of an engine, which an earlier commit may not know. It runs no muon. */
 const ENGINE_SERVER = "writers/server.ts";
 
