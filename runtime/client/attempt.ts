@@ -7,7 +7,7 @@
 import { isDebug } from "../model/definition.ts";
 import { MuonError, ofCall } from "../model/errors.ts";
 import { Metadata } from "../model/metadata.ts";
-import type { Node } from "../model/record/record.ts";
+import type { Node, ServiceRecord } from "../model/record/record.ts";
 import { renewalError } from "../model/renewal.ts";
 import type { Traced } from "../model/trace.ts";
 import type { Pick } from "../selector/selector.ts";
@@ -74,8 +74,8 @@ const WHY_STRANDED: Readonly<Record<Finding, string>> = {
 export class Attempt implements ReplySink, CalledMethod {
   /** The node. */
   readonly node: Node;
-  /** The version of the service that the node runs. */
-  readonly version: string;
+  /** The record of the service that the node runs. */
+  readonly record: ServiceRecord;
   /** What the node's record says about the endpoint, or else the node itself. */
   route: Route;
   /** The response, if it is a stream. */
@@ -116,7 +116,7 @@ export class Attempt implements ReplySink, CalledMethod {
     this.#pick = pick;
     this.#began = began;
     this.node = pick.candidate.node;
-    this.version = pick.candidate.service.version;
+    this.record = pick.candidate.service;
     this.route = plan.target.route(pick.candidate.service);
   }
 

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { DEFAULT_VERSION } from "../model/definition.ts";
 import { applies } from "../model/edition.ts";
 import { isEndOfEndless } from "../model/endless.ts";
 import { givenReason, isMisdirected, isRefused, MuonError, type Where } from "../model/errors.ts";
@@ -392,11 +393,14 @@ export class CallAttempts implements AttemptedCall {
    * A 404 of a program behind the sidecar comes from a handler that has run, or from a version that lacks the method. Keeps
    * the call from the nodes where a repeat is useless or harmful, and returns whether another node is left.
    */
-  #leavesProgram({ node, version, route }: Attempt, error: MuonError): boolean {
+  #leavesProgram({ node, record: { version, endpoints }, route }: Attempt, error: MuonError): boolean {
     if (givenReason(error) !== "plain_not_found" || !("sidecar" in node.metadata)) return false;
+    // Without a version or described methods, nothing tells the releases of a program apart, so each node may differ.
+    const triesEachNode = route.idempotent ||
+      (version === DEFAULT_VERSION && !endpoints.some(({ name }) => name === route.endpoint));
     const filter: Filter = {
       name: "after a 404",
-      keep: (other) => other.node.id !== node.id && (route.idempotent || other.service.version !== version),
+      keep: (other) => other.node.id !== node.id && (triesEachNode || other.service.version !== version),
     };
     const { filters = [], weights } = this.#plan.added ?? {};
     this.#plan.added = { filters: [...filters, filter], weights };

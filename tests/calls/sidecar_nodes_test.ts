@@ -19,7 +19,8 @@ async function programs(described) {
   const registry = parts.use(createMemoryRegistry({ system, store: new MemoryRegistryStore(system.clock) }));
   const runs = [];
   const addresses = {};
-  for (const [id, { version = "1", respond, hasSidecar = true, lacks }] of Object.entries(described)) {
+  for (const [id, program] of Object.entries(described)) {
+    const { version = "1", respond, hasSidecar = true, isDescribed = true, lacks } = program;
     const host = parts.use(await system.platform.serve({}));
     host.mount({
       name: "program",
@@ -34,7 +35,7 @@ async function programs(described) {
     const address = addresses[id] = host.addresses[0];
     const metadata = { muon: "connect", ...hasSidecar && { sidecar: `ws://${address}` } };
     const endpoints = Object.entries({ "Billing.Charge": {}, "Billing.Get": { idempotent: "true" } })
-      .filter(([name]) => name !== lacks)
+      .filter(([name]) => isDescribed && name !== lacks)
       .map(([name, metadata]) => ({ name, request: null, response: null, metadata }));
     const record = { name: "billing", version, metadata: {}, endpoints, nodes: [{ id, address, metadata }] };
     await registry.register(record, { ttl: 600_000 });
@@ -73,6 +74,28 @@ test("a program that describes its methods can gain a method without a new versi
     b: { respond: charged },
   });
   assert.equal(await world.call("Charge"), "charged");
+});
+
+test("a program with neither a version nor described methods can gain a method", async () => {
+  const unknown = { version: "latest", isDescribed: false };
+  await using world = await programs({
+    a: { respond: notFound, ...unknown },
+    b: { respond: notFound, ...unknown },
+    c: { respond: charged, ...unknown },
+  });
+  assert.equal(await world.call("Charge"), "charged");
+  assert.deepEqual(world.runs, ["a", "b", "c"]);
+});
+
+test("either a version or described methods keep a call at one node", async () => {
+  for (const known of [{ version: "latest" }, { isDescribed: false }]) {
+    await using world = await programs({
+      a: { respond: notFound, ...known },
+      b: { respond: charged, ...known },
+    });
+    await assert.rejects(world.call("Charge"), NOT_FOUND);
+    assert.deepEqual(world.runs, ["a"]);
+  }
 });
 
 test("if the other version is down, the caller gets the 404, and the first node no second call", async () => {
