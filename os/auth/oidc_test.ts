@@ -39,7 +39,7 @@ async function verifier(world: AuthWorld, issuers: Issuers, settings: Record<str
 
 describe("the recipes of the guide", () => {
   const blocks = blocksOf(
-    readFileSync(join(ROOT, "docs/guides/login.md"), "utf8").split("## Use an identity provider")[1],
+    readFileSync(join(ROOT, "docs/reference/identity_providers.md"), "utf8"),
   );
   assert.equal(blocks.length, 10);
   for (let at = 0; at < blocks.length; at += 2) {

@@ -13,7 +13,7 @@ import { RECENT } from "../recent.ts";
 const SHOP = { name: "shop", main: "tests/fixtures/cloudflare/metered.ts", ...OBJECTS, ...queues("events") };
 
 async function documentedCosts() {
-  const page = await readFile(join(ROOT, "docs/guides/cloudflare.md"), "utf8");
+  const page = await readFile(join(ROOT, "docs/reference/cloudflare.md"), "utf8");
   const section = page.split("\n\n").find((text) => text.startsWith("| operation "));
   return Object.fromEntries(
     section.match(/^\|.*/gm).slice(2).map((line) => {

@@ -25,7 +25,7 @@ const ITEMS = ["tables", "auth", "outbox", "flow", "alarms"];
 const AFTER_LEASE = 13_000;
 
 async function documentedBill() {
-  const page = await readFile(join(ROOT, "docs/guides/cloudflare.md"), "utf8");
+  const page = await readFile(join(ROOT, "docs/reference/cloudflare.md"), "utf8");
   const table = page.split("\n\n").find((text) => text.startsWith("| part of a paid order"));
   const rows = table.split("\n").slice(2).map((line) => line.split("|").slice(2, 4).map(Number));
   const total = rows.pop();

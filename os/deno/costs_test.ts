@@ -113,7 +113,7 @@ test("a logout holds at once, and leaves nothing to retry in a system without a 
 });
 
 test("the reference says what each operation costs", async () => {
-  const page = readFileSync(new URL("../../docs/guides/edge.md", import.meta.url), "utf8");
+  const page = readFileSync(new URL("../../docs/reference/edge.md", import.meta.url), "utf8");
   const rows = Array.from(
     page.matchAll(/^\| (.+?) +\| +(\d+) +\| +(\d+) +\|$/gm),
     ([, name, reads, commits]) => [name, { reads: Number(reads), commits: Number(commits) }],

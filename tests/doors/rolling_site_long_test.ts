@@ -68,7 +68,7 @@ async function deploy(project, command, server = "") {
   };
   const running = [await start(0), await start(1)];
   const guide = "docs/guides/public_api.md";
-  const upstream = (await blockWith(guide, "upstream site")).replace(
+  const upstream = (await blockWith("docs/reference/routes.md", "upstream site")).replace(
     /:808([01])/g,
     (_, at) => `:${ports[at]}`,
   );
