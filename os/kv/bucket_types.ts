@@ -74,10 +74,21 @@ export interface Bucket<T> {
    */
   set(key: string, value: T, options?: WriteOptions): Promise<Entry<T>>;
   /**
-   * Changes a value depending on the present one, and does so again if somebody else was faster.
+   * Changes a value depending on the present one, and does so again if somebody else was faster. Returns the new value.
    *
-   * @param change Returns the new value; `undefined` deletes the entry. May be called several times.
+   * **If `change` returns nothing, as after an early `return;`, the entry is deleted.** Write `return row` to keep it.
+   *
+   * @param change Returns the new value. May be called several times. If it throws, `update` writes nothing, and rejects
+   * with that error.
    * @throws {MuonError} `invalid_argument`, if the schema would change the new value when it is read.
+   *
+   * @example
+   * ```ts
+   * await ctx.use(orders).update(id, (row) => {
+   *   if (row?.state !== "open") return row;
+   *   return { ...row, state: "paid" };
+   * });
+   * ```
    */
   update(
     key: string,

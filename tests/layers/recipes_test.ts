@@ -18,9 +18,9 @@ import { ownedDatabase } from "../support/sql_databases.ts";
 import { folderWithPackages, generatePrisma, packageFile, PRISMA_CONTRACT } from "./packages.ts";
 
 const GUIDE = "docs/guides/outbox.md";
-const blocks = blocksOf(await readFile(join(ROOT, GUIDE), "utf8")).filter((
-  { path },
-) => path);
+const REFERENCE = "docs/reference/outbox.md";
+const pages = await Promise.all([GUIDE, REFERENCE].map((page) => readFile(join(ROOT, page), "utf8")));
+const blocks = pages.flatMap(blocksOf).filter(({ path }) => path);
 const recipes = blocks.filter(({ code }) => code.includes("function place")).map(({ path }) => path);
 
 /** Places an order with each recipe of its arguments, and prints the event that arrives. */
@@ -124,7 +124,7 @@ describe("the recipes for database layers", { skip: without("postgres") || witho
     LONG,
     async () => {
       const { postgres } = databases;
-      const move = (await blockWith(GUIDE, "CREATE SCHEMA")).replace(
+      const move = (await blockWith(REFERENCE, "CREATE SCHEMA")).replace(
         "shop",
         await psql(postgres, "SELECT current_database()"),
       );

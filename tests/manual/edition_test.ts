@@ -28,7 +28,9 @@ test("the page on the edition has a line for each row", async () => {
 test("the guides give each service the edition, and leave its defaults out", async () => {
   const guides = (await pathsIn(join(ROOT, "docs/guides"))).map((name) => `docs/guides/${name}`);
   const filledIn = /onFault: "block"|lane: "service"|, durable: true|auth_expired_streams|public: "routes"/;
-  for (const page of ["README.md", "docs/start.md", "docs/tutorial.md", ...guides]) {
+  for (
+    const page of ["README.md", "docs/start.md", "docs/tutorial.md", "docs/reference/events.md", ...guides]
+  ) {
     for (const { code, line } of snippetsOf(await read(page))) {
       assert.doesNotMatch(code, filledIn, `${page}:${line}`);
       assert.doesNotMatch(code, /@Service\((?![^)]*edition: )/, `${page}:${line}`);
