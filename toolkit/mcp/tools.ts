@@ -7,6 +7,7 @@
 import { type Mesh, MuonError } from "../../mod.ts";
 import { osCredentials } from "../../os/auth/credentials.ts";
 import type { Clock, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
+import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { repeatCheck } from "../../runtime/server/rechecks.ts";
 import type { Called } from "../../web/access/authorize.ts";
 import type { Catalog } from "../../web/gateway/catalog.ts";
@@ -193,10 +194,12 @@ export class Tools {
       };
     } catch (thrown) {
       signal.throwIfAborted();
-      const { status, detail } = refusal.signal.aborted
+      const error = refusal.signal.aborted
         ? MuonError.from(refusal.signal.reason)
         : errorForOutside(thrown, service);
-      return failure(`${status}: ${detail}`);
+      const declared = declaredOf(error);
+      const data = declared === undefined ? "" : `\n${jsonLine(declared).slice(0, maxResult).toWellFormed()}`;
+      return failure(`${error.status}: ${error.detail}${data}`);
     } finally {
       checks?.cancel();
     }
@@ -220,15 +223,19 @@ export class Tools {
     let timer: { cancel(): void } | undefined;
     try {
       for await (const item of call) {
+        if (items.length === MOST_ITEMS) return { items, ended: false };
         // The client's own timeout holds until the first value.
         timer ??= this.#options.clock.after(STREAM_TIME, stop);
         const text = textOf(item);
         length += text.length;
-        if (items.push(text) >= MOST_ITEMS || length > maxResult) return { items, ended: false };
+        items.push(text);
+        if (length > maxResult) return { items, ended: false };
       }
       return { items, ended: true };
     } catch (error) {
-      if (late && items.length > 0 && !signal.aborted) return { items, ended: false };
+      if ((late && items.length > 0 || items.length === MOST_ITEMS) && !signal.aborted) {
+        return { items, ended: false };
+      }
       throw error;
     } finally {
       timer?.cancel();

@@ -6,6 +6,7 @@ import * as v from "valibot";
 import { z } from "zod";
 import { connect, type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { runningSystem } from "../../tests/support/running_clock.ts";
 import { ECHO, SAMPLES } from "../../tests/fixtures/schemas.ts";
 import { Catalog } from "../../web/gateway/catalog.ts";
@@ -18,7 +19,8 @@ async function serve(target, more = {}) {
   const stack = new AsyncDisposableStack();
   const system = await runningSystem();
   const options = { ...inMemory(), system, log: SILENT };
-  await stack.use(createService(options).handle(...target)).start();
+  const service = stack.use(createService(options).handle(...target));
+  await service.start();
   const mesh = stack.use(await connect(options));
   const { clock } = system;
   const catalog = stack.use(await Catalog.open({ mesh, clock }));
@@ -30,7 +32,7 @@ async function serve(target, more = {}) {
   };
   const call = async (name, given) =>
     (await (await post({ id: 1, method: "tools/call", params: { name, arguments: given } })).json()).result;
-  return { tools, post, call, [Symbol.asyncDispose]: () => stack.disposeAsync() };
+  return { service, options, tools, post, call, [Symbol.asyncDispose]: () => stack.disposeAsync() };
 }
 
 test("each tool has a plain object schema, and can be called with what fits it", async () => {
@@ -193,4 +195,45 @@ test("a tool says when its arguments are not described, and reads a union by its
   for (const [kind, type] of [["card", "object"], ["cash", "string"]]) {
     assert.equal((await mcp.call("shop_pay", { kind, at: "2026-01-01T00:00:00Z" })).content[0].text, type);
   }
+});
+
+test("a result has the data of a declared error, and says that values follow only if they do", async () => {
+  @Service("stock")
+  class Stock {
+    @Method({ errors: { sold_out: { status: "failed_precondition", data: z.object({ left: z.number() }) } } })
+    take(_, ctx) {
+      throw ctx.error("sold_out", { left: 2 });
+    }
+
+    @Method({ input: z.number() })
+    async *count(length) {
+      yield* Array(length).keys();
+    }
+  }
+  await using mcp = await serve([Stock]);
+  const text = async (name, input) => (await mcp.call(name, input)).content[0].text;
+  assert.match(
+    await text("stock_take", {}),
+    /^failed_precondition: .*\n{"type":"sold_out","data":{"left":2}}$/,
+  );
+  assert.match(await text("stock_count", { input: 50 }), /\n49$/);
+  assert.match(await text("stock_count", { input: 51 }), /\n49\n\(more values follow/);
+});
+
+test("a tool gets the description of the nodes that have replaced the old nodes", async () => {
+  const described = (description) => {
+    @Service("stock")
+    class Stock {
+      @Method({ description })
+      take() {}
+    }
+    return Stock;
+  };
+  await using mcp = await serve([described("old")]);
+  const shown = async () => (await mcp.tools.list())[0].description;
+  assert.equal(await shown(), "old");
+  await using next = createService(mcp.options).handle(described("new"));
+  await next.start();
+  await mcp.service.stop();
+  await until(async () => await shown() === "new");
 });

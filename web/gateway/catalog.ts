@@ -37,8 +37,11 @@ export class Catalog implements AsyncDisposable {
   readonly #options: CatalogOptions;
   readonly #closed = new AbortController();
   readonly #services = new Map<string, readonly ServiceRecord[]>();
-  /** Descriptions by service, version and schemas. */
-  readonly #descriptions = new Map<string, Promise<Description | undefined>>();
+  /** Descriptions by service, version and schemas, with the ids of the nodes that could be asked. */
+  readonly #descriptions = new Map<
+    string,
+    { readonly nodes: ReadonlySet<string>; readonly found: Promise<Description | undefined> }
+  >();
   readonly #ready = Promise.withResolvers<void>();
   readonly #asked: AskedMethods;
   #watching: Promise<void> | undefined;
@@ -96,17 +99,19 @@ export class Catalog implements AsyncDisposable {
         { name, metadata },
       ) => [name, metadata.schema, metadata[GUARDS], metadata[EDITION]]),
     ]);
-    let found = this.#descriptions.get(key);
-    if (found === undefined) {
-      found = describeNodes(record, (nodes) => this.#ask(record, nodes)).then(
-        ({ description, isComplete }) => {
-          // A node that did not respond may do so the next time.
-          if (!isComplete) this.#descriptions.delete(key);
-          return description;
-        },
-      );
-      this.#descriptions.set(key, found);
-    }
+    const known = this.#descriptions.get(key);
+    // The record does not show a change of a method's text, so a description is valid only while one of its nodes runs.
+    if (record.nodes.some(({ id }) => known?.nodes.has(id))) return known!.found;
+    const found = describeNodes(record, (nodes) => this.#ask(record, nodes)).then(
+      async ({ description, isComplete }) => {
+        if (isComplete) return description;
+        const earlier = await known?.found;
+        // A node that did not respond may do so the next time.
+        if (earlier === undefined) this.#descriptions.delete(key);
+        return earlier ?? description;
+      },
+    );
+    this.#descriptions.set(key, { nodes: new Set(record.nodes.map(({ id }) => id)), found });
     return found;
   }
 
