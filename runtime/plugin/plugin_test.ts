@@ -394,9 +394,14 @@ describe("the object that a plugin creates", () => {
         [Symbol.asyncDispose]: close,
       }));
       const mesh = await connect({ ...memory, system, log: SILENT, registry: registry() });
+      const others = [];
+      mesh.use({ name: "pool", open: () => ({ [Symbol.asyncDispose]: () => others.push("resource") }) });
+      const closeBroker = mesh.broker[Symbol.asyncDispose].bind(mesh.broker);
+      mesh.broker[Symbol.asyncDispose] = () => closeBroker().then(() => others.push("broker"));
       let closed = false;
       const closing = mesh[Symbol.asyncDispose]().then(() => closed = true);
-      while (!closed) await clock.advance(1_000);
+      for (let seconds = 0; seconds < 60 && !closed; seconds++) await clock.advance(1_000);
+      assert.deepEqual([closed, others.sort(), clock.pending], [true, ["broker", "resource"], 0]);
       await closing;
     }
   });

@@ -21,6 +21,7 @@ import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from 
 import { system } from "../../preset.ts";
 import type { Decision } from "../model/selection.ts";
 import type { Recent, Span } from "../model/span.ts";
+import { debugEntries } from "../server/debug.ts";
 import type { System } from "../system/platform.ts";
 import { PROOF, subjectOf, UserKey } from "../system/user_key.ts";
 
@@ -203,16 +204,19 @@ test("Debug.Recent returns log lines without secrets, and continues with new one
   }
 });
 
-test("Debug.Recent, Explain and Resources refuse callers that cannot read the key file of the node's user", async () => {
+test("the privileged endpoints of Debug refuse callers that cannot read the key file of the node's user", async () => {
   await using system = await start({});
   const { mesh } = system;
   const request = { service: "records.stock", endpoint: "Stock.Take" };
   const explain = (metadata = {}) =>
     mesh.call<Decision>("records.shop", "Debug.Explain", request, { metadata });
-  for (
-    const endpoint of ["Debug.Recent", "Debug.Explain", "Debug.Resources", "Debug.Letters", "Debug.Redrive"]
-  ) {
-    await assert.rejects(mesh.call("records.shop", endpoint), {
+  const open = /^Debug\.(Health|Ready|Work|Stats|Describe)$/;
+  const privileged = Array.from(debugEntries({ definition: {} }, {}), ([name]) => name).filter((name) =>
+    !open.test(name)
+  );
+  assert.ok(privileged.includes("Debug.RunJob"));
+  for (const endpoint of privileged) {
+    await assert.rejects(mesh.call("records.shop", endpoint, { from: "a", to: "b" }), {
       status: "permission_denied",
       message: /Run muon as that user/,
     });
