@@ -29,9 +29,7 @@ export function dueRewrites(
     ...missed.map((field) =>
       `queries by ${field} may miss or missort old rows. Run rewrite after the deploy`
     ),
-    ...erasedFields(schemas, { from, to }).map((path) =>
-      `the next update may erase ${path}. To keep its data, let the schema convert the field, and run rewrite after the deploy`
-    ),
+    ...lostFields(schemas, { from, to }),
   ];
 }
 
@@ -84,8 +82,9 @@ function isRetyped(schemas: Comparison, field: SchemaPair, convertsRow: boolean)
   return members.some((member) => !known.includes(kindOf(member)));
 }
 
-function erasedFields(schemas: Comparison, root: SchemaPair): string[] {
-  const paths: string[] = [];
+/** Returns a warning for each field whose data the new schema erases, or may seek under another name. */
+function lostFields(schemas: Comparison, root: SchemaPair): string[] {
+  const losses: string[] = [];
   const pairs = [{ ...root, path: "value" }];
   const visit = (path: string, from: unknown, to: unknown): void => {
     const isKnown = pairs.some((pair) => pair.from === from && pair.to === to);
@@ -100,15 +99,24 @@ function erasedFields(schemas: Comparison, root: SchemaPair): string[] {
     for (const { old, reader } of objectsOf(schemas, { from, to })) {
       const [before, after] = [propertiesOf(old), propertiesOf(reader)];
       const dropsOthers = after.additional !== false && !after.keepsOthers;
+      const added = Object.keys(after.properties).filter((name) => !Object.hasOwn(before.properties, name));
       for (const [name, schema] of Object.entries(before.properties)) {
         if (Object.hasOwn(after.properties, name)) visit(`${path}.${name}`, schema, after.properties[name]);
-        else if (dropsOthers) paths.push(`${path}.${name}`);
+        else if (dropsOthers) losses.push(`the next update may erase ${path}.${name}`);
+        else if (after.keepsOthers && added.length > 0) {
+          losses.push(
+            `if ${path}.${name} is renamed to ${added.join(" or ")}, old values lack the new field`,
+          );
+        }
       }
-      if (before.keepsOthers && dropsOthers) paths.push(`each unknown field of ${path}`);
-      else visit(`${path}.*`, before.additional, after.additional);
+      if (before.keepsOthers && dropsOthers) {
+        losses.push(`the next update may erase each unknown field of ${path}`);
+      } else visit(`${path}.*`, before.additional, after.additional);
     }
   }
-  return paths;
+  return losses.map((loss) =>
+    `${loss}. To keep its data, let the schema convert the field, and run rewrite after the deploy`
+  );
 }
 
 /** A query takes a missing field for `null`, and finds nothing in an object or an empty list. */

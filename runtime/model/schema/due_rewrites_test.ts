@@ -86,3 +86,15 @@ for (const [change, [old, now, missed = [], erased = []]] of Object.entries(CHAN
     }
   });
 }
+
+test("a loose object that loses a field and gains another may have renamed it", () => {
+  const described = (fields) => ({
+    subscriptions: [],
+    buckets: [{ kind: "table", name: "t", value: storedSchema(z.looseObject(fields)) }],
+  });
+  const warningsFor = (fields) => dataChanges(described({ a: optional }), described(fields)).warnings.join();
+  assert.match(warningsFor({ b: optional }), /if value.a is renamed to b, .* rewrite/);
+  for (const fields of [{}, { a: optional, b: optional }]) {
+    assert.doesNotMatch(warningsFor(fields), /renamed/);
+  }
+});
