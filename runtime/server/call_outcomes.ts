@@ -7,7 +7,7 @@
 
 import { ACCOUNT } from "../model/authorization.ts";
 import { CallStats } from "../model/call_stats.ts";
-import { isError, MuonError, type Status } from "../model/errors.ts";
+import { isError, isOfCall, MuonError, type Status } from "../model/errors.ts";
 import { REFUSED_VALUES } from "../model/own_errors.ts";
 import type { SpanEnd, SpanRecorder } from "../model/span.ts";
 import { TRACEPARENT } from "../model/trace.ts";
@@ -128,13 +128,15 @@ export class CallOutcomes {
     const isOwnValue = REFUSED_VALUES.has(error as object);
     // A flood of one error must not hide an error of another class.
     const errorClass = (isFault || isOwnValue) && isError(error) ? ` ${classOf(error)}` : "";
+    // The caller's text speaks of another service, which misleads an operator if the handler's event was refused.
+    const isRefusedEvent = status === "internal" && isOfCall(error) && error.where.service === undefined;
     this.#log.failed(
       status,
       `${entry.service.name} ${entry.definition.name}${errorClass}`,
       () =>
         alsoReporting(status === "unavailable" ? error : undefined, {
           ...this.#log.fields(context === undefined ? callerOf(call) : callerIn(context), { status, ms }),
-          detail,
+          detail: isRefusedEvent ? error.detail : detail,
           errorId,
           error: isFault || isOfInnerCall(failure) ? error : undefined,
           ...isFault && isError(error) && "getResponse" in error && { hint: NO_HTTP_EXCEPTION },

@@ -34,8 +34,10 @@ const SLOW = 500;
 const BATCH = 200;
 /** Default of {@link RecentRequest.interval}, in ms. */
 const COLLECT = 100;
-/** Longest text of an error, and longest log line, in characters. */
-const LONGEST = { detail: 500, line: 8_000 } as const;
+/** Longest text of an error, longest log line, and longest end of a stack in a longer line, in characters. */
+const LONGEST = { detail: 500, line: 8_000, frames: 1_800 } as const;
+/** How many causes of an error fit into a shortened line. */
+const KEPT_CAUSES = 2;
 
 /** Where `@opentelemetry/api` keeps what a program has registered. */
 const REGISTERED = Symbol.for("opentelemetry.js.api.1");
@@ -348,15 +350,27 @@ function clean<T extends SpanEnd>(how: T): T {
 }
 
 function shortened(text: string): string {
-  const { time, level, message, service, trace } = JSON.parse(text);
+  const { time, level, message, service, trace, error, stack } = JSON.parse(text);
   return JSON.stringify({
     time,
     level,
     message: message.slice(0, LONGEST.detail),
     service,
     trace,
+    error: shortenedError(error ?? { stack }, KEPT_CAUSES),
     shortened: true,
   });
+}
+
+/** Keeps the start of a logged error's stack, which has the message, and its end, which has the frames. */
+function shortenedError(error: unknown, causes: number): object | undefined {
+  const { stack, cause } = Object(error);
+  if (typeof stack !== "string") return undefined;
+  const isLong = stack.length > LONGEST.detail + LONGEST.frames;
+  return {
+    stack: isLong ? `${stack.slice(0, LONGEST.detail)} … ${stack.slice(-LONGEST.frames)}` : stack,
+    cause: causes > 0 ? shortenedError(cause, causes - 1) : undefined,
+  };
 }
 
 function round(ms: number): number {

@@ -15,6 +15,7 @@ import {
   withoutWord,
 } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
+import { OS_SIGNATURES } from "../view/os_signatures.ts";
 import { clean, cut, type Style, styleOf, widthOf } from "../view/style.ts";
 import { table } from "../view/table.ts";
 import { typeText, valueText } from "../view/type.ts";
@@ -157,8 +158,10 @@ function methodText(record: Described, endpoint: EndpointRecord, { dim }: Style)
   const found = record.describe?.endpoints.find(({ name }) => name === endpoint.name);
   const takesNothing = found === undefined ? endpoint.request === null : found.input === null;
   const kind = found?.kind ?? endpoint.metadata.kind;
-  const input = takesNothing ? "" : found === undefined ? valueText(endpoint.request) : typeText(found.input);
-  const output = found === undefined ? valueText(endpoint.response) : typeText(found.output);
+  const [input, output] = OS_SIGNATURES.get(`${record.name} ${memberOf(endpoint)}`) ?? [
+    takesNothing ? "" : found === undefined ? valueText(endpoint.request) : typeText(found.input),
+    found === undefined ? valueText(endpoint.response) : typeText(found.output),
+  ];
   const takesStream = kind === "client" || kind === "bidi";
   const givesStream = kind === "server" || kind === "bidi" ||
     kind === undefined && endpoint.metadata.stream === "true";

@@ -18,10 +18,12 @@ export default defineCommand({
     "Here, --timeout has no default. A run that has begun goes on if the command ends.",
   needs: "mesh",
   async run(io, line) {
-    const [service, job, extra] = line.words;
-    if (service === undefined || job === undefined || extra !== undefined) {
+    const [service, name, extra] = line.words;
+    if (service === undefined || name === undefined || extra !== undefined) {
       throw wrongUse("job takes a service and one of its jobs", "muon help job");
     }
+    // `muon get` prints a job with its service.
+    const job = name.startsWith(`${service}/`) ? name.slice(service.length + 1) : name;
     const places = placesOf(await findService(await line.registry(), service, io.signal));
     const access = {
       caller: await line.mesh(),

@@ -37,6 +37,15 @@ test("a job runs on the newest version that is ready", async () => {
   assert.deepEqual(runs, ["2.0.0"]);
 });
 
+test("a job runs by the name that muon get prints", async () => {
+  const { code, runs, node } = world();
+  await using service = node("1.0.0");
+  await service.start();
+  const [name] = (await runMuon("get shop", { code })).match(/\S*report/);
+  assert.match(await runMuon(`job shop ${name}`, { code }), /shop report is done/);
+  assert.deepEqual(runs, ["1.0.0"]);
+});
+
 test("a node that is still starting leaves the job to another node", async () => {
   const { code: { registry }, runs, node, runJob } = world();
   await using old = node("1.0.0");

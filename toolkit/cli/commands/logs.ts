@@ -1,13 +1,14 @@
 /** `muon logs` */
 import { matches } from "../../../os/log/nodes.ts";
 import { followLines } from "../../../os/nodes/follow_lines.ts";
+import { placesOf, processKey } from "../../../os/nodes/places.ts";
 import { linesOf, type NodeLine } from "../../../os/nodes/recordings.ts";
-import type { Node, ServiceRecord } from "../../../plugin.ts";
+import type { Node, Registry, ServiceRecord } from "../../../plugin.ts";
 import { LOG_LEVELS } from "../../../runtime/system/logger.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { accessOf, readRecordings, reportUnread } from "../recordings.ts";
-import { servicesOf, shortIds } from "../services.ts";
+import { allServices, servicesOf, shortIds } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, type Style, styleOf } from "../view/style.ts";
 
@@ -32,17 +33,22 @@ export default defineCommand({
       throw wrongUse(`There is no level ${level}; it is one of ${LOG_LEVELS.join(", ")}`, "muon help logs");
     }
     const query = { level: least, since: since === undefined ? undefined : line.system.clock.wall() - since };
+    let neighbours: ReadonlySet<unknown> = new Set();
+    // The line about a call has the caller in `from`, and the called service in `service`.
+    const isOfNeighbour = ({ record, line: { from, service } }: NodeLine): boolean =>
+      ![from, service].includes(record.name) && (neighbours.has(from) || neighbours.has(service));
     const print = (lines: readonly NodeLine[], records: readonly ServiceRecord[]): number => {
       // A stream keeps the node object with which it began.
       const byId = new Map(Array.from(shortIds(records), ([{ id }, short]) => [id, short]));
       const ids = new Map(lines.map(({ node }) => [node, byId.get(node.id) ?? node.id]));
-      const wanted = lines.filter((each) => matches(each.line, query));
+      const wanted = lines.filter((each) => matches(each.line, query) && !isOfNeighbour(each));
       for (const each of wanted) io.out(textOf(each, { io, ids }));
       return wanted.length;
     };
     const find = () => servicesOf(line, io.signal);
+    const records = await find();
+    if (line.words.length > 0) neighbours = await neighboursOf(records, await line.registry(), io.signal);
     if (!follow) {
-      const records = await find();
       const recordings = await readRecordings(line, records, { request: { what: ["lines"] }, io });
       if (print(linesOf(recordings), records) === 0) {
         writeNote(io, "No log lines found. Each node keeps its latest 1,000.");
@@ -57,6 +63,23 @@ export default defineCommand({
     throw io.signal.reason;
   },
 });
+
+/** Returns the names of the other services in the processes of a service. All services of a process share one log. */
+async function neighboursOf(
+  records: readonly ServiceRecord[],
+  registry: Registry,
+  signal: AbortSignal,
+): Promise<ReadonlySet<string>> {
+  const processes = new Set(placesOf(records).map(processKey));
+  // A registry may allow a lookup, but no list.
+  const all = await allServices(registry, signal).catch(() => []);
+  const names = new Set(
+    all.filter((other) => placesOf(other.records).some((place) => processes.has(processKey(place))))
+      .map(({ name }) => name),
+  );
+  for (const { name } of records) names.delete(name);
+  return names;
+}
 
 /** A log line of a node, for people or as JSON. */
 export function textOf(
