@@ -108,7 +108,7 @@ test("two services of one package have one record, and each keeps its own interc
     }
   }
   await using service = newService().handle(ProtoShop).handle(Carts);
-  assert.throws(() => service.handle(Carts), /twice in one process/);
+  assert.throws(() => service.handle(Carts), /twice in one process.*one class/);
   await service.start();
   assert.equal((await service.client(ShopService).getItem({})).name, "thing");
   await assert.rejects(service.client(Cart).getItem({}), { status: "permission_denied" });

@@ -155,7 +155,10 @@ describe("the first request", () => {
 
   test("fails if a subscription needs more than Queues can do", async () => {
     await assert.rejects(first(subscriber("order.*")), /is a pattern/);
-    await assert.rejects(first(subscriber("placed", { from: "first" })), /does not keep events/);
+    await assert.rejects(
+      first(subscriber("placed", { from: "first" })),
+      /does not keep events(?!.*--broker)/,
+    );
     await assert.rejects(first(subscriber("placed", { timeout: 3_600_000 })), /at most 840000 ms/);
   });
 });

@@ -129,6 +129,14 @@ test("variables find their setting, as JSON or as text; those of Kubernetes are 
   );
 });
 
+test("a missing setting names the variable that sets it", async () => {
+  await using world = new AuthWorld();
+  const settings = config("my.shop", z.object({ mail: z.object({ apiKey: z.string() }).prefault({}) }));
+  await assert.rejects((await world.mesh()).use(settings).get(), /\(not set\).*MY_SHOP_MAIL__API_KEY$/);
+  const mesh = await world.mesh({ env: { MY_SHOP_MAIL__API_KEY: "k" } });
+  assert.deepEqual(await mesh.use(settings).get(), { mail: { apiKey: "k" } });
+});
+
 test("a wrong setting fails the start, and the error names its source", async () => {
   await using world = new AuthWorld();
   await assert.rejects(

@@ -105,6 +105,10 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
     const advice = layers.filter(({ source }) => suspects.some((one) => one.startsWith(source))).flatMap((
       layer,
     ) => layer.advice ?? []);
+    const missing = result.issues.slice(0, 5).map(pathOf).filter((path) => path !== "" && !sourceOf(path));
+    if (missing.length > 0) {
+      advice.push(`In the environment, set ${missing.map((path) => variableOf(name, path)).join(" and ")}`);
+    }
     throw new Error(
       [`The config ${name} does not fit its schema: ${problems.join("; ")}`, ...advice].join(". "),
     );
@@ -158,7 +162,7 @@ const OF_KUBERNETES = /^(?:SERVICE_HOST|SERVICE_PORT(?:_\w+)?|PORT(?:_\d+_\w+)?)
 
 /** `SHOP_DISCOUNT__MAX_RATE` is `discount.maxRate` of `shop`, or `discount.max_rate` if `known` has that name. */
 function variablesOf({ name, variables }: Declaration, known: Tree) {
-  const prefix = `${name.replaceAll(/[.-]/g, "_").toUpperCase()}_`;
+  const prefix = variableOf(name, "");
   const all = variables(prefix);
   const linked = /^(?:tcp|udp):\/\//.test(all[`${prefix}PORT`] ?? "");
   const plain = (key: string) => key.replaceAll(/[._-]/g, "").toLowerCase();
@@ -175,6 +179,12 @@ function variablesOf({ name, variables }: Declaration, known: Tree) {
     });
     return { source: `variable ${variable}`, keys, text: all[variable]! };
   });
+}
+
+/** Returns the variable that sets a path of a config. */
+function variableOf(config: string, path: string): string {
+  const keys = path.replaceAll(/(?<=[a-z\d])(?=[A-Z])/g, "_").replaceAll(".", "__");
+  return `${config}_${keys}`.replaceAll(/[.-]/g, "_").toUpperCase();
 }
 
 function pathOf({ path = [] }: StandardIssue): string {

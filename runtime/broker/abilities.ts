@@ -121,3 +121,8 @@ export function brokersThat(ability: keyof BrokerAbilities, others: readonly str
   const able = [...own, ...others].map((name) => `${name} (--broker ${name})`);
   return able.length === 0 ? "" : `; these brokers can: ${able.join(", ")}`;
 }
+
+/** As {@link brokersThat}, for a broker that may be Cloudflare's. A Worker has neither flags nor files. */
+export function brokersInsteadOf(broker: string, ability: keyof BrokerAbilities): string {
+  return broker === "cloudflare" ? "" : brokersThat(ability);
+}

@@ -7,7 +7,7 @@
 import { checkTopicName, isPattern, patternRefusal, retryProblem } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type NumberRule, numbersOf, type RetryPolicy } from "../model/policy.ts";
-import { BROKER_ABILITIES, brokersThat } from "./abilities.ts";
+import { BROKER_ABILITIES, brokersInsteadOf } from "./abilities.ts";
 import type { Broker, BrokerAbilities, SubscribeOptions } from "./broker.ts";
 
 /**
@@ -115,7 +115,7 @@ export function checkSubscribe(
     throw new MuonError(
       "unimplemented",
       `the ${name} broker does not keep events for subscribers that are not running: it cannot make a subscription durable` +
-        brokersThat("durable"),
+        brokersInsteadOf(name, "durable"),
       { id: "muon.broker" },
     );
   }
@@ -123,13 +123,13 @@ export function checkSubscribe(
     throw new MuonError(
       "unimplemented",
       `the ${name} broker does not keep events: a subscription can only begin with new ones${
-        brokersThat("replay")
+        brokersInsteadOf(name, "replay")
       }`,
       { id: "muon.broker" },
     );
   }
   if (postpones === true && can.postpone !== true) {
-    throw new MuonError("unimplemented", postponeRefusal(topic, name) + brokersThat("postpone"), {
+    throw new MuonError("unimplemented", postponeRefusal(topic, name) + brokersInsteadOf(name, "postpone"), {
       id: "muon.broker",
     });
   }

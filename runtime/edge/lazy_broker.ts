@@ -4,7 +4,7 @@
  * @module
  */
 
-import { brokersThat } from "../broker/abilities.ts";
+import { brokersInsteadOf } from "../broker/abilities.ts";
 import type {
   Broker,
   BrokerAbilities,
@@ -89,9 +89,13 @@ export class LazyBroker implements Broker {
 
   #lacks(ability: "schedule" | "replay"): MuonError {
     const what = ability === "schedule" ? "keeps no events for later" : "does not keep events";
-    return new MuonError("unimplemented", `The ${this.name} broker ${what}${brokersThat(ability)}`, {
-      id: "muon.broker",
-      notProcessed: true,
-    });
+    return new MuonError(
+      "unimplemented",
+      `The ${this.name} broker ${what}${brokersInsteadOf(this.name, ability)}`,
+      {
+        id: "muon.broker",
+        notProcessed: true,
+      },
+    );
   }
 }

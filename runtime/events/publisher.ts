@@ -21,7 +21,7 @@ import {
   type RecordOptions,
   type StoredEvent,
 } from "../model/event.ts";
-import { brokersThat } from "../broker/abilities.ts";
+import { brokersInsteadOf } from "../broker/abilities.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, uniqueIdOf } from "../broker/event_identity.ts";
 import { uuid } from "../system/entropy.ts";
 import { endedContext } from "../model/ended_context.ts";
@@ -284,7 +284,7 @@ export class Publisher {
     return new MuonError(
       "unimplemented",
       `The ${this.#options.broker.name} broker keeps no events for later on "${topic}". Use an outbox${
-        brokersThat("schedule")
+        brokersInsteadOf(this.#options.broker.name, "schedule")
       }`,
       { id: "muon.client", notProcessed: true },
     );
@@ -295,9 +295,14 @@ export class Publisher {
     // muon's own events have keys, which the program did not ask for.
     if (broker.can?.ordered || topic.startsWith("muon.")) return;
     this.#warnedOfKey = true;
-    log.warn(`an event has a key, but the ${broker.name} broker keeps no order${brokersThat("ordered")}`, {
-      topic,
-    });
+    log.warn(
+      `an event has a key, but the ${broker.name} broker keeps no order${
+        brokersInsteadOf(broker.name, "ordered")
+      }`,
+      {
+        topic,
+      },
+    );
   }
 
   async #checkElsewhere(topic: string): Promise<void> {
@@ -352,7 +357,9 @@ export class Publisher {
     if (broker.read === undefined || broker.can?.replay !== true) {
       throw new MuonError(
         "unimplemented",
-        `Cannot read "${name}": the ${broker.name} broker does not keep events${brokersThat("replay")}`,
+        `Cannot read "${name}": the ${broker.name} broker does not keep events${
+          brokersInsteadOf(broker.name, "replay")
+        }`,
         { id: "muon.client", notProcessed: true },
       );
     }

@@ -24,8 +24,9 @@ export function checkMergeable(definition: ServiceDefinition, served: readonly S
 }
 
 function conflictOf(one: ServiceDefinition, other: ServiceDefinition): string | undefined {
-  if (one.handler === other.handler || one.version !== other.version) {
-    return "; a second version needs a process of its own";
+  if (one.version !== other.version) return "; a second version needs a process of its own";
+  if (one.handler === other.handler) {
+    return "; put its methods into one class, or give each class a service name of its own";
   }
   const both = `: ${other.handler} and ${one.handler}`;
   if (one.edition !== other.edition) return `${both} have different editions. Give both the same`;

@@ -97,7 +97,7 @@ export async function servePublic(
     return host;
   } catch (error) {
     if (!(error instanceof StartError)) throw error;
-    const sharing = errorReason(error) === "address_in_use" && !address.reusePort
+    const sharing = errorReason(error) === "address_in_use" && !address.reusePort && native === undefined
       ? "; if processes should share the port, as the workers of node:cluster, start each with --public_reuse_port"
       : "";
     throw new StartError(error.message.replaceAll("--server_address", "--public_address") + sharing, {

@@ -149,8 +149,7 @@ nativeTest("WebSockets of the application and of methods share a port, each with
     const own = await socketAt(door, "/echo", { "x-forwarded-proto": "https" });
     const ofMethod = await socketAt(door, "/chat", { "x-forwarded-proto": "https" });
     assert.deepEqual([await own.ask(large), await ofMethod.ask('"hi"')], [large, '"HI"']);
-    ofMethod.socket.send(large);
-    assert.equal(await ofMethod.closed, 1009);
+    assert.equal(await Promise.race([ofMethod.ask(large), ofMethod.closed]), 1009);
     own.socket.close();
     await own.closed;
   }
@@ -164,12 +163,17 @@ test(
     assert.equal(await (await socketAt(without, "/echo")).closed, 1011);
     const websocket = { ...helpers.websocket, maxPayloadLength: 4 };
     await using door = await publicDoor([Shop], { web: nativeWeb({ app: echoApp(), websocket }) });
-    const { ask, socket, closed } = await socketAt(door, "/echo");
+    const { ask, closed } = await socketAt(door, "/echo");
     assert.equal(await ask("four"), "four");
-    socket.send("café");
-    assert.equal(await closed, 1009);
+    assert.equal(await Promise.race([ask("café"), closed]), 1009);
   }),
 );
+
+nativeTest("a port that is in use gets no advice that only muon's server can follow", async () => {
+  await using first = await publicDoor([Shop], { web: nativeWeb({}) });
+  const second = publicDoor([Shop], { web: nativeWeb({}), publicAddress: first.address });
+  await assert.rejects(second, /in use(?!.*reuse_port)/);
+});
 
 nativeTest("behind a proxy, c.env has the runtime's values and muon's", async () => {
   let completed;
