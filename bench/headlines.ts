@@ -57,7 +57,7 @@ const USUAL: readonly Headline[] = [
   cpu("workload_order", "a call with an order, 1 kB each way"),
   cpu("workload_page", "a call that returns a page of 50 rows, 19 kB"),
   cpu("workload_gateway", "that page through an HTTP gateway"),
-  server(SERVERS.native, "a browser's `GET` of a REST route with middleware, only the server"),
+  server(SERVERS.native, 'a browser\'s `GET` of a REST route with middleware, on `server: "native"`'),
   server(SERVERS.port, "the same on muon's own server"),
   cpu("cold_start", "from the start to the first response"),
   {

@@ -71,7 +71,7 @@ export function page({ introduction, sections }: Page, answers: readonly Answer[
     commandFor(tables),
     ...tables.flatMap((
       one,
-    ) => [...one.text === undefined ? [] : [one.text], table(withProcessor(one, answers), answers)]),
+    ) => [...one.text === undefined ? [] : [one.text], table(withConditions(one, answers), answers)]),
   ]);
   const shown = sections.flatMap(({ tables }) =>
     tables.flatMap(({ rows }) => rows.map((row) => answerTo(row, answers)))
@@ -79,20 +79,22 @@ export function page({ introduction, sections }: Page, answers: readonly Answer[
   return `${[introduction, ...parts, "## Hardware and versions", ...conditions(shown)].join("\n\n")}\n`;
 }
 
-/** Names the maker of a table's processor in its head, if the figures come from several. */
-function withProcessor(table: Table, answers: readonly Answer[]): Table {
-  const makersOf = (some: readonly Answer[]): string[] => [
-    ...new Set(
-      some.flatMap(({ result }) =>
-        Object.values(result).map(({ machine }) => /of (\w+)/.exec(machine)?.[1] ?? machine)
-      ),
-    ),
-  ];
-  if (makersOf(answers).length < 2) return table;
-  return {
-    ...table,
-    head: `${table.head} (${makersOf(table.rows.map((row) => answerTo(row, answers))).sort().join(", ")})`,
-  };
+/** Names a table's maker of processors and its version of Bun in its head, if the stored figures come from several. */
+function withConditions(table: Table, answers: readonly Answer[]): Table {
+  const shown = table.rows.map((row) => answerTo(row, answers));
+  const names = (table.onWorkerd ? [makersOf] : [makersOf, bunVersionsOf])
+    .filter((namesOf) => new Set(answers.flatMap(namesOf)).size > 1)
+    .flatMap((namesOf) => [...new Set(shown.flatMap(namesOf))].sort());
+  return names.length === 0 ? table : { ...table, head: `${table.head} (${names.join(", ")})` };
+}
+
+function makersOf({ result }: Answer): string[] {
+  return Object.values(result).map(({ machine }) => /of (\w+)/.exec(machine)?.[1] ?? machine);
+}
+
+function bunVersionsOf({ result }: Answer): string[] {
+  const version = result.bun?.versions.bun;
+  return version === undefined ? [] : [`Bun ${version}`];
 }
 
 function commandFor(tables: readonly Table[]): string {

@@ -117,7 +117,7 @@ function site(of: string, titles: Readonly<Record<string, string>>): Row[] {
 const rest: Table = {
   text:
     `Browsers' requests as a proxy passes them on, with varying paths and headers and one \`OPTIONS\` in 50, compared with Hono on the runtime's own server.
-Both run \`requestId\` and \`secureHeaders\`, and check a method's input and output with zod. On Node, a native site runs on muon's server.`,
+Both run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. On Node, a native site runs on muon's server.`,
   head: "the server's CPU for a request, µs",
   rows: [
     ...site(SERVERS.native, {
