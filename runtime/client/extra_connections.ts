@@ -9,7 +9,7 @@
 import type { Connection } from "../transport/transport.ts";
 import { waitsAt } from "./unanswered_calls.ts";
 
-/** Most extra connections to one node. */
+/** Most extra connections to one node: for one method, and for all methods together. */
 export const EXTRA_CONNECTIONS: { readonly ofMethod: number; readonly inAll: number } = {
   ofMethod: 16,
   inAll: 64,

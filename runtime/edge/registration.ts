@@ -13,7 +13,7 @@ import type { Visit } from "./visit.ts";
 
 /** How long to wait after a failed registration, in ms. The next request after that tries again. */
 export const RETRY = 1_000;
-/** Default time to live of the record, in ms. */
+/** Default time to live of the record, in ms. A request renews the record after half of that time. */
 export const REGISTER_TTL = 86_400_000;
 
 /** Options of {@link EdgeRegistration}. */

@@ -1,4 +1,4 @@
-/** The tables of docs/reference/flags.md and contributing/constants.md say what the code says. */
+/** The tables of docs/reference/flags.md say what the code says. */
 // test: once
 import assert from "node:assert/strict";
 import { readFile } from "node:fs/promises";
@@ -35,25 +35,6 @@ function numberOf(value: string): number {
 }
 
 const rows = await rowsOf("docs/reference/flags.md");
-
-/** Rows of which the third cell names a constant: `NAME` or `NAME.field`, in a file. */
-const constants = (await rowsOf("contributing/constants.md")).flatMap(
-  ([what = "", value = "", where = ""]) => {
-    const [, name, field, file] = /^`([A-Z_]+)(?:\.(\w+))?` in `([\w/.]+)`$/.exec(where) ?? [];
-    return name === undefined ? [] : [{ what, value, name, field, file: file! }];
-  },
-);
-
-describe("contributing/constants.md", () => {
-  test("names constants", () => assert.ok(constants.length > 55, `${constants.length} rows name one`));
-
-  for (const { what, value, name, field, file } of constants) {
-    test(`${what.replaceAll("*", "")}: ${value}`, async () => {
-      const { [name]: constant } = await import(`../../${file}`);
-      assert.equal(numberOf(value), field === undefined ? constant : constant[field]);
-    });
-  }
-});
 
 describe("docs/reference/flags.md", () => {
   test("has the default of each option", () => {

@@ -8,9 +8,26 @@ import { existsSync } from "node:fs";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { placeOf } from "../../tools/check/floors.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { targetsOf, withoutCode } from "../support/links.ts";
 import { pathsIn } from "../../tools/files.ts";
+
+const SOURCE_FOLDERS = [
+  "adapters",
+  "decorators",
+  "deprecated",
+  "engines",
+  "os",
+  "protobuf",
+  "runtime",
+  "testing",
+  "tests",
+  "toolkit",
+  "tools",
+  "web",
+];
+const PATH_FROM_ROOT = new RegExp(`\`((?:${SOURCE_FOLDERS.join("|")}|examples|bench)/[\\w./-]+)\``, "g");
 
 const names = [
   ...(await readdir(ROOT)).filter((name) => name.endsWith(".md")),
@@ -19,6 +36,7 @@ const names = [
   ) => `docs/${name}`),
   ...(await readdir(join(ROOT, "contributing"))).map((name) => `contributing/${name}`),
   "examples/README.md",
+  ...SOURCE_FOLDERS.map((folder) => `${folder}/README.md`),
 ];
 const pages: ReadonlyMap<string, string> = new Map(
   await Promise.all(names.map(async (name) => {
@@ -50,17 +68,44 @@ describe("the pages", () => {
     });
 
     test(`${page}: the files it names are there`, () => {
-      const named = [
-        ...text.matchAll(
-          /`((?:runtime|engines|os|web|toolkit|adapters|tests|tools|examples|bench)\/[\w./-]+)`/g,
-        ),
-      ];
+      const named = [...text.matchAll(PATH_FROM_ROOT)];
       assert.deepEqual(
         named.map(([, path = ""]) => path).filter((path) => !existsSync(join(ROOT, path))),
         [],
       );
     });
   }
+
+  for (const folder of SOURCE_FOLDERS) {
+    const named = Array.from(
+      pages.get(`${folder}/README.md`).matchAll(/`(\w[\w./-]*(?:\/|\.ts))`/g),
+      ([, path]) => path,
+    );
+
+    test(`${folder}/README.md: its paths are in that folder or in the root`, () => {
+      const exists = (path) => existsSync(join(ROOT, folder, path)) || existsSync(join(ROOT, path));
+      assert.deepEqual(named.filter((path) => !exists(path)), []);
+    });
+
+    // The folders of engines/ all have the same parts, which its README describes once.
+    if (folder === "engines") continue;
+    test(`${folder}/README.md: names each of its folders`, async () => {
+      const parts = new Set(
+        (await pathsIn(join(ROOT, folder))).flatMap((path) => path.match(/^[^/]+\//) ?? []),
+      );
+      assert.deepEqual([...parts].filter((part) => !named.includes(part)), []);
+    });
+  }
+
+  test("of the source folders name the floors that the lint checks", () => {
+    for (const folder of SOURCE_FOLDERS) {
+      const { floor } = placeOf(`${folder}/mod.ts`);
+      const hasOneFloor = typeof floor === "number" && floor < placeOf("mod_test.ts").floor;
+      if (!hasOneFloor) continue;
+      assert.match(pages.get(`${folder}/README.md`), new RegExp(`is on \\[floor ${floor}\\]`));
+      assert.match(pages.get("CONTRIBUTING.md"), new RegExp(`\\(${folder}/README.md\\) +\\| ${floor} `));
+    }
+  });
 
   test("name commits only in the guide to upgrading", () => {
     // Git's short and full hashes. Without both a digit and a letter, a match would be a word or a number.

@@ -10,7 +10,10 @@ import { BROKER_SERVICE, type Node, type ServiceRecord } from "../../model/recor
 
 /** Version that means "no queue". Any other version is the name of a queue. */
 export const BROADCAST = "ff.http.broadcast";
-/** How long a subscription's registry entry lives without renewal, in ms. The same as in Go Micro. */
+/**
+ * How long a subscription's registry entry lives without renewal, in ms. The same as in Go Micro. If a registry comes back
+ * without a known subscription, a publisher keeps that subscription for this time, too.
+ */
 export const LEASE = 60_000;
 
 /** A subscription, as listed in the registry. */
