@@ -86,11 +86,17 @@ export async function* readTopic(
     if (start!.after === null) throw await deletedFrom(server, topic, from);
     const changes = follow ? server.changesOf(topic) : undefined;
     let reached: number | null = null;
-    for (let after = start!.after; !signal.aborted;) {
+    // "first" is the oldest event that is left at the first page. After that, deleted events are a gap.
+    for (let after = start!.after, isExact = from !== "first"; !signal.aborted;) {
       if (follow) await server.members.run((session) => server.listen(session), { signal });
       const seen = changes?.count ?? 0;
       const rows: Row[] = await server.query<Row>(PAGE, [topic, after], { signal });
-      if (Number(rows[0]!.deleted) > Number(after)) throw await deletedFrom(server, topic, { after });
+      if (Number(rows[0]!.deleted) > Number(after)) {
+        if (isExact) throw await deletedFrom(server, topic, { after });
+        after = rows[0]!.deleted!;
+        continue;
+      }
+      isExact = true;
       if (reached !== null && reached !== rows[0]!.reached) {
         // The last event that was read is gone, so its position may be given again.
         after = await positionAt(server, topic, reached);

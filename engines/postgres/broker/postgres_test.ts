@@ -1,6 +1,7 @@
 // test: slow, on bun
 import assert from "node:assert/strict";
 import { beforeEach, describe, test } from "node:test";
+import postgres from "postgres";
 import { connect, createService, SILENT, system } from "../../../mod.ts";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
@@ -8,6 +9,7 @@ import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { empty, open, session, sql } from "../test_support/brokers.ts";
+import { readTopic } from "./history.ts";
 
 const { skip, url } = await serverOrSkip("postgres");
 const as = (role) => url.replace("postgres@", `${role}@`);
@@ -148,6 +150,33 @@ describe("postgres broker", { skip }, () => {
       await assert.rejects(ids(broker, "t", from), gone);
       await assert.rejects(broker.subscribe("t", () => {}, { queue: "new", from }), gone);
     }
+  });
+
+  test('a reader from "first" starts at what is left at its first page, and later deletions are a gap', async () => {
+    await using broker = await open(url);
+    const client = postgres(url, { max: 1 });
+    await using _ = { [Symbol.asyncDispose]: () => client.end() };
+    async function readDuringDeletion(topic, { from, beforeQuery }) {
+      for (let id = 1; id <= 300; id++) await client`SELECT muon_publish(${topic}, '0')`;
+      const [{ last }] = await client`SELECT max(position) AS last FROM muon_broker_event`;
+      let count = 0;
+      async function query(statement, parameters) {
+        if (++count === beforeQuery) {
+          await client`DELETE FROM muon_broker_event WHERE topic = ${topic} AND position < ${last}`;
+          await client`INSERT INTO muon_broker_topic (name, deleted, deleted_time) VALUES (${topic}, ${
+            last - 1
+          }, now())`;
+        }
+        return await client.unsafe(statement, parameters);
+      }
+      const events = readTopic({ query }, topic, { from, signal: new AbortController().signal });
+      return await Array.fromAsync(events, ({ position }) => position);
+    }
+    await broker.queues();
+    const gap = { status: "out_of_range" };
+    assert.deepEqual(await readDuringDeletion("a", { from: "first", beforeQuery: 2 }), ["300"]);
+    await assert.rejects(readDuringDeletion("b", { from: "first", beforeQuery: 3 }), gap);
+    await assert.rejects(readDuringDeletion("c", { from: { after: "1" }, beforeQuery: 2 }), gap);
   });
 
   test("abandoned queues are deleted with their work, and a member of a lost queue goes on where it was", async () => {
