@@ -39,7 +39,12 @@ function commandsOf({ language, code, path }) {
     return version === undefined ? [save] : [save, `prints ${quoted(versions)} 'orders ${version}'`];
   }
   if (code === "muon dev\n") return ["muon dev &", "DEV=$!", "prints 'muon list' catalog"];
-  if (language === "sh") return [code.replace("deno test", "$& --sanitize-ops --sanitize-resources")];
+  if (language === "sh") {
+    return [
+      code.replace("deno test", "$& --sanitize-ops --sanitize-resources")
+        .replace(/^muon doctor$/m, "prints '$& >&2; echo $?' 0"),
+    ];
+  }
   if (language !== "console") return [];
   return code.split(/^\$ /m).slice(1).map((step) => {
     const [command, ...output] = step.trimEnd().split("\n");

@@ -373,7 +373,8 @@ func main() {
 	if len(os.Args) > 1 && strings.HasPrefix(os.Args[1], "amqp://") {
 		p.broker = rabbitmq.NewBroker(broker.Addrs(os.Args[1]))
 	} else if len(os.Args) > 1 {
-		p.registry = natsregistry.NewNatsRegistry(registry.Addrs(os.Args[1]))
+		// The default wait for responses, 100 ms, is too short on a busy machine.
+		p.registry = natsregistry.NewNatsRegistry(registry.Addrs(os.Args[1]), registry.Timeout(time.Second))
 		p.broker = natsbroker.NewNatsBroker(broker.Addrs(os.Args[1]))
 	}
 	p.client = client.NewClient(
