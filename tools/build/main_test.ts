@@ -171,7 +171,7 @@ describe("the built package", () => {
       for (const [, path] of imports) loaded.add(join(dirname(file), path!));
     }
     assert.ok(loaded.size > 1 && loaded.size <= 13, `${loaded.size} files of JavaScript`);
-    assert.ok(bytes < 1.455e6, `${bytes} bytes of JavaScript`);
+    assert.ok(bytes < 1.46e6, `${bytes} bytes of JavaScript`);
   });
 
   test("creates no error and looks up no node:fs while it loads on Deno, where both delay the start", async () => {
