@@ -10,6 +10,7 @@ import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
+import { provideAsyncVariable } from "../../runtime/model/open_transaction.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
 import type {
@@ -93,6 +94,7 @@ export interface SystemOptions {
  * @param options Replacements for parts of the system.
  */
 export function machineSystem(own: Own, options: SystemOptions = {}): System {
+  provideAsyncVariable(() => new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)());
   return {
     clock: options.clock ?? machineClock,
     random: options.random ?? machineRandom(),

@@ -9,6 +9,7 @@ import type { AsyncLocalStorage } from "node:async_hooks";
 import process from "node:process";
 import { setImmediate } from "node:timers";
 import { isCutStream } from "../../runtime/model/endless.ts";
+import { ERRORS_AFTER_FAILURE } from "../../runtime/model/open_transaction.ts";
 import type { ContainedTurn } from "../../runtime/system/platform.ts";
 
 type Report = ContainedTurn["report"];
@@ -54,7 +55,7 @@ function listen(wanted: boolean): void {
 }
 
 function onUnhandled(reason: unknown): void {
-  if (isCutStream(reason)) return;
+  if (isCutStream(reason) || ERRORS_AFTER_FAILURE.has(reason as object)) return;
   const report = process.versions.bun === undefined ? reports?.getStore() : latestReport;
   if (openTurns > 0 && report !== undefined) return report(reason);
   if (process.listeners("unhandledRejection").some((listener) => !(OWN_LISTENER in listener))) return;

@@ -6,6 +6,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
+import { type AsyncVariable, provideAsyncVariable } from "../../runtime/model/open_transaction.ts";
 import type { Platform, RunInContext, System } from "../../runtime/system/platform.ts";
 import { webEntropy, webRandom } from "./random.ts";
 import { webClock } from "./clock.ts";
@@ -28,6 +29,7 @@ export function createSystem(
   dialWebSocket: Platform["dialWebSocket"] = () =>
     Promise.reject(missing("WebSockets in this bundle", "add withCalls to leanEdge")),
 ): System {
+  provideAsyncVariable(createAsyncVariable);
   const env = (name: string): string | undefined =>
     typeof bindings[name] === "string" ? bindings[name] : undefined;
   return {
@@ -93,14 +95,26 @@ const platform: Omit<Platform, "env" | "dialWebSocket"> = {
 /**
  * workerd has async contexts with the compatibility flag `nodejs_compat` or `nodejs_als`. Other runtimes may have none.
  */
-function captureContext(): RunInContext {
+function asyncStorage(): (new () => AsyncVariable) & { snapshot?(): RunInContext } | undefined {
   const { process } = globalThis as {
     readonly process?: {
-      getBuiltinModule?(name: string): { AsyncLocalStorage?: { snapshot?(): RunInContext } };
+      getBuiltinModule?(name: string): { AsyncLocalStorage?: ReturnType<typeof asyncStorage> };
     };
   };
+  return process?.getBuiltinModule?.("node:async_hooks")?.AsyncLocalStorage;
+}
+
+function createAsyncVariable(): AsyncVariable | undefined {
   try {
-    const run = process?.getBuiltinModule?.("node:async_hooks")?.AsyncLocalStorage?.snapshot?.();
+    return new (asyncStorage()!)();
+  } catch {
+    return undefined;
+  }
+}
+
+function captureContext(): RunInContext {
+  try {
+    const run = asyncStorage()?.snapshot?.();
     if (run !== undefined) return inAnyRequest(run);
   } catch {
     // There are no async contexts.

@@ -7,7 +7,8 @@
 
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
+import { validateToStore } from "../../runtime/model/schema/converted_json.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isContainer, isSame, type StoredValue } from "../kv/stored_value.ts";
 import { viewOf } from "./row_values.ts";
 
@@ -28,7 +29,8 @@ type Choice = (part: ChangedPart) => boolean;
 export async function currentForm(schema: StandardSchemaV1, json: string, key: string): Promise<StoredValue> {
   // A schema may change its input, so each call gets a copy.
   const parse = (text: string): unknown =>
-    typeOf(schema)?.restore?.(JSON.parse(text)) ?? validate(schema, JSON.parse(text), `value of ${key}`);
+    typeOf(schema)?.restore?.(JSON.parse(text)) ??
+      validateToStore(schema, JSON.parse(text), `value of ${key}`);
   const read = await parse(json);
   const readsTheSame = async (text: string): Promise<boolean> => {
     try {

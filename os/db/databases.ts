@@ -48,10 +48,15 @@ export class Databases implements AsyncDisposable {
     this.#urls = parseUrls(context, "db");
   }
 
+  /** Returns the URL of a table's store, with its password. */
+  urlOf(table: string): string {
+    return this.#urls.get(table) ?? this.#urls.get("") ?? this.#kv.urlOf(table);
+  }
+
   /** Returns the store of a table. */
   of(table: string): Store {
     const shared = this.#kv.urlOf(table);
-    const url = this.#urls.get(table) ?? this.#urls.get("") ?? shared;
+    const url = this.urlOf(table);
     // For a table, `muon:` is the service muon.db, not muon.kv.
     if (url === shared && !/^muon(:|$)/.test(url)) return this.#kv.of(table);
     if (!this.#own.has(url)) this.#own.set(url, this.#kv.create(url, KIND));

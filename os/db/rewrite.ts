@@ -20,6 +20,7 @@ import type { Kv, KvEntry } from "../store/kv.ts";
 import { PAGE_BYTES } from "../store/ranges.ts";
 import { duplicateField } from "../store/unique.ts";
 import { currentForm } from "./current_form.ts";
+import { countReplaced } from "./replaced_fields.ts";
 
 /** Number of values that are written at once. The stores combine such writes. */
 const AT_ONCE = 100;
@@ -34,10 +35,17 @@ export interface RewriteProgress {
   readonly written: number;
   /** Number of values that it cannot convert. They stay as they are. */
   readonly invalid: number;
+  /**
+   * For each top-level field, the number of stored values that it has replaced or removed. An added default does not count.
+   * This member is enumerable only with `dryRun`.
+   */
+  readonly replaced?: Readonly<Record<string, number>>;
 }
 
 /** Options of {@link rewrite}. */
 export interface RewriteOptions {
+  /** Reports what it would do, and writes nothing. It cannot see that two values would become duplicates. @default {false} */
+  readonly dryRun?: boolean;
   /** Called and awaited after about every 1,000 values, and at the end. @default {a line in the log} */
   readonly onProgress?: (progress: RewriteProgress) => unknown;
   /**
@@ -69,13 +77,17 @@ export async function rewrite<Stored = Record<string, unknown>>(
   convert?: (stored: Stored) => unknown,
   options: RewriteOptions = {},
 ): Promise<RewriteProgress> {
-  warnOfNames(options, { names: ["onProgress", "onInvalid"], of: "rewrite" });
+  warnOfNames(options, { names: ["onProgress", "onInvalid", "dryRun"], of: "rewrite" });
   if (convert !== undefined && typeof convert !== "function") {
     throw new TypeError(
       "The second argument of rewrite must be a function. Without one, write rewrite(bucket, undefined, options)",
     );
   }
-  const rewriter = new Rewriter(coreOf(bucket, "rewrite(mesh.use(bucket))"), convert);
+  const rewriter = new Rewriter(
+    coreOf(bucket, "rewrite(mesh.use(bucket))"),
+    convert,
+    Boolean(options.dryRun),
+  );
   return await (rewriter.call === undefined ? rewriter : counted(rewriter, rewriter.call)).run(options);
 }
 
@@ -87,11 +99,14 @@ class Rewriter {
   readonly #bucket: BucketCore;
   readonly #options: BucketOptions;
   readonly #convert: Convert | undefined;
+  readonly #isDry: boolean;
+  readonly #replaced = new Map<string, number>();
 
-  constructor(bucket: BucketCore, convert: Convert | undefined) {
+  constructor(bucket: BucketCore, convert: Convert | undefined, isDry: boolean) {
     ({ options: this.#options, call: this.call } = bucket.binding());
     this.#bucket = bucket;
     this.#convert = convert;
+    this.#isDry = isDry;
   }
 
   async run({ onProgress, onInvalid }: RewriteOptions): Promise<RewriteProgress> {
@@ -102,9 +117,15 @@ class Rewriter {
         `The store ${store.url} cannot keep the expiries of ${name} in a rewrite. Choose ${COMPLETE}`;
       throw new MuonError("unimplemented", message, { id: "muon.kv" });
     }
-    await this.#bucket.explained(Promise.resolve(this.#bucket.prepareWrite()));
-    if (this.#convert !== undefined) await this.#checkAll();
-    onProgress ??= (progress) => store.log.info("rewriting", { bucket: name, ...progress });
+    const about = { bucket: name, store: store.url, ...this.#isDry && { dryRun: true } };
+    if (!this.#isDry) await this.#bucket.explained(Promise.resolve(this.#bucket.prepareWrite()));
+    if (this.#convert !== undefined) {
+      await this.#checkAll((checked) =>
+        store.log.info("trying the function of rewrite", { ...about, checked })
+      );
+    }
+    onProgress ??= ({ replaced, ...counts }) =>
+      store.log.info("rewriting", { ...about, ...counts, replaced });
     const reportInvalid = onInvalid ??
       (({ key, error }) =>
         store.log.warn("a value cannot be rewritten", { bucket: name, key, reason: error.detail }));
@@ -119,14 +140,27 @@ class Rewriter {
           firstError ??= outcome.value.error;
           await reportInvalid(outcome.value);
         }
-        if (++progress.read % REPORT_EVERY === 0) await onProgress({ ...progress });
+        if (++progress.read % REPORT_EVERY === 0) await onProgress(this.#report(progress));
       }
     }
-    await onProgress({ ...progress });
-    if (firstError === undefined || onInvalid !== undefined) return progress;
+    await onProgress(this.#report(progress));
+    if (progress.read === 0) {
+      store.log.warn("rewrite has found no values: check the store and the namespace", about);
+    }
+    if (firstError === undefined || onInvalid !== undefined) return this.#report(progress);
     const message =
       `${progress.invalid} of ${progress.read} values of ${name} cannot be rewritten. The first: ${firstError.detail}`;
     throw new MuonError("failed_precondition", message, { id: "muon.kv" });
+  }
+
+  /** Programs compare the report of a real run with its three numbers, so `replaced` must not show there. */
+  #report(counts: RewriteProgress): RewriteProgress {
+    const value = Object.fromEntries(this.#replaced);
+    return Object.defineProperty({ ...counts }, "replaced", {
+      value,
+      enumerable: this.#isDry,
+      writable: true,
+    });
   }
 
   async *#batches(): AsyncGenerator<readonly KvEntry[], void> {
@@ -147,7 +181,8 @@ class Rewriter {
    * Tries the function on all values before the first write. Only an old value shows that a careless rename erases the new
    * field, and the values before that one would have lost the field already.
    */
-  async #checkAll(): Promise<void> {
+  async #checkAll(report: (checked: number) => void): Promise<void> {
+    let checked = 0;
     for await (const batch of this.#batches()) {
       for (const entry of batch) {
         try {
@@ -156,6 +191,7 @@ class Rewriter {
         } catch (error) {
           if (error instanceof UnstableConversion) throw error;
         }
+        if (++checked % REPORT_EVERY === 0) report(checked);
       }
     }
   }
@@ -176,13 +212,16 @@ class Rewriter {
     let isSent = false;
     try {
       const value = await this.#newValue(entry);
-      const row = value.isInput ? await this.#bucket.storedInput(key, value) : value;
+      // `storedInput` may create an index.
+      const row = value.isInput && !this.#isDry ? await this.#bucket.storedInput(key, value) : value;
       this.#bucket.checkValue(key, row.stored);
-      if (isSame(row.stored, parse(entry.key, entry.value))) return "skipped";
+      const stored = parse(entry.key, entry.value);
+      if (isSame(row.stored, stored)) return "skipped";
       const step = { key: entry.key, value: utf8(row.json), revision: entry.revision, keepTtl: true };
       checkWrite(kv, { bucket, step, fences });
       isSent = true;
-      await this.#bucket.explained(commitWrite({ bucket, step, fences }, this.call));
+      if (!this.#isDry) await this.#bucket.explained(commitWrite({ bucket, step, fences }, this.call));
+      countReplaced(this.#replaced, stored, row.stored);
       return "written";
     } catch (error) {
       if (isSent && isConflict(error)) return CONFLICT;

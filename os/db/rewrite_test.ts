@@ -233,3 +233,43 @@ test("wrong arguments are refused", async () => {
   await assert.rejects(rewrite(table("rows", Wish)), /rewrite.mesh.use/);
   await assert.rejects(rewrite(w.raw, { convert: rename }), /undefined, options/);
 });
+
+test("a dry run changes nothing, and counts the replaced values of each field as the real run does", async () => {
+  const values = [
+    { tags: ["gift", "retired"], zip: 5, to: { city: "a" }, old: null },
+    { tags: ["gift"], zip: 6, to: { city: 1 } },
+  ];
+  await using w = await world(values);
+  const tags = z.array(z.literal("gift")).catch([]);
+  const Order = z.object({ tags, zip, state, to: z.object({ city: zip, state }), cents: cents.prefault(1) });
+  const rows = w.table(Order, { unique: ["zip"] });
+  const convert = ({ old: _, ...row }) => row;
+  const replaced = { tags: 1, zip: 2, to: 1, old: 1 };
+  w.driver.addUnique = w.driver.commit = () => assert.fail("a write");
+  assert.deepEqual(await rewrite(rows, convert, { dryRun: true }), {
+    read: 2,
+    written: 2,
+    invalid: 0,
+    replaced,
+  });
+  for (const name of ["addUnique", "commit"]) delete w.driver[name];
+  assert.deepEqual(await w.stored(), values);
+  assert.deepEqual((await rewrite(rows, convert)).replaced, replaced);
+  assert.deepEqual(w.lines.map((line) => [line.store, line.dryRun, line.replaced]), [
+    ["memory:", true, replaced],
+    ["memory:", undefined, replaced],
+  ]);
+});
+
+test("it counts whole values, and at most 1,000 names, and its first pass reports its progress", async () => {
+  await using w = await world([[1], ...Array.from({ length: 1_002 }, (_, n) => ({ all: 1, [n]: 1 }))]);
+  const { replaced } = await rewrite(w.raw, () => ({}), { dryRun: true });
+  assert.deepEqual([replaced["(value)"], replaced.all, replaced["(others)"]], [1, 1_002, 4]);
+  assert.equal(w.lines[0].checked, 1_000);
+});
+
+test("it warns if the store has no values of the bucket", async () => {
+  await using w = await world([]);
+  await rewrite(w.raw);
+  assert.match(JSON.stringify(w.lines.at(-1)), /warn.*found no values.*memory:/);
+});

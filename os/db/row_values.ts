@@ -5,6 +5,8 @@
  * @module
  */
 
+import { parseStored } from "../../runtime/model/schema/converted_json.ts";
+import { inputShapeOf } from "../../runtime/model/schema/json_input.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
@@ -78,6 +80,12 @@ export async function comparableRow(
     await change(digestFieldOf(field), toHex(sha256(utf8(viewOf(value)))));
   }
   return best;
+}
+
+/** Whether a field may store the text of a date. A query with a `Date` would silently find nothing among numbers. */
+export function mayHaveDates(schema: StandardSchemaV1, field: string): boolean {
+  const shape = inputShapeOf(schema).field(field);
+  return shape === undefined || shape.isAny || shape.types.has("Date") || shape.types.has("string");
 }
 
 /** Reads the stored rows of a table. */
@@ -264,7 +272,7 @@ async function foldedForm(schema: StandardSchemaV1, given: DbValue): Promise<DbV
 /** Returns what a schema makes of a value, or `undefined` if it refuses the value. */
 async function parsed(schema: StandardSchemaV1, value: unknown): Promise<unknown> {
   try {
-    const result = await schema["~standard"].validate(value);
+    const result = await parseStored(schema, value);
     return result.issues === undefined ? result.value : undefined;
   } catch {
     return undefined; // A transform may throw.

@@ -34,13 +34,20 @@ import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
 import { databases, searchable } from "./databases.ts";
 import { countInParts, findInParts } from "./long_lists.ts";
-import { comparableRow, digestFieldOf, isStoredAsRead, withParsedValues } from "./row_values.ts";
+import {
+  comparableRow,
+  digestFieldOf,
+  isStoredAsRead,
+  mayHaveDates,
+  withParsedValues,
+} from "./row_values.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
-import type { Db, DbFilter, DbValue } from "../store/db.ts";
+import type { Db, DbFilter, DbQuery, DbValue } from "../store/db.ts";
 import {
   type AnyQuery,
   compile,
   cursorOf,
+  type DateField,
   type Field,
   isSearchable,
   type ListField,
@@ -80,14 +87,14 @@ export interface TableOptions<T> {
    *
    * @default {none: a query reads all rows}
    */
-  readonly index?: readonly (Field<T> | `${ListField<T>}[]`)[];
+  readonly index?: readonly (Field<T> | DateField<T> | `${ListField<T>}[]`)[];
   /**
    * Fields in each of which no two rows may have the same value, except `null`. They get an index, too. A write of a
    * duplicate fails with `already_exists`, and `duplicateField` returns the field of that error.
    *
    * @default {none}
    */
-  readonly unique?: readonly Field<T>[];
+  readonly unique?: readonly (Field<T> | DateField<T>)[];
 }
 
 /**
@@ -370,7 +377,7 @@ export class TableCore extends BucketCore {
     { onInvalid, ...others }: ScanOptions = {},
   ): AsyncGenerator<Row<unknown>, void> {
     warnOfNames(others, { names: ["onInvalid"], of: "table.find" });
-    const { offset, ...compiled } = compile(this.#shared.name, query);
+    const { offset, ...compiled } = this.#compile(query);
     if (!this.#shared.indexed) await this.#indexSoon();
     const where = await this.#withParsedValues(compiled.where);
     const now = () => this.#shared.context?.system.clock.now() ?? 0;
@@ -406,13 +413,18 @@ export class TableCore extends BucketCore {
   }
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
-    const { table, where, has } = compile(this.#shared.name, query);
+    const { table, where, has } = this.#compile(query);
     if (!this.#shared.indexed) await this.#indexSoon();
     const filter = { table, where: await this.#withParsedValues(where), ...has && { has } };
     return await this.#use("count", (db, options) => {
       this.#check(db, filter);
       return countInParts(db, filter, options);
     });
+  }
+
+  #compile(query: AnyQuery): DbQuery {
+    const { name, schema } = this.#shared;
+    return compile(name, query, (field) => mayHaveDates(schema, field));
   }
 
   #withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {

@@ -11,10 +11,12 @@ import type { Topic } from "../../runtime/model/context.ts";
 import { checkEventId } from "../../runtime/model/event.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, textOf } from "../../runtime/model/errors.ts";
+import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
 import { REFUSED_VALUES } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
-import { isSchema, type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
+import { parseStored } from "../../runtime/model/schema/converted_json.ts";
+import { isSchema, type StandardSchemaV1, valueOfResult } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
@@ -155,6 +157,15 @@ export class BucketCore implements Bucket<unknown> {
 
   /** Starts a write, and takes its options and its event before it waits. */
   #write<T>(options: WriteOptions, start: (write: Write) => Promise<T>): Promise<T> {
+    const transaction = this.#draft === undefined ? openTransaction() : undefined;
+    if (transaction !== undefined) {
+      const { name, store } = this.#options;
+      warnOfEscape(
+        transaction,
+        { effect: `a write to ${name}`, cure: "Write through tx.use(bucket)" },
+        store.log,
+      );
+    }
     try {
       if (options.publish === undefined) return start(takeOptions(options) as Write);
       const { ttl, keepTtl, revision, lease } = options;
@@ -383,7 +394,7 @@ export class BucketCore implements Bucket<unknown> {
     const stored = parse(key, value);
     // Earlier releases have not checked the fields of a message.
     const parsed = typeOf(schema)?.restore?.(stored) ??
-      validate(schema, stored, `value of ${key}`, "internal");
+      valueOfResult(parseStored(schema, stored), `value of ${key}`, "internal");
     const entry = (value: unknown) => ({ key: key.slice(name.length + 1), value, revision });
     return isPromise(parsed) ? parsed.then(entry) : entry(parsed);
   }

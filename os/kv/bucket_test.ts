@@ -55,8 +55,11 @@ describe("a bucket", () => {
       status: "invalid_argument",
       message: /cents/,
     });
-    const dated = mesh.use(kv("dated", z.object({ at: z.date() })));
-    await assert.rejects(dated.set("1", { at: new Date() }), /as it is stored, does not fit its schema: at/);
+    const dated = mesh.use(kv("dated", z.object({ at: z.set(z.date()) })));
+    await assert.rejects(
+      dated.set("1", { at: new Set([new Date()]) }),
+      /as it is stored, does not fit its schema: at/,
+    );
     await assert.rejects(bucket.set("1", undefined as never), /use delete/);
     await assert.rejects(bucket.set("1", { cents: 1, note: "" }, { ttl: -1 }), /ttl must be above 0 ms/);
     for (const key of ["", "a\nb", "é".repeat(257), 5]) {

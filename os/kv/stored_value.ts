@@ -5,7 +5,8 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type StandardSchemaV1, validate } from "../../runtime/model/schema/schema.ts";
+import { validateToStore } from "../../runtime/model/schema/converted_json.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { exactJson, isMessage, isSamePart } from "./message_values.ts";
 
@@ -27,7 +28,7 @@ export interface StoredValue {
  * are added.
  *
  * @param what Names the value, for errors.
- * @throws {MuonError} `invalid_argument`, if it does not fit as JSON. A `Date`, for example, would no longer be one.
+ * @throws {MuonError} `invalid_argument`, if it does not fit as JSON. A `Map`, for example, would no longer be one.
  */
 export function storedValue(
   schema: StandardSchemaV1,
@@ -37,7 +38,7 @@ export function storedValue(
   const stored: unknown = JSON.parse(json);
   const choose = (read: unknown): StoredValue | Promise<StoredValue> =>
     isSame(stored, read) ? { json, stored, read } : changedValue(schema, { json, stored, read }, what);
-  const checking = validate(schema, stored, what);
+  const checking = validateToStore(schema, stored, what);
   return isPromise(checking) ? checking.then(choose) : choose(checking);
 }
 
@@ -51,7 +52,7 @@ async function changedValue(
     try {
       if (completesBeyondJson(stored, read)) break;
       const result = JSON.stringify(withMessagesAsJson(candidate));
-      const again = await validate(schema, JSON.parse(result), what);
+      const again = await validateToStore(schema, JSON.parse(result), what);
       if (isSame(read, again)) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
       }

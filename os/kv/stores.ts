@@ -205,6 +205,11 @@ export class Store {
     return this.#context.log;
   }
 
+  /** The system of its mesh or service. */
+  get system(): ResourceContext["system"] {
+    return this.#context.system;
+  }
+
   /** Whether {@link Store.close} was called. */
   get closed(): boolean {
     return this.#closing.aborted;

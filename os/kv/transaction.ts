@@ -6,10 +6,20 @@
 
 import { counted } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
+import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
+import {
+  ERRORS_AFTER_FAILURE,
+  type OpenTransaction,
+  openTransaction,
+  warnOfEscape,
+  withinTransaction,
+} from "../../runtime/model/open_transaction.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
+import { bucketOf } from "../store/kv.ts";
 import { type BucketCore, coreOf } from "./bucket.ts";
 import type { Bucket, WriteOptions } from "./bucket_types.ts";
 import { Draft } from "./draft.ts";
+import type { Store } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
 
 /** A bucket or table within a transaction. Its reads see the writes of the transaction. */
@@ -26,10 +36,25 @@ export interface Transaction {
 
 type Work<R> = (tx: Transaction) => R | Promise<R>;
 
+/** What all attempts of a transaction share. */
+interface SharedByAttempts extends Pick<OpenTransaction, "escaped"> {
+  readonly caller: Pick<Context, "use">;
+  /** The transaction whose function has begun this one without `tx`. */
+  readonly outer: OpenTransaction | undefined;
+}
+
+/** Number of conflicts after which a transaction warns, and the time between two such warnings for a bucket, in ms. */
+const LOSING = { conflicts: 5, pause: 60_000 } as const;
+
+const attempts = new WeakMap<object, TransactionAttempt>();
+/** When each store has last warned of conflicts in a bucket, in ms on the steady clock. */
+const lastWarnings = new WeakMap<Store, Map<string, number>>();
+
 /**
  * Reads and writes entries of the buckets and tables of one store, all or nothing. Returns the result of `work`.
  *
- * @param caller The context of a handler, a service or a mesh.
+ * @param caller The context of a handler, a service or a mesh. With the `tx` of a transaction, `work` becomes a part of
+ * that transaction.
  * @param work Runs again if an entry that it has read has changed, until the deadline of the call. If it throws, or one of
  * its operations fails, nothing is written.
  * @throws {MuonError} `failed_precondition` for buckets of two stores; `unimplemented`, if the store cannot do it;
@@ -44,7 +69,7 @@ type Work<R> = (tx: Transaction) => R | Promise<R>;
  * ```
  */
 export function transaction<R>(
-  caller: Pick<Context, "use">,
+  caller: Pick<Context, "use"> | Transaction,
   work: (tx: Transaction) => R | Promise<R>,
 ): Promise<R> {
   if (typeof caller?.use !== "function" || typeof work !== "function") {
@@ -52,49 +77,74 @@ export function transaction<R>(
       new TypeError("Call transaction(ctx, async (tx) => …) with a context, a service or a mesh"),
     );
   }
-  return counted({ runUntilCommitted }, caller as Context).runUntilCommitted(caller, work);
+  return attempts.get(caller)?.track(() => work(caller as Transaction)) ??
+    counted({ runUntilCommitted }, caller as Context).runUntilCommitted(caller as Context, work);
 }
 
 async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Work<R>): Promise<R> {
-  const first = new TransactionAttempt(caller);
+  const shared = { caller, outer: openTransaction(), escaped: new Set<string>() };
+  const first = new TransactionAttempt(shared);
   const result = await first.run(work, { hasTurn: false });
   if (result !== CONFLICT) return result;
   const { store, call } = first.draft!;
   const contended = new Set(await first.draft!.contendedKeys());
-  for (;;) {
+  for (let conflicts = 1;;) {
     const outcome = await store.turns.retry([...contended], async () => {
       await store.loop.next();
       call?.signal.throwIfAborted();
-      const attempt = new TransactionAttempt(caller);
+      const attempt = new TransactionAttempt(shared);
       const result = await attempt.run(work, { hasTurn: true });
       if (result !== CONFLICT) return { result };
       const known = contended.size;
       for (const key of await attempt.draft!.contendedKeys()) contended.add(key);
+      if (++conflicts >= LOSING.conflicts) warnOfConflicts(store, contended, conflicts);
       // A further key needs new turns.
       return contended.size === known ? CONFLICT : undefined;
-    }, call?.signal);
+    }, call?.signal).catch((error) => {
+      // A slow function has only a few attempts until the deadline.
+      if (call?.signal.aborted || call?.remaining() === 0) warnOfConflicts(store, contended, conflicts);
+      throw error;
+    });
     if (outcome !== undefined) return outcome.result;
   }
 }
 
+/** Names the buckets, and not the keys, which may be secrets. */
+function warnOfConflicts(store: Store, keys: ReadonlySet<string>, conflicts: number): void {
+  const [last, now] = [lastWarnings.get(store) ?? new Map<string, number>(), store.system.clock.now()];
+  for (const bucket of Array.from(keys, bucketOf)) {
+    if (now < (last.get(bucket) ?? -Infinity) + LOSING.pause) continue;
+    lastWarnings.set(store, last.set(bucket, now));
+    store.log.warn(
+      "a transaction keeps losing to other writes. Make its function shorter, or keep such rows in SQL",
+      { bucket, conflicts },
+    );
+  }
+}
+
 /** One run of the user's function. */
-class TransactionAttempt {
+class TransactionAttempt implements OpenTransaction {
   /** What the function has read and written; `undefined` until it uses a bucket. */
   draft: Draft | undefined;
-  readonly #caller: Pick<Context, "use">;
+  hasEnded = false;
+  readonly escaped: Set<string>;
+  readonly #shared: SharedByAttempts;
   readonly #buckets = new Map<unknown, BucketCore>();
   #running = 0;
   #failure: { readonly error: unknown } | undefined;
-  #hasEnded = false;
+  #hasFailed = false;
 
-  constructor(caller: Pick<Context, "use">) {
-    this.#caller = caller;
+  constructor(shared: SharedByAttempts) {
+    this.#shared = shared;
+    this.escaped = shared.escaped;
   }
 
   async run<R>(work: Work<R>, { hasTurn }: { readonly hasTurn: boolean }): Promise<R | typeof CONFLICT> {
     try {
-      const result = await work({ use: (resource) => this.#use(resource) as never });
-      this.#hasEnded = true;
+      const tx: Transaction = { use: (resource) => this.#use(resource) as never };
+      attempts.set(tx, this);
+      const result = await withinTransaction(this, () => work(tx));
+      this.hasEnded = true;
       // The program may not have seen this error, and the other writes must not be committed alone.
       if (this.#failure !== undefined) throw this.#failure.error;
       if (this.#running > 0) throw notAwaited("Nothing was written");
@@ -105,7 +155,7 @@ class TransactionAttempt {
       for (const bucket of this.#buckets.values()) committing = bucket.explained(committing);
       return await committing ? result : CONFLICT;
     } catch (error) {
-      this.#hasEnded = true;
+      this.hasEnded = this.#hasFailed = true;
       if (this.draft === undefined || this.draft.isSent || await this.draft.isConsistent()) throw error;
       return CONFLICT;
     }
@@ -123,16 +173,40 @@ class TransactionAttempt {
   }
 
   #perform<T>(resource: Resource<unknown>, operation: (bucket: BucketCore) => Promise<T>): Promise<T> {
-    if (this.#hasEnded) return Promise.reject(notAwaited("This operation has no effect"));
-    const result = (async () => await operation(this.#buckets.get(resource) ?? this.#join(resource)))();
+    return this.track(() => operation(this.#buckets.get(resource) ?? this.#join(resource)));
+  }
+
+  /** Runs a part of the transaction. If the part fails, or has not ended with the function, nothing is written. */
+  track<T>(part: () => T | Promise<T>): Promise<T> {
+    if (this.hasEnded) {
+      const error = notAwaited("This operation has no effect");
+      const refusal = Promise.reject(error);
+      if (this.#hasFailed) refusal.catch(() => this.#keepProcess(error));
+      return refusal;
+    }
+    const result = (async () => await part())();
     this.#running++;
-    result.then(() => this.#running--, (error) => this.#failure ??= { error });
+    result.then(() => this.#running--, (error) => {
+      if (this.#hasFailed && error !== this.#failure?.error) this.#keepProcess(error);
+      this.#failure ??= { error };
+    });
     return result;
   }
 
+  /** Nobody awaits the async callback of a `forEach`, so the error of its next operation would end the process. */
+  #keepProcess(error: unknown): void {
+    ERRORS_AFTER_FAILURE.add(Object(error));
+    (this.draft?.store.system.platform as IgnoresCutStreams | undefined)?.[IGNORE_CUT_STREAMS]?.();
+  }
+
   #join(resource: Resource<unknown>): BucketCore {
-    const outside = coreOf(this.#caller.use(resource), "transaction(ctx, (tx) => tx.use(bucket)…)");
+    const outside = coreOf(this.#shared.caller.use(resource), "transaction(ctx, (tx) => tx.use(bucket)…)");
     const { options, call } = outside.binding();
+    const { outer } = this.#shared;
+    if (outer !== undefined) {
+      const cure = "Join the outer transaction with transaction(tx, …)";
+      warnOfEscape(outer, { effect: "a further transaction", cure }, options.store.log);
+    }
     (this.draft ??= new Draft(options.store, call)).add(options);
     const bucket = outside.within(call, this.draft);
     this.#buckets.set(resource, bucket);

@@ -13,8 +13,14 @@ import { fieldOf } from "./memory_search.ts";
 
 type Scalar = string | number | boolean | null | undefined;
 
-/** The fields of `T` that can be searched: texts, numbers and booleans. */
+/** The fields of `T` that are texts, numbers or booleans. */
 export type Field<T> = keyof { [K in keyof T as T[K] extends Scalar ? K : never]: true } & keyof T & string;
+
+/** The fields of `T` that are dates. They are not in {@link Field}, because programs have records with all of its keys. */
+export type DateField<T> = Exclude<
+  keyof { [K in keyof T as T[K] extends Scalar | Date ? K : never]: true } & keyof T & string,
+  Field<T>
+>;
 
 /** The fields of `T` that are lists of texts, numbers or booleans. */
 export type ListField<T> = Exclude<
@@ -29,8 +35,8 @@ export type FieldValue<V> = V extends undefined ? null : V;
 
 /** A value, a range with both ends included, or a list of up to 1,000 values. */
 export type Condition<V> = FieldValue<V> | {
-  readonly from?: Extract<V, string | number>;
-  readonly to?: Extract<V, string | number>;
+  readonly from?: Extract<V, string | number> | Extract<V, Date>;
+  readonly to?: Extract<V, string | number> | Extract<V, Date>;
   readonly in?: readonly FieldValue<V>[];
 };
 
@@ -38,6 +44,8 @@ type FieldConditions<T> = { readonly [K in Field<T>]?: Condition<T[K]> };
 /** As a conditional type, it asks nothing of generic code that knows only the fields. */
 type ListConditions<T> = [ListField<T>] extends [never] ? unknown
   : { readonly [K in ListField<T>]?: { readonly has: ItemOf<T[K]> } | DeclaredList<T[K]> };
+type DateConditions<T> = [DateField<T>] extends [never] ? unknown
+  : { readonly [K in DateField<T>]?: Condition<T[K]> };
 /** Lets a `Partial` of a row be a `where`. A list that is written in place has an item 0, and does not compile. */
 type DeclaredList<List> = List & { readonly 0?: never; readonly has?: never };
 type ItemOf<List> = List extends readonly (infer Item)[] ? NonNullable<Item> : never;
@@ -45,9 +53,9 @@ type ItemOf<List> = List extends readonly (infer Item)[] ? NonNullable<Item> : n
 /** A search in a table. */
 export interface Query<T> {
   /** Conditions, which must all hold. `undefined` is an error: ignoring it would return too many rows. @default {all rows} */
-  readonly where?: FieldConditions<T> & ListConditions<T>;
+  readonly where?: FieldConditions<T> & ListConditions<T> & DateConditions<T>;
   /** The field to sort by; with `-`, descending. @default {the key} */
-  readonly order?: Field<T> | `-${Field<T>}` | undefined;
+  readonly order?: Field<T> | `-${Field<T>}` | DateField<T> | `-${DateField<T>}` | undefined;
   /** Maximum number of rows. @default {all} */
   readonly limit?: number | undefined;
   /** Number of rows to skip. The store reads them, so `after` is faster for a far page. @default {0} */
@@ -65,9 +73,10 @@ export const MAX = { fields: 16, values: 1_000 } as const;
 /**
  * Checks a query, which may come from another process, and translates it for a store.
  *
+ * @param mayHaveDates Whether a field may be compared with a `Date`. @default {none may}
  * @throws {MuonError} `invalid_argument`.
  */
-export function compile(table: string, query: AnyQuery): DbQuery {
+export function compile(table: string, query: AnyQuery, mayHaveDates?: (field: string) => boolean): DbQuery {
   checkOptions("A query", query, ["where", "order", "limit", "after", "offset"]);
   const { where = {}, order, limit = Infinity, after, offset = 0 } = query;
   if (!isPlain(where) || Object.keys(where).length > MAX.fields) {
@@ -90,7 +99,7 @@ export function compile(table: string, query: AnyQuery): DbQuery {
   return {
     table,
     where: fields.flatMap(([field, condition]) =>
-      isHas(condition) ? [] : conditionsOf(checkedField(field), condition)
+      isHas(condition) ? [] : conditionsOf(checkedField(field), condition, mayHaveDates)
     ),
     order: sorted,
     after: after === undefined ? undefined : parseCursor(after, { table, order: sorted }),
@@ -159,19 +168,25 @@ function itemOf(field: string, condition: { readonly has: unknown }): DbItem {
   return { field, item: checkedValue(at, condition.has)! };
 }
 
-function conditionsOf(field: string, condition: unknown): DbCondition[] {
+function conditionsOf(
+  field: string,
+  condition: unknown,
+  mayHaveDates?: (field: string) => boolean,
+): DbCondition[] {
   const at = `where.${field}`;
-  if (!isPlain(condition)) return [{ field, in: [checkedValue(at, condition)] }];
+  const stored = (at: string, value: unknown): DbValue =>
+    value instanceof Date && mayHaveDates?.(field) ? checkedDate(at, value) : checkedValue(at, value);
+  if (!isPlain(condition)) return [{ field, in: [stored(at, condition)] }];
   checkOptions(at, condition, ["from", "to", "in", "has"]);
   const conditions: DbCondition[] = [];
   if ("in" in condition) {
     if (!Array.isArray(condition.in) || condition.in.length > MAX.values) {
       throw invalid(`${at}.in must be an array of up to ${MAX.values} values`, condition.in);
     }
-    conditions.push({ field, in: Array.from(condition.in, (value) => checkedValue(`${at}.in`, value)) });
+    conditions.push({ field, in: Array.from(condition.in, (value) => stored(`${at}.in`, value)) });
   }
   const [from, to] = ["from", "to"].map((end) =>
-    end in condition ? checkedValue(`${at}.${end}`, condition[end]) : undefined
+    end in condition ? stored(`${at}.${end}`, condition[end]) : undefined
   );
   if (from === null || to === null || typeof (from ?? to) !== typeof (to ?? from)) {
     throw invalid(`from and to of ${at} must be both numbers or both texts`, condition);
@@ -195,6 +210,12 @@ function checkedValue(at: string, value: unknown): DbValue {
   if (typeof value === "boolean" || Number.isFinite(value)) return Number(value);
   if (value === null || typeof value === "string" && isSearchable(value)) return value;
   throw invalid(`${at} must be a valid text, a finite number, a boolean or null`, value);
+}
+
+/** The text of any other year begins with a sign, so it does not sort by time. */
+function checkedDate(at: string, date: Date): string {
+  if (date.getUTCFullYear() >= 0 && date.getUTCFullYear() <= 9_999) return date.toISOString();
+  throw invalid(`${at} must be a valid date of the years 0 to 9999`, date.toJSON() ?? "Invalid Date");
 }
 
 /** @throws {MuonError} `invalid_argument`, if the name of a field is invalid. */

@@ -28,12 +28,14 @@ import { endedContext } from "../model/ended_context.ts";
 import { MuonError, ofCall, valueText } from "../model/errors.ts";
 import { untilAborted } from "../util/async.ts";
 import type { Handler, Interceptor, Invocation } from "../model/interceptor.ts";
+import { openTransaction, warnOfEscape } from "../model/open_transaction.ts";
 import { interceptPassed, takeOptions } from "../model/passed_value.ts";
 import { FENCE, Metadata } from "../model/metadata.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames } from "../model/policy.ts";
-import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.ts";
+import { validateEvent } from "../model/schema/converted_json.ts";
+import { type AnySchema, schemaProblem } from "../model/schema/schema.ts";
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";
@@ -214,6 +216,12 @@ export class Publisher {
     };
     const id = options.id ?? uuid(system.entropy);
     const vouched = (given as { readonly [VOUCHED]?: Vouched } | undefined)?.[VOUCHED];
+    const transaction = openTransaction();
+    // On workerd, an outbox relays in the async context that has opened its store.
+    if (transaction !== undefined && !vouched?.relayed) {
+      const cure = "Pass { publish: event(topic, value) } to a write through tx";
+      warnOfEscape(transaction, { effect: `an event on ${name}`, cure }, this.#options.log);
+    }
     const occurrence = at === undefined ? vouched?.occurrence : occurrenceOf(at, uuid(system.entropy));
     const schema = typeof topic === "string" ? undefined : topic.schema;
     const passed = new PassedEvent(event, {
@@ -389,7 +397,9 @@ export class Publisher {
       try {
         event = readEvent(message, this.#options.codecs, { input: schema, tombstones, raw });
         const isDeletion = tombstones && event === null;
-        if (schema !== undefined && !isDeletion) event = await validate(schema, event, `event on ${name}`);
+        if (schema !== undefined && !isDeletion) {
+          event = await validateEvent(schema, event, `event on ${name}`);
+        }
       } catch (cause) {
         throw new MuonError(
           "data_loss",
@@ -442,7 +452,7 @@ export class Publisher {
     if (schema !== undefined && !isPlain && typeOf(schema) === undefined) {
       // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,
       // every subscriber would refuse it, so fail here.
-      await validate(
+      await validateEvent(
         schema,
         decodeEvent(message, codecs, schema),
         `event for ${name}, as its subscribers would read it,`,

@@ -67,6 +67,16 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
     });
 
     describe(`tables ${index.length > 0 ? "with" : "without"} indexes in the store ${name}`, { skip }, () => {
+      run("dates are compared and sorted by their time", async ({ orders, fill, refuses }) => {
+        const [a, b, c] = ["2030-10-01", "2030-09-30T23:59:59.999Z", "0999-12-31"].map((text) =>
+          new Date(text)
+        );
+        await fill({ a: { note: a }, b: { note: b }, c: { note: c }, d: {} });
+        const query = { where: { note: { from: c, to: b } }, order: "note" } as unknown as AnyQuery;
+        if (refuses(JSON.parse(JSON.stringify(query)))) await assert.rejects(keysOf(orders, query), REFUSED);
+        else assert.deepEqual(await keysOf(orders, query), ["c", "b"]);
+      });
+
       run(
         "find and count apply values, ranges and lists to the rows of one table",
         async ({ orders, fill, can, refuses }) => {

@@ -6,7 +6,16 @@
 
 import { fromBase64Url } from "../../util/bytes.ts";
 import { MuonError } from "../errors.ts";
-import type { Shape } from "./json_shape.ts";
+import { Shape } from "./json_shape.ts";
+import { type AnySchema, jsonSchema } from "./schema.ts";
+
+const inputShapes = new WeakMap<AnySchema, Shape>();
+
+/** Returns the shape of what a schema accepts. */
+export function inputShapeOf(schema: AnySchema): Shape {
+  if (!inputShapes.has(schema)) inputShapes.set(schema, Shape.of(jsonSchema(schema, "input").schema));
+  return inputShapes.get(schema)!;
+}
 
 /** What {@link replaceScalars} does. */
 export interface Replacement {
@@ -17,10 +26,16 @@ export interface Replacement {
     value: string | number | bigint,
     at: { readonly shape: Shape; readonly path: () => string },
   ) => unknown;
+  /** Whether the objects around a replaced value are copied, and not changed. @default {false} */
+  readonly copies?: boolean;
 }
 
 /** Replaces the texts and numbers at some places of a value that was read from JSON. Changes the value itself, and returns it. */
-export function replaceScalars(root: Shape, whole: unknown, { where, replace }: Replacement): unknown {
+export function replaceScalars(
+  root: Shape,
+  whole: unknown,
+  { where, replace, copies }: Replacement,
+): unknown {
   const keys: (string | number)[] = [];
   const path = () =>
     keys.map((key, at) => typeof key === "number" ? `[${key}]` : at === 0 ? key : `.${key}`).join("")
@@ -30,17 +45,20 @@ export function replaceScalars(root: Shape, whole: unknown, { where, replace }: 
     if (typeof value === "string" || typeof value === "number" || typeof value === "bigint") {
       return where(shape) ? replace(value, { shape, path }) : value;
     }
-    if (typeof value !== "object" || value === null) return value;
-    const parts = value as Record<string | number, unknown>;
+    if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
+    let parts = value as Record<string | number, unknown>;
     const own = shape.narrowed(value);
     for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
       keys.push(key);
       const inner = typeof key === "number" ? own.item(key) : own.field(key) ?? own.others;
       const replaced = visit(inner, parts[key]);
-      if (replaced !== parts[key]) parts[key] = replaced;
+      if (replaced !== parts[key]) {
+        if (copies && parts === value) parts = Object(Array.isArray(value) ? [...value] : { ...value });
+        parts[key] = replaced;
+      }
       keys.pop();
     }
-    return value;
+    return parts;
   };
   return visit(root, whole);
 }
@@ -50,7 +68,8 @@ const NATIVE = ["Uint8Array", "Date", "bigint"];
 const ISO_TIME =
   /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d(?::\d\d(?:\.\d{1,9})?)?) ?(?:Z|([+-]\d\d)(?::?(\d\d))?))?$/i;
 
-const NATIVE_TYPES: Replacement = {
+/** Reads bytes, dates and bigints. */
+export const NATIVE_TYPES: Replacement = {
   // A schema that coerces has rules of its own.
   where: ({ types, isAny, members }) =>
     !isAny && NATIVE.some((type) => types.has(type)) && !members.some((one) => one["x-coerce"] === true),
@@ -72,8 +91,15 @@ const NATIVE_TYPES: Replacement = {
   },
 };
 
+/** Reads only dates. */
+export const DATES: Replacement = {
+  where: (shape) => shape.types.has("Date") && NATIVE_TYPES.where(shape),
+  replace: (value, { shape }) =>
+    typeof value === "string" && !shape.types.has("string") ? dateOf(value) ?? value : value,
+};
+
 /** `JSON.stringify(1e20)` writes 21 digits, which are read as a bigint. Digits that a number would change stay one. */
-const LARGE_NUMBERS: Replacement = {
+export const LARGE_NUMBERS: Replacement = {
   where: ({ types, isAny }) => !isAny && types.has("number") && !types.has("bigint"),
   replace: (value) =>
     typeof value === "bigint" && String(Number(value)) === String(value) ? Number(value) : value,

@@ -123,6 +123,15 @@ export function validate(
   status: "invalid_argument" | "internal" = "invalid_argument",
 ): unknown {
   const result = status === "internal" ? schema["~standard"].validate(value) : runBounded(schema, value);
+  return valueOfResult(result, what, status);
+}
+
+/** Returns the parsed value in the result of a schema, or throws as {@link validate} does. */
+export function valueOfResult(
+  result: StandardResult<unknown> | Promise<StandardResult<unknown>>,
+  what: string,
+  status: "invalid_argument" | "internal",
+): unknown {
   // Convert it to a real promise first: another `then` may return something else, which would count as a valid value.
   if (isPromise(result)) return Promise.resolve(result).then((settled) => settle(settled, what, status));
   return settle(result, what, status);

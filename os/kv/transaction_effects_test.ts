@@ -1,0 +1,146 @@
+/** What a transaction says about effects that escape it and about conflicts, and how another transaction joins it. */
+// test: every runtime
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { z } from "zod";
+import { connect, createService, jsonLogger } from "../../mod.ts";
+import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
+import { currentRuntime } from "../../tools/runtimes.ts";
+import { spawnOn } from "../../tests/support/processes.ts";
+import { shopWith } from "../../tests/support/worlds/shortcuts.ts";
+import { event, kv, transaction } from "../mod.ts";
+
+const cents = kv("cents", z.int());
+const quiet = kv("quiet", z.int());
+
+function logged() {
+  const warnings = [];
+  const log = jsonLogger((line) => line.includes('"warn"') && warnings.push(line));
+  return { warnings, options: { ...inMemory({ isolated: true }), log } };
+}
+
+async function serve(run) {
+  const { warnings, options } = logged();
+  const service = createService(options).handle(shopWith({}), { run: (input, ctx) => run(ctx, input) });
+  await service.start();
+  warnings.length = 0;
+  return Object.assign(service, {
+    warnings,
+    once: (options?) => service.call("shop", "Shop.Run", 1, options),
+  });
+}
+
+const ESCAPES = {
+  set: [async (ctx) => void await ctx.use(cents).set("b", 1), /a write to cents escapes.*tx\.use/, 1],
+  update: [async (ctx) => void await ctx.use(cents).update("b", (n = 0) => n + 1), /a write to cents/, 2],
+  delete: [async (ctx) => void await ctx.use(cents).delete("b"), /a write to cents/],
+  publish: [async (ctx) => void await ctx.publish("sold", 1), /an event on sold escapes.*publish: event/],
+  transaction: [
+    (ctx) => transaction(ctx, async (inner) => void await inner.use(cents).set("b", 1)),
+    /a further transaction escapes.*transaction\(tx/,
+    1,
+  ],
+};
+for (const [name, [escape, warning, stored]] of Object.entries(ESCAPES)) {
+  test(`${name} through ctx still works, and warns at its first run, with its stack`, async () => {
+    await using service = await serve((ctx) =>
+      transaction(ctx, async (tx) => {
+        await tx.use(cents).set("a", 1);
+        await escape(ctx);
+      })
+    );
+    for (const _ of [1, 2]) {
+      await service.once();
+      assert.equal(service.warnings.length, 1, service.warnings.join());
+    }
+    assert.match(service.warnings[0], warning);
+    assert.match(service.warnings[0], /transaction_effects_test/);
+    assert.equal(await service.use(cents).get("b"), stored);
+  });
+}
+
+test("parallel and later work of the handler, reads, tx and a called method get no warning", async () => {
+  await using service = await serve(async (ctx, input) => {
+    const effects = () => Promise.all(Object.values(ESCAPES).map(([escape]) => escape(ctx)));
+    if (input === 2) return void await effects();
+    const [begun, parallel, ended] = [1, 2, 3].map(() => Promise.withResolvers());
+    let later;
+    const running = transaction(ctx, async (tx) => {
+      await tx.use(cents).set("a", await ctx.use(cents).get("x") ?? 1, { publish: event("sold", 1) });
+      await ctx.call("shop", "Shop.Run", 2);
+      later = ended.promise.then(effects);
+      begun.resolve();
+      await parallel.promise;
+    });
+    await begun.promise.then(effects).then(parallel.resolve);
+    await running.then(ended.resolve);
+    await later;
+  });
+  await service.once();
+  assert.deepEqual(service.warnings.filter((line) => /transaction/.test(line)), []);
+});
+
+test("transaction(tx, …) is a part of the outer transaction, and fails with it", async () => {
+  const { warnings, options } = logged();
+  await using mesh = await connect(options);
+  const add = (caller, after = () => {}) =>
+    transaction(caller, async (tx) => {
+      const sum = await tx.use(cents).update("a", (n = 0) => n + 1);
+      after();
+      return sum;
+    });
+  assert.deepEqual(await transaction(mesh, async (tx) => [await add(tx), await add(tx)]), [1, 2]);
+  await assert.rejects(transaction(mesh, (tx) => add(tx).then(() => assert.fail("outer"))), /outer/);
+  await assert.rejects(
+    transaction(mesh, (tx) => add(tx, () => assert.fail("inner")).catch(() => {})),
+    /inner/,
+  );
+  await assert.rejects(transaction(mesh, (tx) => void add(tx)), /Nothing was written/);
+  await assert.rejects(add(await transaction(mesh, (tx) => tx)), /no effect/);
+  assert.deepEqual([await mesh.use(cents).get("a"), warnings], [2, []]);
+});
+
+function losing(caller, outside, losses, afterLosses = () => {}) {
+  return transaction(caller, async (tx) => {
+    await tx.use(quiet).get("a");
+    await tx.use(cents).get("secret");
+    await (losses-- > 0 ? outside.use(cents).set("secret", losses) : afterLosses());
+    await tx.use(quiet).set("a", 1);
+  });
+}
+
+test("a transaction that keeps losing names the changed bucket, once a minute", async () => {
+  const [{ warnings, options }, clock] = [logged(), new VirtualClock()];
+  await using mesh = await connect({ ...options, system: createVirtualSystem({ clock }) });
+  const lines = () => warnings.filter((line) => line.includes("keeps losing"));
+  for (const [ms, losses, count] of [[0, 4, 0], [0, 5, 1], [59_000, 9, 1], [1_000, 9, 2]]) {
+    await clock.advance(ms);
+    await losing(mesh, mesh, losses);
+    assert.equal(lines().length, count);
+  }
+  assert.match(lines()[0], /"bucket":"cents","conflicts":5/);
+  assert.doesNotMatch(lines().join(), /secret/);
+});
+
+test("a slow transaction names the bucket when its call ends, but not for an error of its own", async () => {
+  for (const endsCall of [true, false]) {
+    const [ended, cancel] = [Promise.withResolvers(), new AbortController()];
+    await using service = await serve((ctx) =>
+      losing(ctx, service, 1, async () => {
+        if (endsCall) await new Promise((resolve) => (ctx.signal.onabort = resolve, cancel.abort()));
+        throw new Error("own");
+      }).catch(ended.resolve)
+    );
+    await service.once({ signal: cancel.signal }).catch(() => {});
+    await ended.promise;
+    assert.equal(/keeps losing.*cents/.test(service.warnings.join()), endsCall);
+  }
+});
+
+test("the leftovers of a failed transaction do not end the process, and those of a committed one do", async () => {
+  await using program = spawnOn(currentRuntime(), "tests/fixtures/failed_transactions.ts");
+  assert.equal(await program.exited, 1);
+  assert.equal(program.stdout, "TypeError\nTypeError\nError\nalive\n");
+  assert.equal(program.stderr.match(/operation\. This operation has no effect/g).length, 1, program.stderr);
+  assert.doesNotMatch(program.stderr, /does not fit/);
+});
