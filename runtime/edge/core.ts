@@ -40,7 +40,8 @@ import { EdgeSettings } from "./settings.ts";
 import type { SystemLink } from "./system_link.ts";
 import { holding, outgoingOf, Visit, type WaitUntil } from "./visit.ts";
 import { checkWorkflows } from "./workflows.ts";
-import { OPEN_DOOR } from "../rest/web.ts";
+import { OPEN_DOOR, type SiteDoorOptions } from "../rest/web.ts";
+import type { Outgoing } from "../server/server_call.ts";
 
 /** The key under which the result of `edge` gives the entry of a platform its {@link EdgeCore}. */
 export const CORE: unique symbol = Symbol.for("muon.edge.core");
@@ -80,6 +81,7 @@ export class EdgeCore {
   readonly #how: EdgeCoreOptions;
   readonly #place: Place | undefined;
   readonly #key: EdgeKey | undefined;
+  readonly #outgoing: Outgoing;
   readonly #door: Door;
   /** Whether strangers may call only the routes of at least one service. */
   readonly #isGuarded: boolean;
@@ -132,6 +134,7 @@ export class EdgeCore {
       editionRows: (service: string) =>
         openRowsOf(service, how.services, { ...options, editionRows: options.public ? [] : ["closedEdge"] }),
     };
+    this.#outgoing = outgoingOf(visitOf);
     const interceptors = [holding(visitOf), ...options.interceptors ?? []];
     this.#server = createServerWith(
       {
@@ -143,7 +146,7 @@ export class EdgeCore {
         recorder,
         debug,
         interceptors,
-        outgoing: outgoingOf(visitOf),
+        outgoing: this.#outgoing,
         refusalOf: ({ peer }, service) => isClosed(service) ? this.#door.refusalOf(peer) : undefined,
       },
       how.loaders.protobuf ?? (() => Promise.reject(lacksPart("This call needs protobuf", "withProtobuf"))),
@@ -311,11 +314,13 @@ export class EdgeCore {
     const services = this.#how.services.map(({ definition }) => definition);
     const load = this.#how.loaders.routes ??
       (() => Promise.reject(lacksPart("A method has an http route", "withRoutes")));
-    const web = this.#door.web = options.web?.[OPEN_DOOR](services, {
+    const ofSite: SiteDoorOptions = {
       ...how,
       log,
       interceptors: options.interceptors,
-    });
+      process: () => ({ ...this.parts, services, outgoing: this.#outgoing, hasMeshPerRequest: true }),
+    };
+    const web = this.#door.web = options.web?.[OPEN_DOOR](services, ofSite);
     log.debug("serves", {
       paths: web?.paths ?? routesOf(services),
       public: this.#isGuarded ? "routes" : "all",

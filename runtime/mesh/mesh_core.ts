@@ -152,6 +152,7 @@ export class MeshCore implements Mesh, Outgoing {
         findElsewhere,
         recorder,
         os: components.os,
+        outgoing: this,
         services,
         tls: options.tls,
         countWritten: (topic, writer) => this.#publisher.countOutbox(topic, "written", writer),

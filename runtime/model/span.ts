@@ -118,7 +118,10 @@ export interface OverGrpc {
 }
 
 /** What is known of a span when it begins. */
-export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer" | "store"> & OverGrpc;
+export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer" | "store"> & OverGrpc & {
+  /** Whether OpenTelemetry's active span is that of the HTTP request, and so is the parent. @default {false} */
+  readonly isInRequest?: boolean;
+};
 
 /** What is known of a span when it ends. */
 export type SpanEnd = Partial<Pick<Span, "status" | "detail" | "node" | "attempts" | "decision">> & OverGrpc;

@@ -7,7 +7,11 @@
 
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Interceptor } from "../model/interceptor.ts";
+import type { SpanRecorder } from "../model/span.ts";
+import type { Outgoing } from "../server/server_call.ts";
 import type { MessageSocket } from "../system/host.ts";
+import type { Logger } from "../system/log.ts";
+import type { System } from "../system/platform.ts";
 import type { SiteProtocol } from "../system/protocol_router.ts";
 import type { RequestRecorder } from "../tracing/requests.ts";
 import type { ServedProtocol } from "../transport/transport.ts";
@@ -33,8 +37,26 @@ export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
+/** What the context of a Hono route needs of its process. */
+export interface RouteProcess {
+  /** Makes calls, publishes events and opens resources. */
+  readonly outgoing: Outgoing;
+  /** Has the clock, and the random numbers for traces. */
+  readonly system: System;
+  /** The log of the process. */
+  readonly log: Logger;
+  /** Records spans. @default {nothing is recorded} */
+  readonly recorder?: SpanRecorder | undefined;
+  /** The services of the process. A gateway may have none. */
+  readonly services?: readonly ServiceDefinition[] | undefined;
+  /** Whether clients and resources are opened for each request, as on the edge. @default {false} */
+  readonly hasMeshPerRequest?: boolean;
+}
+
 /** What a door gets in a process that can stop. */
 export interface SiteDoorOptions extends LocalDoorOptions {
+  /** Returns the process for `contextOf`. @default {routes get no context} */
+  readonly process?: () => RouteProcess;
   /** Lets the stop wait for work, which never rejects. @default {each request brings such a function} */
   readonly waitUntil?: (work: Promise<unknown>) => void;
   /** The server that the platform requires. @default {the site chooses} */

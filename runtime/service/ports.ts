@@ -17,6 +17,7 @@ import { notFoundLogger } from "../server/not_found.ts";
 import { createOps, type OpsOptions } from "../server/ops.ts";
 import { drainAll, until } from "../mesh/phases.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
+import { routeProcess } from "../mesh/own_parts.ts";
 import type { FetchDoor } from "./fetch_door.ts";
 import { servePublic } from "./public_port.ts";
 import type { DeclaredRoutes } from "../rest/service_routes.ts";
@@ -50,7 +51,7 @@ export interface PortsOptions {
   /** Returns the options of `/healthz`, `/readyz` and `/metrics`. */
   readonly ops: () => OpsOptions;
   /** Takes the work that a request leaves behind. */
-  readonly mesh: Pick<MeshCore, "waitUntil">;
+  readonly mesh: Pick<MeshCore, "waitUntil" | "use">;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
   /** Called for everything that was opened. The caller closes it, also after a failed start. */
@@ -277,6 +278,7 @@ export class Ports {
       clock: withSharedTimers(this.#options.how.system.clock),
       stopping,
       waitUntil: (work) => mesh.waitUntil(work),
+      process: () => mesh.use(routeProcess),
     };
     const door: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, options);
     this.#doors.push(door);

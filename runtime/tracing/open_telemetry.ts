@@ -145,7 +145,12 @@ export class OpenTelemetry {
       trace.getTracer("muon").startSpan(name, { kind: KINDS[begun.kind], attributes }, parent);
     const arrives = begun.kind === "server" || begun.kind === "consumer";
     const extracted: string[] = [];
-    const from = this.#parentOf(carried, { arrives, startIn, read: extracted });
+    const from = this.#parentOf(carried, {
+      arrives,
+      startIn,
+      read: extracted,
+      isInRequest: begun.isInRequest,
+    });
     const span = startIn(from);
     const inner = trace.setSpan(from, span);
     const { traceId, spanId, traceFlags } = span.spanContext();
@@ -197,7 +202,8 @@ export class OpenTelemetry {
   /** Returns the context in which a span starts. `read` gets the keys that the propagator asks for. */
   #parentOf(
     { traceparent, metadata = Metadata.EMPTY }: Carried,
-    { arrives, startIn, read }: {
+    { arrives, startIn, read, isInRequest }: {
+      readonly isInRequest?: boolean | undefined;
       readonly arrives: boolean;
       readonly startIn: (parent: object) => ApiSpan;
       readonly read?: string[];
@@ -205,7 +211,7 @@ export class OpenTelemetry {
   ): object {
     const { context, propagation, trace, ROOT_CONTEXT } = this.#api;
     let active = context.active();
-    if (arrives) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
+    if (arrives && !isInRequest) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
     if (trace.getSpanContext(active) !== undefined) return active;
     const decided = traceparent !== undefined && !isInvented(traceparent);
     const headers = metadata.bare.without(TRACEPARENT).toJSON();

@@ -332,7 +332,7 @@ function complete(span: Span | EndedSpan): Span {
   if (!("begun" in span)) return span;
   const { begun, traceparent, parent, start, ms, how } = span;
   const ids = { trace: traceparent.slice(3, 35), id: traceparent.slice(36, 52) };
-  const { grpc: _, ...whole } = {
+  const { grpc: _, isInRequest: __, ...whole } = {
     ...begun,
     ...ids,
     ...(parent === undefined ? {} : { parent }),

@@ -22,6 +22,8 @@ await writeFiles(project, {
   "page/articles.ts": await fixture("articles.ts"),
   "page/main.ts": await fixture("main.ts.txt"),
   "page/likes.tsx": await blockWith("docs/guides/browser_client.md", "useQueryClient"),
+  "page/form.tsx": await blockWith("docs/guides/browser_client.md", "useQueryClient") +
+    await blockWith("docs/guides/browser_client.md", "issues?.find"),
   "page/cache.ts": await blockWith("docs/guides/browser_client.md", "serializeData"),
   "page/tsconfig.json": JSON.stringify({
     compilerOptions: {

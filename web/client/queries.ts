@@ -72,9 +72,31 @@ function queriesOf(
     }),
     mutationOptions: (optionsFor) => ({
       mutationKey: path,
-      mutationFn: (input) => call(input, optionsFor?.(input)),
+      mutationFn: (input, mutation?: unknown) =>
+        call(input, withFirstKey(optionsFor?.(input), mutation, [path.at(-1), input])),
     }),
   };
+}
+
+type Called = readonly [member: unknown, input: unknown];
+
+/** The idempotency keys of each mutation. The map is shared, because a retry calls the `mutationFn` of the latest render. */
+const firstKeys = new WeakMap<object, (readonly [...Called, key: string | undefined])[]>();
+
+/**
+ * @param mutation The context that TanStack Query passes to all attempts of one mutation. A program may pass it on to several
+ * calls, which keep their own keys.
+ */
+function withFirstKey(
+  options: CallOptions | undefined,
+  mutation: unknown,
+  [member, input]: Called,
+): CallOptions | undefined {
+  const known = firstKeys.get(mutation as object) ?? [];
+  const idempotencyKey = known.find((one) => one[0] === member && one[1] === input && one[2])?.[2];
+  if (idempotencyKey) return { ...options, idempotencyKey };
+  firstKeys.set(Object(mutation), [...known, [member, input, options?.idempotencyKey]]);
+  return options;
 }
 
 /** A stream in the cache would stay open, and could be read only once. */

@@ -49,3 +49,37 @@ test("a stream is refused and closed", async () => {
   await assert.rejects(site.articles.feed.queryOptions().queryFn({}), /feed returns a stream/);
   await aborted(await site.waiting);
 });
+
+test("all attempts of a mutation have its first key, also after a render, and none is invented", async () => {
+  const echo = (_, options) => Promise.resolve(options);
+  const queries = createQueries("bank", { pay: echo, refund: echo });
+  let count = 0;
+  const optionsFor = () => ({ idempotencyKey: `k${++count}`, timeout: count });
+  const attempt = (member, ...given) => queries[member].mutationOptions(optionsFor).mutationFn(...given);
+  const [input, mutation] = [{}, {}];
+  for (const timeout of [1, 2]) {
+    assert.deepEqual(await attempt("pay", input, mutation), { idempotencyKey: "k1", timeout });
+  }
+  for (
+    const other of [["pay", input, {}], ["pay", input], ["pay", input, 0], ["pay", {}, mutation], [
+      "refund",
+      input,
+      mutation,
+    ]]
+  ) {
+    assert.equal((await attempt(...other)).idempotencyKey, `k${count}`);
+  }
+  assert.equal((await attempt("pay", input, mutation)).idempotencyKey, "k1");
+  assert.equal(await queries.pay.mutationOptions().mutationFn(input, {}), undefined);
+});
+
+test("only the error for a wrong input has issues", async () => {
+  await using site = await start();
+  const issuesOf = (slug) =>
+    site.articles.get.mutationOptions().mutationFn({ slug }).catch(({ issues }) => issues);
+  assert.deepEqual(await issuesOf(1), [{
+    path: "slug",
+    message: "Invalid input: expected string, received number",
+  }]);
+  assert.equal(await issuesOf("milk"), undefined);
+});

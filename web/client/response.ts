@@ -34,6 +34,8 @@ export class CallError extends Error {
   declare readonly detail: string;
   /** Machine-readable information, if there is any. */
   declare readonly details: CallErrorOptions["details"];
+  /** For `invalid_argument`: what the schema has refused, each with the path of its field, such as `items[2].name`. */
+  declare readonly issues?: readonly { readonly path: string; readonly message: string }[];
   /** For `unauthenticated` from a service: whether the handler certainly did not run. Otherwise `undefined`. */
   declare readonly notProcessed: boolean | undefined;
 
@@ -45,6 +47,11 @@ export class CallError extends Error {
     this.details = options.details;
     this.notProcessed = options.notProcessed;
     Object.assign(this, declaredOf(options));
+    const value = options.details?.find?.((one) => one?.type === "muon.Issues")?.value;
+    // Not enumerable, so that a copy or the JSON of an error has the issues only once. A subclass may have its own.
+    if (status === "invalid_argument" && Array.isArray(value) && !("issues" in this)) {
+      Object.defineProperty(this, "issues", { value, writable: true, configurable: true });
+    }
   }
 }
 

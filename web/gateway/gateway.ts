@@ -17,6 +17,7 @@ import type {
   RequestHead,
 } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
+import { routeProcess } from "../../runtime/mesh/own_parts.ts";
 import { BackgroundWork } from "../../runtime/mesh/phases.ts";
 import { warningOfPages } from "../../runtime/rest/page_warning.ts";
 import { responseOf } from "../../runtime/system/response.ts";
@@ -227,6 +228,7 @@ export async function openGateway(
       trustedProxies,
       stopping: stopping.signal,
       waitUntil: (work) => background.add(work),
+      process: () => mesh.use(routeProcess),
     });
   const setting = options.corsFlag ?? "--api_cors (or the option cors)";
   const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });

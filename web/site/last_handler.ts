@@ -103,7 +103,7 @@ export class LastHandler implements Dispatch {
       isUpgrade: arrival.isUpgrade === true,
       routeAt,
       cors: corsOf(context, passed.headers.get("origin")),
-      metadata: this.#metadataOf(context),
+      metadata: this.metadataOf(context),
       hasPassed: (method) => this.#isFor(called = method, passed),
       unserved: () => isUnserved = true,
     });
@@ -183,7 +183,8 @@ export class LastHandler implements Dispatch {
     return found?.service === method.service && found.endpoint === method.endpoint;
   }
 
-  #metadataOf(context: Context): ApiArrival["metadata"] {
+  /** Returns the values of the site's option `metadata`. */
+  metadataOf(context: Context): ApiArrival["metadata"] {
     const { metadata } = this.#site;
     return metadata && Object.fromEntries(
       Object.entries(metadata).map(([key, read]) => {

@@ -101,6 +101,12 @@ export function runApp(
   return (app as Hono).fetch(request, env, context);
 }
 
+/** Returns the pattern of the application's own route for a request; `/*` if only middleware matches. */
+export function ownPatternOf(app: HonoApp, { req: { method, path } }: Context): string {
+  const [found] = (app.router as DoorRouter).match(method === "HEAD" ? "GET" : method, path);
+  return found.find(isOwnRoute)?.[0][1].path ?? "/*";
+}
+
 /** A router of Hono that leaves the matching to the application's own router. */
 class DoorRouter {
   readonly #router: {

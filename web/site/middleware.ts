@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ExecutionContext } from "hono";
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { onlyReads } from "../../runtime/rest/body.ts";
 import { middlewareFor } from "../../runtime/rest/hono_app.ts";
@@ -12,6 +13,7 @@ import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { pathOf, routeMethod } from "../../runtime/rest/front_door.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
 import type { RouteMatch } from "../../runtime/rest/route_table.ts";
+import type { SiteDoorOptions } from "../../runtime/rest/web.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { isPromise } from "../../runtime/util/async.ts";
@@ -38,7 +40,8 @@ const LATE_ABORT = 250;
 export interface MiddlewareOptions
   extends
     HandlerSettings,
-    Pick<ApiDoorOptions, "backend" | "handlers" | "cors">,
+    Pick<ApiDoorOptions, "backend" | "handlers" | "cors" | "requests">,
+    Pick<SiteDoorOptions, "process">,
     Pick<WebOptions, "trustedProxies" | "forwardedProto"> {
   readonly app: HonoApp;
   readonly log: Logger;
@@ -64,6 +67,19 @@ export interface SiteResponse {
   readonly upgrade?: ProxyAnswer | undefined;
   /** The body of the response, if the door has made it whole, and no middleware has read or replaced it. */
   readonly whole?: Uint8Array | string | undefined;
+}
+
+/** The key in `c.env` of the {@link RouteRequest}. */
+export const ROUTE_REQUEST: unique symbol = Symbol("muon.web.request");
+
+/** What `contextOf` needs to know about the client's request. */
+export interface RouteRequest {
+  readonly site: MiddlewareOptions;
+  readonly handler: LastHandler;
+  readonly execution: ExecutionContext;
+  hasResponded: boolean;
+  /** Gets the status of the application's response. */
+  onResponse?: (status: number) => void;
 }
 
 /** Runs the Hono application of a site, whose last route is a door. */
@@ -110,12 +126,14 @@ export class Middleware {
     request = passage?.shown ?? request;
     const call: CallProgress | undefined = tagged ? { stage: "in middleware" } : undefined;
     const handler = new LastHandler(this.#options, { request, passage, arrival, routeAt, call });
-    let response: Response;
+    const execution = executionContextOf(arrival.waitUntil ?? this.#waitUntil, arrival.context);
+    const forRoutes: RouteRequest = { site: this.#options, handler, execution, hasResponded: false };
+    let response: Response | undefined;
     try {
       response = handler.end(
         await runApp(app, request, {
-          bindings: this.#bindingsOf(request, arrival),
-          context: executionContextOf(arrival.waitUntil ?? this.#waitUntil, arrival.context),
+          bindings: this.#bindingsOf(request, arrival, forRoutes),
+          context: execution,
           log,
           dispatch: handler,
           inner: (inner) => this.#innerDispatch(inner, handler),
@@ -124,6 +142,9 @@ export class Middleware {
     } catch (error) {
       handler.abandon();
       throw error;
+    } finally {
+      forRoutes.hasResponded = true;
+      forRoutes.onResponse?.(response?.status ?? 500);
     }
     const { answer } = handler;
     if (call && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
@@ -133,10 +154,15 @@ export class Middleware {
     return { response, upgrade, whole: handler.wholeBodyOf(response) };
   }
 
-  #bindingsOf(request: Request, { peer, environment, connection }: SiteArrival): object {
+  #bindingsOf(
+    request: Request,
+    { peer, environment, connection }: SiteArrival,
+    forRoutes: RouteRequest,
+  ): object {
     const { trustedProxies = 0 } = this.#options;
     const stopping = this.#stoppingFor(connection);
     const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
+    (bindings as Record<symbol, unknown>)[ROUTE_REQUEST] = forRoutes;
     return Object.assign(bindings, connection?.bindings(request) ?? connectionBindings(peer), environment);
   }
 

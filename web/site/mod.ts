@@ -23,6 +23,7 @@ export { typedCalls } from "../handlers/typed_calls.ts";
 export { type ConnInfo, getConnInfo } from "./conn_info.ts";
 export { defineWeb } from "./define.ts";
 export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";
+export { contextOf } from "./route_context.ts";
 
 // Loads the names that declaration files need for inferred types.
 export type {} from "../inferred.ts";

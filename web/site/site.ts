@@ -36,7 +36,7 @@ export interface SiteOptions
   extends
     Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
     Pick<ApiDoorOptions, "apiAuth" | "requests">,
-    Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil">,
+    Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */
   readonly inTurn?: InTurn | undefined;

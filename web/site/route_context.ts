@@ -1,0 +1,189 @@
+/**
+ * Gives a route of the site's Hono application the context that a method has.
+ *
+ * @module
+ */
+
+import type { Context as HonoContext } from "hono";
+import { isCredential } from "../../runtime/events/event_credentials.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import { commonEdition } from "../../runtime/model/edition.ts";
+import { checkStatus } from "../../runtime/model/http_response.ts";
+import {
+  Metadata,
+  type MetadataInit,
+  NEXT_COOKIE,
+  SET_COOKIE,
+  withHeaders,
+} from "../../runtime/model/metadata.ts";
+import type { OpenSpan } from "../../runtime/model/span.ts";
+import { isSampled, newTraceparent, TRACEPARENT, validTraceparent } from "../../runtime/model/trace.ts";
+import { headersWithCookieToken } from "../../runtime/rest/cookie_token.ts";
+import { withoutInternal } from "../../runtime/rest/rest_server.ts";
+import type { RouteProcess } from "../../runtime/rest/web.ts";
+import { joinSpan } from "../../runtime/server/call_span.ts";
+import { type Outgoing, type Parent, ServerCall } from "../../runtime/server/server_call.ts";
+import { type Page, pageHeaders } from "../../runtime/system/cors.ts";
+import { CallHeaders } from "../../runtime/transport/http/headers.ts";
+import { PROXY_HEADERS } from "../access/admission.ts";
+import { getConnInfo } from "./conn_info.ts";
+import { corsOf } from "./hono.ts";
+import { ownPatternOf } from "./last_route.ts";
+import { ROUTE_REQUEST, type RouteRequest } from "./middleware.ts";
+
+const CLIENT_ADDRESS = "muon-client-address";
+
+/** The trace that all contexts of a request share. */
+interface RequestTrace {
+  readonly traceparent: string;
+  readonly span: OpenSpan | undefined;
+}
+
+const traces = /* @__PURE__ */ new WeakMap<RouteRequest, RequestTrace>();
+
+/**
+ * Returns the context for a route or a middleware of a site. It has the settings of the process, and the trace and the signal
+ * of the request. Its calls carry the user's credentials and address, and the site's `metadata`. If a form, a script or an
+ * image of a foreign page has sent the request, they carry only the address.
+ *
+ * @throws {TypeError} If no site serves the request, or the route has responded already.
+ *
+ * @example
+ * ```ts
+ * app.get("/account", async (c) => c.json(await contextOf(c).client<Bank>("bank").balance()));
+ * ```
+ */
+export function contextOf(c: { readonly env: unknown; readonly req: object }): Context {
+  const hono = c as HonoContext;
+  const request: RouteRequest | undefined = hono?.env?.[ROUTE_REQUEST];
+  if (request?.site.process === undefined) {
+    throw new TypeError(
+      "contextOf needs a request to a site: pass the application to defineWeb({ app }), and c.env to app.request",
+    );
+  }
+  const known = traces.get(request);
+  if (known === undefined && request.hasResponded) {
+    throw new TypeError("Call contextOf before the route returns its response, and keep the result");
+  }
+  const { site, handler } = request;
+  const process = request.site.process();
+  const { services = [], system: { clock, entropy }, log } = process;
+  const service = { name: services[0]?.name ?? "muon.api", ...commonEdition(services), forward: [] };
+  const endpoint = `${hono.req.method} ${ownPatternOf(site.app, hono)}`;
+  const { all, ofUser } = metadataOf(hono, request);
+  const trace = known ?? beginTrace(request, process, { service: service.name, endpoint, metadata: all });
+  const host = {
+    clock,
+    entropy,
+    log,
+    stopping: hono.env.stopping,
+    outgoing: callingWith(ofUser, process.outgoing),
+  };
+  const call = new ServerCall(host, {
+    service: service as Partial<ServiceDefinition> as ServiceDefinition,
+    endpoint,
+    kind: "unary",
+    input: undefined,
+    metadata: all.with({ [TRACEPARENT]: trace.traceparent }),
+    carrier: {
+      peer: handler.given.arrival.peer,
+      deadline: undefined,
+      get signal(): AbortSignal {
+        return handler.given.request.signal;
+      },
+    },
+  });
+  joinSpan(call, trace.span);
+  if (known === undefined && process.hasMeshPerRequest) keepMeshOpen(call, request);
+  return Object.assign(call, responseSetters(hono));
+}
+
+/** Returns the metadata that a method would get for a request, and the part that says who the user is. */
+function metadataOf(hono: HonoContext, request: RouteRequest): Readonly<Record<"all" | "ofUser", Metadata>> {
+  const { site: { limits, trustedProxies }, handler } = request;
+  const page = pageOf(hono, request);
+  // A method would refuse such a request.
+  const isForged = page === "foreign" || page === "embedding";
+  const ofSite = handler.metadataOf(hono) ?? {};
+  const namesUser = (key: string): boolean => isCredential(key) || Object.hasOwn(ofSite, key);
+  const sent = new CallHeaders(headersWithCookieToken(hono.req.raw.headers, page)).metadata(
+    limits.maxMetadata,
+  );
+  const pairs = [
+    ...withoutInternal(sent, [...Object.keys(ofSite), ...trustedProxies ? [] : PROXY_HEADERS]),
+    ...Object.entries({ ...ofSite, [CLIENT_ADDRESS]: getConnInfo(hono).remote.address }),
+  ].filter((pair): pair is [string, string] => pair[1] !== undefined && !(isForged && namesUser(pair[0])));
+  return {
+    all: Metadata.from(pairs),
+    ofUser: Metadata.from(pairs.filter(([key]) => namesUser(key) || key === CLIENT_ADDRESS)),
+  };
+}
+
+/** Judges what the client has sent, because a request that the application makes itself may lack those headers. */
+function pageOf(hono: HonoContext, { site, handler: { given: { request } } }: RouteRequest): Page {
+  const headers = pageHeaders(request);
+  const page = site.cors.pageOf(request.method, headers);
+  return page === "foreign" && corsOf(hono, headers.get("origin"))?.pageOf(request.method, headers) || page;
+}
+
+function beginTrace(
+  request: RouteRequest,
+  { recorder, system }: RouteProcess,
+  { metadata, ...route }: Pick<Context, "service" | "endpoint" | "metadata">,
+): RequestTrace {
+  const { peer } = request.handler.given.arrival;
+  const sent = validTraceparent(request.handler.given.request.headers.get(TRACEPARENT) ?? undefined);
+  const given = request.site.requests?.admitted(peer, { account: undefined, traceparent: sent ?? null }) ??
+    sent;
+  const span = recorder?.samples(given === undefined ? undefined : isSampled(given))
+    ? recorder.open({ kind: "server", ...route, peer: peer.address, isInRequest: true }, given, metadata)
+    : undefined;
+  request.onResponse = (status) =>
+    span?.end(status < 500 ? {} : { status: "internal", detail: `HTTP ${status}` });
+  const trace = { span, traceparent: given ?? span?.traceparent ?? newTraceparent(system.entropy) };
+  traces.set(request, trace);
+  return trace;
+}
+
+/** Adds the user to calls alone. Events are stored, so they get no credentials, as those of a method do not. */
+function callingWith(ofUser: Metadata, outgoing: Outgoing): Outgoing {
+  const withUser = (parent: Parent): Parent =>
+    new Proxy(parent, {
+      get: (_, name) => name === "forwarded" ? parent.forwarded.with(ofUser) : Reflect.get(parent, name),
+    });
+  return {
+    clientFrom: (parent, client) => outgoing.clientFrom(withUser(parent), client),
+    callFrom: (parent, call) => outgoing.callFrom(withUser(parent), call),
+    publish: (...given) => outgoing.publish(...given),
+    cancelEvent: (...given) => outgoing.cancelEvent(...given),
+    read: (...given) => outgoing.read(...given),
+    use: (...given) => outgoing.use(...given),
+    environment: (...given) => outgoing.environment(...given),
+    waitUntil: (...given) => outgoing.waitUntil(...given),
+    detachment: (...given) => outgoing.detachment(...given),
+  };
+}
+
+/** On the edge, clients and resources close when no work is left. The route works until its body ends, and in `waitUntil`. */
+function keepMeshOpen(call: ServerCall, { handler, execution }: RouteRequest): void {
+  call.waitUntil(new Promise((cancel) => handler.streams.add(new ReadableStream({ cancel }))));
+  execution.waitUntil = (work) => call.waitUntil(work);
+}
+
+function responseSetters(hono: HonoContext): Pick<Context, "setHeader" | "setHttpStatus" | "setTrailer"> {
+  const setHeader = (header: MetadataInit): void => {
+    for (const [name, value] of withoutInternal(withHeaders(Metadata.EMPTY, header))) {
+      const append = name === SET_COOKIE;
+      for (const part of append ? value.split(NEXT_COOKIE) : [value]) hono.header(name, part, { append });
+    }
+  };
+  return {
+    setHeader,
+    setTrailer: setHeader,
+    setHttpStatus(status): void {
+      checkStatus(status, "setHttpStatus");
+      hono.status(status as Parameters<HonoContext["status"]>[0]);
+    },
+  };
+}
