@@ -13,7 +13,7 @@ import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 
 /**
  * Returns the resources that the guards of a service use. Logs a warning if only some methods have a guard: the others
- * were probably forgotten.
+ * were probably forgotten. Also warns of public methods that another guard closes.
  *
  * @param process The interceptors of the whole process, and its logger.
  */
@@ -30,6 +30,13 @@ export function checkGuards(
       methods: open.map(({ member }) => member).join(", "),
     });
   }
+  const overridden = definition.endpoints.filter(ignoresToken);
+  if (overridden.length > 0 && [process, definition].flatMap(interceptorsOf).some(checksCredential)) {
+    process.log.warn(
+      "allowPublic has no effect, because a guard of the class or the process runs first; move that guard to the other methods",
+      { service: definition.name, methods: overridden.map(({ member }) => member).join(", ") },
+    );
+  }
   return [...ofAll, ...ofMethods, ...definition.subscriptions.flatMap(resourcesOf)];
 }
 
@@ -43,6 +50,12 @@ export function describeGuards(holders: readonly Intercepted[]): readonly GuardD
   return holders.flatMap(interceptorsOf).flatMap((one): GuardDescription | [] =>
     (one as DescribedGuard).guardDescription ?? []
   );
+}
+
+/** muon's own guards refuse an expired token, even if they admit callers without a token. */
+function checksCredential(interceptor: unknown): boolean {
+  const { guardDescription, checksWith }: DescribedGuard & Partial<Guard> = Object(interceptor);
+  return guardDescription !== undefined && (!guardDescription.optional || checksWith !== undefined);
 }
 
 function resourcesOf({ interceptors }: Intercepted): readonly AnyResource[] {

@@ -14,6 +14,7 @@ import { MeshCore } from "../mesh/mesh_core.ts";
 import type { PartOptions } from "../mesh/part_factory.ts";
 import { type ConnectOptions, MESH_OPTIONS, type MeshOptions } from "../config/options.ts";
 import { PluginCatalog } from "../config/plugin_catalog.ts";
+import { warnOfProject } from "./project_warning.ts";
 import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
 import { checkWaiting, waitForServices } from "./wait_for.ts";
@@ -74,6 +75,7 @@ export async function openMesh(
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);
   warnOfMisspelt(how.settings.variables, components.log);
+  await warnOfProject(system.platform, { options, settings: how.settings, log: components.log });
   const renewal = options.tls === undefined || readTls === undefined
     ? []
     : [renewTls({ system, log: components.log, origins, tls: options.tls, read: readTls })];

@@ -21,6 +21,7 @@ import { closeAll, type Deadline, deadlineIn, Phases, until } from "../mesh/phas
 import { PluginCatalog } from "../config/plugin_catalog.ts";
 import { waitForServices } from "./wait_for.ts";
 import type { Service } from "./service.ts";
+import { warnOfProject } from "./project_warning.ts";
 import { listUnreadLater, warnOfMisspelt } from "./variable_reports.ts";
 
 /** State of a service. It only moves forward. */
@@ -175,6 +176,7 @@ export class Lifecycle {
     const phases = new Phases({ clock: system.clock, log });
     try {
       const { mesh, components: { log } } = parts;
+      await warnOfProject(system.platform, { options, settings, log });
       await waitForServices(options, { mesh, clock: system.clock, log, signal: halted });
       await parts.open(halted);
       await phases.do(
