@@ -189,11 +189,16 @@ function createEdge(
   const scans = all.map(scanLater);
   const definitions = all.map(definitionOf);
   // A cache that cannot work on the edge, or an open question, fails the deployment, and not its first request.
-  checkAnswered(
-    definitions.map((definition) =>
-      withShortcuts({ definition, implementation: {} }, { edge: true }).definition
-    ),
+  const served = definitions.map((definition) =>
+    withShortcuts({ definition, implementation: {} }, { edge: true }).definition
   );
+  checkAnswered(served);
+  // `muon check` creates this list before it imports a Worker.
+  const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => Promise<unknown>)[] };
+  muonDescribedEdges?.push(async (): Promise<unknown> => {
+    const { describeService } = await import("./runtime/server/debug.ts");
+    return served.map((definition) => describeService(definition));
+  });
   if (canWarmUp()) {
     const { [WARM_UP]: host } = Object(settings) as { readonly [WARM_UP]?: HostWarmUp };
     // Only speed depends on it. If a part is missing, the first request says so.

@@ -67,5 +67,6 @@ test(
     const env = { MUON_API_ADDRESS: `127.0.0.1:${api}`, MUON_WEB_ADDRESS: `127.0.0.1:${web}` };
     const printed = await project.sh("bash -e tutorial.sh", { env });
     assert.match(printed, /waiting/, "muon workflows lists the run that waits for its payment");
+    assert.equal(await project.sh(`"${join(ROOT, "node_modules", ".bin", "tsc")}" -p shop`), "");
   },
 );

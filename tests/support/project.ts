@@ -96,10 +96,15 @@ export class Project implements AsyncDisposable {
     const printed = await this.sh(`${muon} new ${runtime} --runtime ${runtime}`, { cwd: this.parent });
     const [, steps] = /^Next: +(.*) dev$/m.exec(printed)!;
     const test = { node: "npm test", bun: "bun run test", deno: "deno check && deno task test" }[runtime];
-    const output = await this.sh(`${steps} openapi main.ts && ${test}`, { cwd: this.parent });
-    assert.match(output, /Greets by name/);
     const cwd = join(this.parent, runtime);
-    if (runtime !== "deno") await this.sh(`"${join(ROOT, "node_modules", ".bin", "tsc")}" -p .`, { cwd });
+    const inner = 'import { test } from "node:test"; test("a", () => console.log("a test in src"));';
+    await this.sh(`grep -qx .env .gitignore && mkdir -p src/a && echo '${inner}' > src/a/a.test.ts`, { cwd });
+    const output = await this.sh(`${steps} openapi main.ts && ${test} && grep ' check ' README.md | sh -e`, {
+      cwd: this.parent,
+    });
+    assert.match(output, /Greets by name[^]*a test in src[^]*breaks no caller/);
+    const tsc = `"${join(ROOT, "node_modules", ".bin", "tsc")}" -p . --listFiles`;
+    if (runtime !== "deno") assert.match(await this.sh(tsc, { cwd }), /a\.test\.ts/);
     if (runtime !== "bun") return;
     await this.sh("bun run build", { cwd });
     await using binary = this.#shell(`exec dist/${runtime}`, { cwd });

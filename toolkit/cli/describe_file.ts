@@ -9,6 +9,7 @@ import { resolve } from "node:path";
 import process from "node:process";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { CommandError } from "./command.ts";
+import { argumentsForWorker } from "./describe_worker.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "./dev/program.ts";
 import { clean } from "./view/style.ts";
 
@@ -25,6 +26,8 @@ export interface DescribeOptions {
   readonly timeout: number | undefined;
   /** Measures that time. */
   readonly clock: Clock;
+  /** Whether the file is the entry of a Worker, which is imported and gets no flag. @default {false} */
+  readonly isWorker?: boolean;
 }
 
 /**
@@ -35,7 +38,7 @@ export interface DescribeOptions {
  */
 export async function describeFile<T>(
   file: string,
-  { flag, signal, timeout = 0, clock }: DescribeOptions,
+  { flag, signal, timeout = 0, clock, isWorker }: DescribeOptions,
 ): Promise<readonly T[]> {
   const path = resolve(file);
   const env = {
@@ -47,7 +50,7 @@ export async function describeFile<T>(
   };
   const patience = Math.max(PATIENCE, Math.ceil(timeout));
   const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
-    const args = [...argumentsFor(path), path, flag];
+    const args = isWorker ? argumentsForWorker(path) : [...argumentsFor(path), path, flag];
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
     let isOver = false;
     const child = execFile(process.execPath, args, options, (_error, out, err) => {
@@ -84,7 +87,9 @@ export async function describeFile<T>(
       status: "failed_precondition",
     });
   }
-  const next = "start its services with run(…), which knows --describe";
+  const next = isWorker
+    ? "name the entry file, which calls run(…), edge(…) or cloudflare(…)"
+    : "start its services with run(…), which knows --describe";
   if (isLate) {
     throw new CommandError(`${file} has not described a service within ${patience / 1000} s`, {
       next: `${next}, or give a slow file more time with --timeout 1m`,

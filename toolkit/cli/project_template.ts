@@ -16,12 +16,16 @@ type Files = Readonly<Record<string, string>>;
 export interface Template {
   readonly install: string;
   readonly muon: string;
+  readonly test: string;
   /** Returns the files that name the project's dependencies and scripts. */
   manifests(name: string, muon: OwnPackage): Files;
 }
 
 const ZOD = "^4.0.0";
 const NODE_TYPES = { "@types/node": "^24.0.0" };
+
+const NODE_TEST = 'tsx --test "*[._]test.ts" "src/**/*[._]test.ts"';
+const IGNORED = "node_modules\n.env\n.env.*\n!.env.example\n";
 
 const TSCONFIG = json({
   compilerOptions: {
@@ -35,7 +39,7 @@ const TSCONFIG = json({
     resolveJsonModule: true,
     skipLibCheck: true,
   },
-  include: ["*.ts"],
+  include: ["*.ts", "src"],
 });
 
 /** The templates, by runtime. */
@@ -43,28 +47,31 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
   node: {
     install: "npm install",
     muon: "npx muon",
+    test: "npm test",
     manifests: (name, muon) => ({
       "package.json": json({
         // Node runs TypeScript, but no decorators.
         ...packageOf(name, muon, { tsx: "^4.23.0" }),
         devDependencies: NODE_TYPES,
-        scripts: { start: "tsx main.ts", test: "tsx --test main_test.ts" },
+        scripts: { start: "tsx main.ts", test: NODE_TEST },
       }),
       ".npmrc":
         "# Copy muon into node_modules, where it finds the packages of this project.\ninstall-links=true\n",
       "tsconfig.json": TSCONFIG,
+      ".gitignore": IGNORED,
     }),
   },
   bun: {
     install: "bun install",
     muon: "bunx --bun muon",
+    test: "bun run test",
     manifests: (name, muon) => ({
       "package.json": json({
         ...packageOf(name, muon),
         devDependencies: NODE_TYPES,
         scripts: {
           start: "bun main.ts",
-          test: "bun test ./main_test.ts",
+          test: "bun test '--path-ignore-patterns=vendor/**'",
           // Bytecode spares the binary most of its start. Without --format=esm, it would have no top-level await.
           // The binary contains the source maps, which Bun also writes beside it.
           build:
@@ -74,15 +81,16 @@ export const TEMPLATES: Readonly<Record<string, Template>> = {
         },
       }),
       "tsconfig.json": TSCONFIG,
-      ".gitignore": "node_modules\n/dist\n",
+      ".gitignore": `${IGNORED}/dist\n`,
     }),
   },
   deno: {
     install: "deno install",
     muon: "deno task muon",
+    test: "deno task test",
     manifests: (_, muon) => ({
       "deno.json": json(denoConfigOf(muon)),
-      ".gitignore": "node_modules\n",
+      ".gitignore": IGNORED,
     }),
   },
 };
@@ -103,11 +111,12 @@ function denoConfigOf({ path, isClone }: OwnPackage): DenoConfig {
     // With "auto", each process copies a linked package anew, while the other processes read that copy.
     nodeModulesDir: isClone ? "auto" : "manual",
     exclude: ["vendor"],
-    // For the registry denokv and the store deno, also in the muon command.
-    unstable: ["kv"],
+    // "kv" is for the registry denokv and the store deno, also in the muon command. Without the other entry, Deno warns
+    // when the signal of a request is read.
+    unstable: ["kv", "no-legacy-abort"],
     tasks: {
       start: "deno run -A main.ts",
-      test: "deno test -A main_test.ts",
+      test: "deno test -A",
       muon: `deno run -A ${isClone ? `--config deno.json "${path}/toolkit/cli/muon.ts"` : "@muon/muon"}`,
     },
   };
@@ -151,11 +160,12 @@ await denoDeploy([${namesOf(name).type}], { namespace: project.namespace, web })
         exclude: undefined,
         fmt: { exclude: config.exclude },
         lint: { exclude: config.exclude },
+        test: { exclude: config.exclude },
         unstable: ["kv", "cron"],
         tasks: {
           ...config.tasks,
           start: "deno run -A deploy.ts",
-          check: "deno check *.ts",
+          check: 'deno check *.ts "src/**/*.ts"',
           ...!muon.isClone && { muon: `deno run -A ${muon.path}/dist/bin/muon.mjs` },
         },
         deploy: { install: "deno install", runtime: { type: "dynamic", entrypoint: "./deploy.ts" } },
@@ -199,10 +209,10 @@ export const { internal, MuonObject } = app;
         dev: "wrangler dev",
         deploy: "wrangler deploy",
         check: "wrangler types --strict-vars=false && tsc",
-        test: "tsx --test main_test.ts",
+        test: NODE_TEST,
       },
     }),
-    ".gitignore": "node_modules\n.wrangler\n.dev.vars\nworker-configuration.d.ts\n",
+    ".gitignore": `${IGNORED}.wrangler\n.dev.vars*\nworker-configuration.d.ts\n`,
   }),
 };
 

@@ -25,6 +25,9 @@ import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { type Logger, loggerFor } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 
+/** A plugin may have a flag with one of these names, which then wins over that of a command. */
+const YIELDING: readonly string[] = ["worker", "save", "against"];
+
 /** The variables of the flags whose values `--worker` replaces. */
 const CHOSEN_BY_WORKER = /^MUON_(kv|db|(registry|broker|transport)(_address)?)$/i;
 
@@ -124,8 +127,7 @@ export async function readCommandLine<const F extends OwnFlags>(
   },
 ): Promise<CommandLine<F>> {
   const system = given ?? await systemOfRuntime();
-  // A plugin may have a flag of this name, which then wins.
-  const { worker: _, ...reserved } = flags;
+  const reserved = Object.fromEntries(Object.entries(flags).filter(([name]) => !YIELDING.includes(name)));
   const catalog = new PluginCatalog({
     platform: system.platform,
     builtIn: BUILT_IN,
@@ -142,7 +144,10 @@ export async function readCommandLine<const F extends OwnFlags>(
     catalog,
     code,
   });
-  if (typeof read.own.worker === "string" && !catalog.flags.has("worker")) {
+  for (const name of YIELDING) {
+    if (name in flags && catalog.flags.has(name)) read = { ...read, own: { ...read.own, [name]: undefined } };
+  }
+  if (typeof read.own.worker === "string") {
     const other = Object.keys(asVariables(args)).find((name) => CHOSEN_BY_WORKER.test(name));
     if (other !== undefined || read.own.proxy_address !== undefined) {
       const flag = other?.slice("MUON_".length).toLowerCase() ?? "proxy_address";

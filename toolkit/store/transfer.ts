@@ -176,11 +176,16 @@ export async function hasEntries(store: OpenStore, context: TransferContext): Pr
 }
 
 /** Returns the buckets in which a store has entries, by the names with which they are chosen. */
-export function groupsIn({ kv }: OpenStore, context: TransferContext): Promise<ReadonlySet<string>> {
+export async function groupsIn(store: OpenStore, context: TransferContext): Promise<ReadonlySet<string>> {
+  return new Set((await countsIn(store, context)).keys());
+}
+
+/** Returns the number of entries in each of those buckets. */
+export function countsIn({ kv }: OpenStore, context: TransferContext): Promise<ReadonlyMap<string, number>> {
   return inTime(context, async (signal, progressed) => {
-    const groups = new Set<string>();
+    const groups = new Map<string, number>();
     for await (const { key } of kv.list("", { signal, progressed })) {
-      if (isData(key)) groups.add(groupOf(key));
+      if (isData(key)) groups.set(groupOf(key), (groups.get(groupOf(key)) ?? 0) + 1);
       progressed();
     }
     return groups;

@@ -27,7 +27,25 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     reason:
       "The test gives the private class WorkflowAlarms a stand-in without keys. The class now reads the keys before it wakes.",
   })),
+  {
+    file: "os/kv/bucket_test.ts",
+    test: "refuses values that would not fit when they are read, and invalid keys",
+    kind: "corrected wrong result",
+    reason: "A bucket refused each value with a z.date(). It now stores the date, and reads it back.",
+  },
 ];
+
+const SAVE_HELP = "Write the descriptions of the services to this file";
+const AGAINST_HELP = "Compare with that file instead of the running versions";
+
+/** The last file in each list of `muon new`, by line, and what now follows that file. */
+const NEW_FILES = [
+  [2, "on-deno/.gitignore", "  on-deno/README.md"],
+  [8, "on-bun/.gitignore", "  on-bun/README.md"],
+  [14, "on-node/tsconfig.json", "  on-node/.gitignore  on-node/README.md"],
+  [20, "on-edge/.gitignore", "  on-edge/README.md"],
+  [30, '"hello/tsconfig.json"', ',"hello/.gitignore","hello/README.md"'],
+] as const;
 
 const WORKER_HELP: readonly string[] = [
   "For a Cloudflare Worker, with list, get, health, call, store:",
@@ -38,6 +56,15 @@ const WORKER_HELP: readonly string[] = [
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [
   {
     file: "help.txt",
+    line: 487,
+    was: "with commas",
+    isPart: true,
+    now: ["with commas", `  --save TEXT     ${SAVE_HELP}`, `  --against TEXT  ${AGAINST_HELP}`],
+    kind: "text of a message",
+    reason: "The help lists the new flags of check.",
+  },
+  {
+    file: "help.txt",
     line: 801,
     was: "  --proxy_token TEXT    The token of that sidecar",
     now: ["  --proxy_token TEXT    The token of that sidecar", "", ...WORKER_HELP],
@@ -46,12 +73,23 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
   },
   {
     file: "help.txt",
+    line: 804,
+    was: 'on purpose, with commas"}',
+    isPart: true,
+    now: [
+      `on purpose, with commas"},"save":{"type":"string","help":"${SAVE_HELP}"},"against":{"type":"string","help":"${AGAINST_HELP}"}`,
+    ],
+    kind: "text of a message",
+    reason: "The new flags of check, as JSON.",
+  },
+  {
+    file: "help.txt",
     line: 815,
     was: "The token of that sidecar",
     isPart: true,
     now: [["The token of that sidecar", "", ...WORKER_HELP].join("\\n")],
     kind: "text of a message",
-    reason: "The same, as JSON.",
+    reason: "The flag --worker, as JSON.",
   },
   {
     file: "new.txt",
@@ -61,4 +99,13 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     kind: "text of a message",
     reason: "--edge takes a further runtime.",
   },
+  ...NEW_FILES.map(([line, was, added]): AcceptedLine => ({
+    file: "new.txt",
+    line,
+    was,
+    isPart: true,
+    now: [was + added],
+    kind: "text of a message",
+    reason: "Each new project has a README and a .gitignore.",
+  })),
 ];

@@ -49,6 +49,10 @@ const TTL = { ttl: 60_000 };
 
 /** Each prepares a run, which has a shop of its own. */
 export const SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> = {
+  "there are 21 carts": async ({ shop }) => {
+    const carts = (await shop.start((service) => service, { name: "shop.seller" })).use(kv("carts", z.any()));
+    for (let n = 10; n <= 30; n++) await carts.set(`${n}`, { n });
+  },
   // The user and the machine
   "Ctrl-C": (run) => interruptAfter(run, () => run.printed(/\n/)),
   "Ctrl-C after a second": (run) =>

@@ -7,13 +7,14 @@ import { type DataChange, dataChanges } from "../../../runtime/model/schema/data
 import { isVoid, type Schema } from "../../../web/openapi/json_schema.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import { CommandError, type COMMON_FLAGS, defineCommand, type Io, wrongUse } from "../command.ts";
-import { describeFile } from "../describe_file.ts";
+import { describeFile, type DescribeOptions } from "../describe_file.ts";
 import { namesFile } from "../described_services.ts";
 import { writeEditionAdvice } from "../edition_advice.ts";
 import { requireEntries } from "../dev/entries.ts";
 import { projectFiles } from "../project_defaults.ts";
 import { writeNote } from "../errors.ts";
 import { describeRecord, eachNode } from "../nodes.ts";
+import { readServices, saveServices, stableForm } from "../saved_services.ts";
 import { allServices, findService } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
@@ -25,6 +26,8 @@ type Described = Omit<Description, "node">;
 interface Pair {
   readonly before: Described;
   readonly after: Described;
+  /** Whether no file has the service any more. `after` then has only its name. @default {false} */
+  readonly isRemoved?: boolean;
 }
 
 /** A change that breaks callers or stored data. */
@@ -49,6 +52,8 @@ export default defineCommand({
   examples: ["check orders.ts", "check shop.orders", "check orders.ts --accept order.placed"],
   flags: {
     accept: { type: "string", help: "Topics, buckets, tables, workflows changed on purpose, with commas" },
+    save: { type: "string", help: "Write the descriptions of the services to this file" },
+    against: { type: "string", help: "Compare with that file instead of the running versions" },
   },
   details:
     "A file is compared with the versions of its services that are running: it is started with --describe, which\n" +
@@ -56,22 +61,13 @@ export default defineCommand({
     "Without a word, it checks the files that muon.json lists for muon dev.",
   needs: "mesh",
   async run(io, line) {
-    const [word, extra] = line.words;
-    const named = word === undefined && io.guest === undefined ? await projectFiles("dev") : [];
-    if (word === undefined && named.length === 0) {
-      throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
-    }
-    if (extra !== undefined) {
-      throw wrongUse(`check takes one file or service, but also got ${extra}`, "muon help check");
-    }
-    const { pairs, alone, checked } = word === undefined
-      ? await pairsOfFiles(io, line, await requireEntries(named, ({ message }) => writeNote(io, message)))
-      : namesFile(io, word)
-      ? await pairsOfFiles(io, line, [word])
-      : await pairsOfService(io, line, word);
+    const { save, against } = line.flags;
+    const isOffline = (save ?? against) !== undefined;
+    const { pairs, alone, checked } =
+      await (isOffline ? pairsWithSaved(io, line, against) : pairsWithRunning(io, line));
     const accepted = line.flags.accept?.split(",").map((name) => name.trim()) ?? [];
     const findings = [
-      ...await findingsIn(io, line, pairs),
+      ...isOffline ? findingsIn(pairs) : await withCallers(io, line, findingsIn(pairs)),
       ...pairs.flatMap((pair) => dataFindings(pair, accepted)),
     ];
     if (io.json) {
@@ -79,9 +75,14 @@ export default defineCommand({
       for (const pair of pairs) {
         for (const warning of warningsOf(pair, accepted)) writeNote(io, `${titleOf(pair)}: ${warning}`);
       }
-    } else report(io, { pairs, alone, findings, accepted });
+    } else report(io, { pairs, alone, findings, accepted, against });
     for (const service of checked) writeEditionAdvice(io, service);
-    return findings.length === 0 ? 0 : 1;
+    if (findings.length > 0) return 1;
+    if (save !== undefined) {
+      await saveServices(save, checked);
+      if (!io.json) io.out(`${save} describes ${clean(checked.map(({ name }) => name).join(", "))}\n`);
+    }
+    return 0;
   },
 });
 
@@ -93,15 +94,69 @@ interface Compared {
   readonly checked: readonly Described[];
 }
 
+async function pairsWithRunning(io: Io, line: Line): Promise<Compared> {
+  const [word, extra] = line.words;
+  const named = word === undefined && io.guest === undefined ? await projectFiles("dev") : [];
+  if (word === undefined && named.length === 0) {
+    throw wrongUse("Which file or service? Write it after check", "muon check orders.ts");
+  }
+  if (extra !== undefined) {
+    throw wrongUse(`check takes one file or service, but also got ${extra}`, "muon help check");
+  }
+  return word === undefined
+    ? await pairsOfFiles(io, line, await requireEntries(named, ({ message }) => writeNote(io, message)))
+    : namesFile(io, word)
+    ? await pairsOfFiles(io, line, [word])
+    : await pairsOfService(io, line, word);
+}
+
+async function pairsWithSaved(io: Io, line: Line, against: string | undefined): Promise<Compared> {
+  const saved = against === undefined
+    ? undefined
+    : await readServices(against, `muon check --save ${against}`);
+  const named = line.words.length > 0 ? line.words : await projectFiles("dev");
+  const checked: Described[] = [];
+  for (const file of await requireEntries(named, ({ message }) => writeNote(io, message))) {
+    checked.push(...await servicesOfEntry(file, describing(io, line)));
+  }
+  if (saved === undefined) return { pairs: [], alone: [], checked };
+  const services = stableForm(checked);
+  const pairs = saved.flatMap((before): Pair | Pair[] => {
+    const { name, version } = before;
+    const versions = services.filter((service) => service.name === name);
+    if (versions.length === 0) {
+      return {
+        before,
+        after: { name, version: "removed", endpoints: [], subscriptions: [], buckets: [] },
+        isRemoved: true,
+      };
+    }
+    // A project may run two versions of a service side by side.
+    const same = versions.filter((service) => service.version === version);
+    return (same.length > 0 ? same : versions).map((after) => ({ before, after }));
+  });
+  return { pairs, alone: services.filter(({ name }) => !saved.some((old) => old.name === name)), checked };
+}
+
+/** Describes the entry file of a process or of a Worker. */
+async function servicesOfEntry(file: string, options: DescribeOptions): Promise<readonly Described[]> {
+  try {
+    return await describeFile<Described>(file, options);
+  } catch (asProcess) {
+    return await describeFile<Described>(file, { ...options, isWorker: true }).catch((asWorker) => {
+      const hasCrashed = (error: unknown): boolean => Object(error).status === "failed_precondition";
+      throw hasCrashed(asProcess) && !hasCrashed(asWorker) ? asProcess : asWorker;
+    });
+  }
+}
+
+function describing({ signal }: Io, { flags, system }: Line): DescribeOptions {
+  return { flag: "--describe", signal, timeout: flags.timeout, clock: system.clock };
+}
+
 async function pairsOfFiles(io: Io, line: Line, files: readonly string[]): Promise<Compared> {
-  const how = {
-    flag: "--describe",
-    signal: io.signal,
-    timeout: line.flags.timeout,
-    clock: line.system.clock,
-  } as const;
   const services: Described[] = [];
-  for (const file of files) services.push(...await describeFile<Described>(file, how));
+  for (const file of files) services.push(...await describeFile<Described>(file, describing(io, line)));
   const registry = await line.registry();
   const others = (await allServices(registry, io.signal)).filter(({ name }) =>
     !services.some((own) => own.name === name)
@@ -150,16 +205,22 @@ async function describeAll(
   });
 }
 
-async function findingsIn(io: Io, line: Line, pairs: readonly Pair[]): Promise<readonly Finding[]> {
-  const found = pairs.flatMap(({ before, after }) => {
-    const changes = [...breakingChanges(before, after), ...changedRoutes(before, after)];
+function findingsIn(pairs: readonly Pair[]): readonly Finding[] {
+  return pairs.flatMap(({ before, after, isRemoved }) => {
+    const changes = isRemoved
+      ? [{ endpoint: before.name, path: "", reason: "is in none of the checked files" }]
+      : [...breakingChanges(before, after), ...changedRoutes(before, after)];
     return changes.map(({ endpoint, path, reason }) => ({
       service: after.name,
       endpoint,
       what: `${path}${path === "" ? "" : " "}${reason}`,
       versions: [before.version, after.version] as const,
+      callers: [],
     }));
   });
+}
+
+async function withCallers(io: Io, line: Line, found: readonly Finding[]): Promise<readonly Finding[]> {
   if (found.length === 0) return [];
   const callers = await callersOf(io, line);
   return found.map((one) => ({ ...one, callers: callers.get(`${one.service} ${one.endpoint}`) ?? [] }));
@@ -257,15 +318,17 @@ async function callersOf(io: Io, line: Line): Promise<ReadonlyMap<string, readon
 
 function report(
   io: Io,
-  { pairs, alone, findings, accepted }: Omit<Compared, "checked"> & {
+  { pairs, alone, findings, accepted, against }: Omit<Compared, "checked"> & {
+    readonly against: string | undefined;
     readonly findings: readonly Finding[];
     readonly accepted: readonly string[];
   },
 ): void {
   const { green, red, yellow, dim } = styleOf(io);
+  const reason = against === undefined ? "no other version is running" : `it is not in ${against}`;
   for (const { name, version } of alone) {
     io.out(
-      `${yellow("!")} ${clean(name)} ${clean(version)}: nothing to compare, no other version is running\n`,
+      `${yellow("!")} ${clean(name)} ${clean(version)}: nothing to compare, ${reason}\n`,
     );
   }
   for (const { before, after } of pairs) {
@@ -284,6 +347,9 @@ function report(
     }
   }
   for (const advice of new Set(findings.map(adviceFor))) io.err(`    → ${advice}\n`);
+  if (against !== undefined && findings.length > 0) {
+    io.err(`    → if you intend these changes, replace --against with --save once\n`);
+  }
   const names = new Set(findings.flatMap(({ data }) => data?.name ?? []));
   if (names.size > 0) {
     const list = clean([...accepted, ...names].join(","));

@@ -6,6 +6,7 @@ import { fileReason } from "../../../runtime/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { nameDeclarationsInFull, shareOwnPackage, VENDOR } from "../own_package.ts";
+import { readmeOf } from "../project_readme.ts";
 import { EDGE_TEMPLATES, namespaceOf, sourcesOf, TEMPLATES } from "../project_template.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
@@ -59,6 +60,7 @@ export default defineCommand({
     const files = {
       ...sourcesOf(name, { route: edge }),
       ...runtime.manifests(name, muon ?? { path: VENDOR, isClone: true }),
+      "README.md": readmeOf(name, { template: runtime, runtime: chosen, muon }),
     };
     for (const [file, text] of Object.entries(files)) await writeFile(join(folder, file), text);
     const paths = Object.keys(files).map((file) => `${name}/${file}`);

@@ -26,6 +26,7 @@ import {
 import { uniqueFieldsOf } from "../../store/unique_fields.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
+import { printBuckets, printEntry, printRows } from "../store_entries.ts";
 import { jsonLine } from "../view/json.ts";
 
 const HELP = "muon help store";
@@ -33,6 +34,8 @@ const HELP = "muon help store";
 const PROGRESS = 2_000;
 /** The numbers of words that each action takes. */
 const WORDS: Readonly<Record<string, readonly number[]>> = {
+  buckets: [0, 1],
+  get: [2],
   backup: [1, 2],
   restore: [1, 2],
   copy: [2],
@@ -50,7 +53,7 @@ const chosen: Resource<readonly string[]> = {
 };
 
 export default defineCommand({
-  summary: "Backs up, restores, copies and migrates a store",
+  summary: "Shows, backs up, restores, copies and migrates a store",
   usage: "ACTION ...",
   words: ["any"],
   examples: [
@@ -64,7 +67,9 @@ export default defineCommand({
     "A store is a URL, as for --kv, which is the default. Entries keep their expiries; locks are left out.\n" +
     "FILE may be - for stdout or stdin. backup is safe while services run. Stop them before restore and copy.\n" +
     "migrate converts a store to the newest format. Processes of earlier releases fail afterwards.\n" +
-    "The action drop_unique TABLE FIELD [STORE] allows duplicates in a field that no program declares unique any more.",
+    "The action drop_unique TABLE FIELD [STORE] allows duplicates in a field that no program declares unique any more.\n" +
+    "The actions buckets [STORE], get BUCKET KEY and find TABLE [QUERY] show your data, but no entry of muon's own.\n" +
+    "QUERY is pairs such as team=red score:=700, or the JSON of a table's query, with where, order and limit.",
   flags: {
     force: { type: "boolean", help: "Write over entries with the same keys; read an empty store" },
     replace: { type: "boolean", help: "The same, and delete its other entries" },
@@ -82,11 +87,12 @@ export default defineCommand({
   changes: true,
   async run(io, line) {
     const [action = "", ...words] = line.words;
-    if (!Object.hasOwn(WORDS, action) || !WORDS[action]!.includes(words.length)) {
+    const isSearch = action === "find" && words.length > 0;
+    if (!isSearch && !(Object.hasOwn(WORDS, action) && WORDS[action]!.includes(words.length))) {
       throw wrongUse(
         action === "drop_unique"
           ? "Write drop_unique TABLE FIELD [STORE]"
-          : "Write backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE]",
+          : "Write buckets [STORE], get BUCKET KEY, find TABLE [QUERY], backup FILE [STORE], restore FILE [STORE], copy FROM TO, or migrate [STORE]",
         HELP,
       );
     }
@@ -143,6 +149,17 @@ export default defineCommand({
       if (!liveStoreOf(kv)?.changedDuringDump()) return;
       context.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
     };
+    if (action === "get") return await printEntry(io, words, { mesh, opened, namespace });
+    if (action === "find") return await printRows(io, words, { mesh, opened, namespace });
+    if (action === "buckets") {
+      const listed: OpenStore[] = [];
+      for (const url of words.length > 0 ? words : urls) {
+        const store = await opened.inspect(url, namespace);
+        if (store.isCreated && store.canList) listed.push(await opened.open(url, namespace));
+        else context.note(`${store.url} ${store.canList ? EMPTY : "cannot list its keys"}`);
+      }
+      return await printBuckets(io, listed, context);
+    }
     if (action === "migrate") {
       for (const url of words.length > 0 ? words : urls) {
         const store = await opened.inspect(url, namespace);
@@ -195,7 +212,7 @@ export default defineCommand({
 function selectionOf(action: string, flags: Partial<Record<keyof Selection, string>>): Selection {
   const namesOf = (flag: keyof Selection): readonly string[] => {
     const names = flags[flag]?.split(",").map((name) => name.trim()) ?? [];
-    if (names.length > 0 && ["migrate", "drop_unique"].includes(action)) {
+    if (names.length > 0 && !["backup", "restore", "copy"].includes(action)) {
       throw wrongUse(`${action} has no --${flag}`, HELP);
     }
     if (names.every((name) => isName(name.replace(/\*$/, "")))) return names;

@@ -1,0 +1,44 @@
+/**
+ * Describes the services of a Worker. Its entry file reads no command line, so a script imports that file.
+ *
+ * @module
+ */
+
+import { pathToFileURL } from "node:url";
+import { argumentsFor } from "./dev/program.ts";
+
+/** Stands in for the modules of workerd. The Worker gets no request, so its code needs only the names. */
+const PLATFORM =
+  `export const env = {}, exports = {}, waitUntil = () => {}, withEnv = () => {}, connect = () => {};
+${
+    [
+      "DurableObject",
+      "WorkerEntrypoint",
+      "WorkflowEntrypoint",
+      "RpcTarget",
+      "RpcStub",
+      "EmailMessage",
+      "NonRetryableError",
+    ]
+      .map((name) => `export class ${name} {}`).join("\n")
+  }`;
+
+/** Returns the runtime's arguments for a script that prints the services of each `edge` that a file creates. */
+export function argumentsForWorker(path: string): readonly string[] {
+  const script = `const source = ${JSON.stringify(PLATFORM)};
+const names = ["workers", "workflows", "sockets", "email"].map((name) => "cloudflare:" + name);
+globalThis.Bun?.plugin({
+  name: "workerd",
+  setup: (build) => names.forEach((name) => build.module(name, () => ({ contents: source, loader: "js" }))),
+});
+process.getBuiltinModule("node:module").registerHooks?.({
+  resolve: (name, context, next) =>
+    names.includes(name) ? { url: "data:text/javascript," + encodeURIComponent(source), shortCircuit: true } : next(name, context),
+});
+const edges = globalThis.muonDescribedEdges = [];
+await import(${JSON.stringify(pathToFileURL(path).href)});
+const services = (await Promise.all(edges.map((describe) => describe()))).flat();
+process.stdout.write("\\n" + JSON.stringify(services.length === 0 ? null : services) + "\\n", () => process.exit());`;
+  if ("Deno" in globalThis) return ["eval", script];
+  return [...argumentsFor(path), ..."Bun" in globalThis ? [] : ["--input-type=module"], "--eval", script];
+}

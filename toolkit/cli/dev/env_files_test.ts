@@ -1,0 +1,52 @@
+// test: every runtime
+// test: heavy
+import assert from "node:assert/strict";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { spawnProgram } from "../../../tests/support/processes.ts";
+import { currentRuntime, runCommand } from "../../../tools/runtimes.ts";
+
+const PROGRAM = `import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { rmSync, writeFileSync } from "node:fs";
+import { inheritedVariables } from ${JSON.stringify(new URL("./env_files.ts", import.meta.url).href)};
+const names = "['PLAN', 'OWN', 'GONE', 'ADDED'].map((name) => process.env[name]).join()";
+const args = [...globalThis.Deno ? ["eval"] : [], "--print", names];
+const start = () => once(spawn(process.execPath, args, { env: inheritedVariables(), stdio: "inherit" }), "exit");
+await start();
+writeFileSync(".env", "PLAN=new\\nOWN=new\\nADDED=new");
+await start();
+rmSync(".env");
+await start();`;
+
+async function printed(t, flags, env) {
+  const cwd = await mkdtemp(join(tmpdir(), "muon-env-"));
+  t.after(() => rm(cwd, { recursive: true, force: true }));
+  await writeFile(join(cwd, ".env"), "PLAN=old\nOWN=old\nGONE=old");
+  await writeFile(join(cwd, "main.mjs"), PROGRAM);
+  const { file, args, env: own } = runCommand(currentRuntime(), join(cwd, "main.mjs"));
+  await using program = spawnProgram(file, {
+    args: args.toSpliced(-1, 0, ...flags),
+    cwd,
+    env: { ...own, ...env },
+  });
+  assert.equal(await program.exited, 0, program.stderr);
+  return program.stdout.trim().split("\n");
+}
+
+test("a new process gets the new values of a loaded .env, and the shell wins", async (t) => {
+  assert.deepEqual(await printed(t, ["--env-file=.env"], { OWN: "shell" }), [
+    "old,shell,old,",
+    "new,shell,,new",
+    ",shell,,",
+  ]);
+});
+
+// Bun always loads the file.
+if (currentRuntime() !== "bun") {
+  test("a .env that was not loaded changes nothing, even if the shell has one of its values", async (t) => {
+    assert.deepEqual(await printed(t, [], { PLAN: "old" }), Array(3).fill("old,,,"));
+  });
+}

@@ -1,0 +1,63 @@
+/**
+ * The README of a project that `muon new` creates.
+ *
+ * @module
+ */
+
+import { type OwnPackage, VENDOR } from "./own_package.ts";
+import type { EdgeTemplate, Template } from "./project_template.ts";
+
+/** How a project was created. */
+export interface NewProject {
+  readonly template: Template & Partial<EdgeTemplate>;
+  readonly runtime: string;
+  /** `undefined` if the user still has to clone muon. */
+  readonly muon: OwnPackage | undefined;
+}
+
+/** Returns the text of a project's README. */
+export function readmeOf(name: string, project: NewProject): string {
+  const { template: { install, muon, test, dev }, runtime } = project;
+  const entry = dev === undefined ? "" : runtime === "deno" ? " deploy.ts" : " worker.ts";
+  return `# ${name}
+
+\`\`\`sh
+${install}
+${dev ?? `${muon} dev`}
+${test}
+\`\`\`
+
+\`main.ts\` has the service, and \`web.ts\` says what browsers can reach. Put further
+code and tests into \`src/\`. Git ignores \`.env\`.
+
+## Check a change
+
+Run the first command for each release, and commit its file. Run the second
+command in CI. It fails if the code would break a caller or stored data.
+
+\`\`\`sh
+${muon} check${entry} --save services.json
+${muon} check${entry} --against services.json
+\`\`\`
+
+## Update muon
+
+${howToUpdate(project)}
+`;
+}
+
+function howToUpdate({ template: { install, dev }, runtime, muon }: NewProject): string {
+  if (muon?.isClone !== false) {
+    return `This project uses the clone of muon in \`${muon?.path ?? VENDOR}\`.
+Run \`git pull\` there. Then delete this project's \`node_modules\`, and run
+\`${install}\`.`;
+  }
+  return `\`vendor/muon\` is this project's copy of muon, so commit it. To update it:
+
+1. Install the new release in another folder, and run this command there:
+   \`muon new fresh --runtime ${runtime}${dev === undefined ? "" : " --edge"}\`
+2. Replace \`vendor/muon\` with \`fresh/vendor/muon\`.${
+    runtime === "deno" ? "\n   Copy the entry `@muon/muon` from `fresh/deno.json`." : ""
+  }
+3. Delete \`node_modules\` and the lock file, and run \`${install}\`.`;
+}

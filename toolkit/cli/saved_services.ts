@@ -1,0 +1,105 @@
+/**
+ * The file of `muon check --save`. Equal code gives an equal file, so a diff shows only what has changed.
+ *
+ * @module
+ */
+
+import { readFile, writeFile } from "node:fs/promises";
+import { isObject } from "../../runtime/model/record/record.ts";
+import { checkFormat } from "../../runtime/model/stored_format.ts";
+import type { Description } from "../../runtime/server/debug.ts";
+import { fileReason } from "../../runtime/system/file_error.ts";
+import { fileText } from "../../runtime/util/text_file.ts";
+import { wrongUse } from "./command.ts";
+import { pathExists } from "./local_file.ts";
+
+type SavedService = Omit<Description, "node">;
+
+/** The members whose keys are names of the program, and no keywords of JSON Schema. */
+const NAMED_PARTS: readonly string[] = ["properties", "$defs", "signals", "errors", "metadata"];
+
+/** Returns descriptions as they are saved: sorted, and without the values of defaults, which may be random or a time. */
+export function stableForm(services: readonly SavedService[]): SavedService[] {
+  const byName = ({ name }: { readonly name: string }): string => name;
+  return sorted(services, ({ name, version }) => `${name} ${version}`).map(({ editionRows: _, ...service }) =>
+    withoutDefaults({
+      ...service,
+      endpoints: sorted(service.endpoints, byName),
+      subscriptions: sorted(service.subscriptions, ({ topic, queue }) => `${topic} ${queue}`),
+      uses: service.uses?.toSorted(),
+      buckets: service.buckets && sorted(service.buckets, byName),
+      workflows: service.workflows && sorted(service.workflows, byName),
+    }) as SavedService
+  );
+}
+
+function sorted<T>(items: readonly T[], keyOf: (item: T) => string): T[] {
+  return items.toSorted((a, b) => Number(keyOf(a) > keyOf(b)) - Number(keyOf(a) < keyOf(b)));
+}
+
+function withoutDefaults(value: unknown, hasNames = false): unknown {
+  if (Array.isArray(value)) return value.map((item) => withoutDefaults(item));
+  if (!isObject(value)) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([key, part]) => {
+      if (hasNames) return [key, withoutDefaults(part)];
+      return [
+        key,
+        key === "default" ? placeholderOf(part) : withoutDefaults(part, NAMED_PARTS.includes(key)),
+      ];
+    }),
+  );
+}
+
+/** The check asks only whether a query could find a default. */
+function placeholderOf(value: unknown): unknown {
+  if (Array.isArray(value)) return value.slice(0, 1).map(placeholderOf);
+  return value === null ? null : typeof value === "object" ? {} : `(a ${typeof value})`;
+}
+
+/** @throws {CommandError} If the file cannot be written, or is another kind of file. */
+export async function saveServices(file: string, services: readonly SavedService[]): Promise<void> {
+  // `muon check --save main.ts` must not destroy the source.
+  if (pathExists(file)) await readServices(file, "name another file after --save, or delete this file");
+  const text = `${JSON.stringify({ format: 1, services: stableForm(services) }, null, 2)}\n`;
+  await writeFile(file, text).catch((error) => {
+    throw wrongUse(
+      `Cannot write ${file}: ${fileReason(error)}`,
+      "name a file in a folder that exists and is writable",
+    );
+  });
+}
+
+/** @throws {CommandError} With the advice `next`, if {@link saveServices} has not written the file. */
+export async function readServices(file: string, next: string): Promise<readonly SavedService[]> {
+  const bytes = await readFile(file).catch((error) => {
+    throw wrongUse(`Cannot read ${file}: ${fileReason(error)}`, next);
+  });
+  const { format, services } = Object(parsed(bytes));
+  if (typeof format === "number") checkFormat(file, format);
+  if (format === 1 && Array.isArray(services) && services.length > 0 && services.every(isService)) {
+    return services;
+  }
+  throw wrongUse(`${file} is not a file of muon check --save`, next);
+}
+
+function parsed(bytes: Uint8Array): unknown {
+  try {
+    return JSON.parse(fileText(bytes));
+  } catch {
+    return undefined;
+  }
+}
+
+function isService(value: unknown): value is SavedService {
+  const { name, version, endpoints, subscriptions, buckets = [], workflows = [] } = Object(value);
+  const hasItems = (list: unknown, text: string, schemas: readonly string[]): boolean =>
+    Array.isArray(list) &&
+    list.every((item) =>
+      typeof item?.[text] === "string" && schemas.every((key) => typeof item[key] === "object")
+    );
+  return typeof name === "string" && typeof version === "string" &&
+    hasItems(endpoints, "name", ["input", "output"]) &&
+    hasItems(subscriptions, "topic", ["event"]) && hasItems(buckets, "name", ["value"]) &&
+    hasItems(workflows, "name", ["input", "signals"]);
+}

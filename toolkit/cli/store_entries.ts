@@ -1,0 +1,131 @@
+/**
+ * The actions of `muon store` that show data: `buckets`, `get` and `find`. They create no store and no index.
+ *
+ * @module
+ */
+
+import type { Mesh } from "../../mod.ts";
+import { databases } from "../../os/db/databases.ts";
+import { TableCore } from "../../os/db/table.ts";
+import type { Entry } from "../../os/kv/bucket_types.ts";
+import { type Store, stores } from "../../os/kv/stores.ts";
+import { checkName, keyIn } from "../../os/store/names.ts";
+import { type AnyQuery, compile } from "../../os/store/query.ts";
+import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import type { OpenedStores } from "../store/opened_stores.ts";
+import { countsIn, type OpenStore, type TransferContext } from "../store/transfer.ts";
+import { checked, CommandError, type Io, wrongUse } from "./command.ts";
+import { writeNote } from "./errors.ts";
+import { readInput } from "./input.ts";
+import { jsonLine, jsonText } from "./view/json.ts";
+import { clean } from "./view/style.ts";
+import { table } from "./view/table.ts";
+
+/** Number of rows that `find` prints if the query has no limit. */
+const LIMIT = 20;
+const BUCKETS = "muon store buckets";
+
+const AS_STORED: StandardSchemaV1 = {
+  "~standard": { version: 1, vendor: "muon", validate: (value) => ({ value }) },
+};
+
+/** The stores of the command. */
+export interface ChosenStores {
+  readonly mesh: Mesh;
+  readonly opened: OpenedStores;
+  readonly namespace: string;
+}
+
+/** Prints the buckets and tables of some stores, each with its number of entries. */
+export async function printBuckets(io: Io, all: readonly OpenStore[], context: TransferContext): Promise<0> {
+  const found: { readonly bucket: string; readonly entries: number; readonly store: string }[] = [];
+  for (const store of all) {
+    const counts = await countsIn(store, context);
+    if (counts.size === 0) context.note(`${store.url} has no entries: check its address and namespace`);
+    for (const bucket of [...counts.keys()].sort()) {
+      found.push({ bucket, entries: counts.get(bucket)!, store: store.url });
+    }
+  }
+  const rows = found.map(({ bucket, entries, store }) => [bucket, String(entries), store]);
+  if (io.json) io.out(`${jsonLine(found)}\n`);
+  else if (rows.length > 0) {
+    io.out(table(["BUCKET", { title: "ENTRIES", right: true }, "STORE"], rows, { io }));
+  }
+  return 0;
+}
+
+/** Prints the value of one entry. */
+export async function printEntry(
+  io: Io,
+  [name = "", key = ""]: readonly string[],
+  chosen: ChosenStores,
+): Promise<0> {
+  await checked(() => keyIn(name, key), `muon store find ${name}`);
+  const entry = await (await tableOf(name, chosen)).entry(key);
+  if (entry === undefined) {
+    throw new CommandError(`${name} has no entry ${key}`, {
+      status: "not_found",
+      next: `muon store find ${name}`,
+    });
+  }
+  io.out(`${io.json ? jsonLine(entry) : jsonText(entry.value)}\n`);
+  return 0;
+}
+
+/** Prints a line for each row that matches a query, which is JSON or pairs such as `team=red`. */
+export async function printRows(
+  io: Io,
+  [name = "", ...words]: readonly string[],
+  chosen: ChosenStores,
+): Promise<0> {
+  const input = await readInput(words, { io });
+  const query = (/^\w+:?=/.test(words[0] ?? "") ? { where: input } : input ?? {}) as AnyQuery;
+  compile(name, query);
+  const { limit = LIMIT, ...search } = query;
+  const bucket = await tableOf(name, chosen);
+  // A store that cannot search can still list a bucket.
+  const rows: AsyncIterable<Entry<unknown>> = Object.keys(search).length === 0
+    ? bucket.list()
+    : bucket.find({ ...search, limit: query.limit ?? LIMIT + 1 });
+  let count = 0;
+  for await (const row of rows) {
+    io.signal.throwIfAborted();
+    if (++count > limit) break;
+    io.out(`${io.json ? jsonLine(row) : `${clean(row.key)}  ${jsonLine(row.value)}`}\n`);
+  }
+  if (count === 0) writeNote(io, "No row matches", "write a number or a boolean with :=, as in cents:=250");
+  if (count > limit && query.limit === undefined) {
+    writeNote(io, `These are the first ${LIMIT} rows`, `write a query with a limit, as in '{"limit":1000}'`);
+  }
+  return 0;
+}
+
+/** The command knows no declarations, so it seeks a name in the store of `--db`, and then in that of `--kv`. */
+async function tableOf(name: string, { mesh, opened, namespace }: ChosenStores): Promise<TableCore> {
+  await checked(() => checkName("bucket", name), BUCKETS);
+  if (/^muon\./i.test(name)) {
+    throw wrongUse(
+      `${name} belongs to muon, and is not shown, because it may have keys, tokens or secret settings`,
+      "muon config, muon events and muon workflows show such data",
+    );
+  }
+  const searched = new Set<string>();
+  for (const all of [mesh.use(databases), mesh.use(stores)]) {
+    const { url, isCreated, canList } = await opened.inspect(all.urlOf(name), namespace);
+    searched.add(url);
+    if (!isCreated) continue;
+    const store = all.of(name);
+    store.leaveEvents();
+    if (canList && !await hasBucket(store, name)) continue;
+    return new TableCore({ name, schema: AS_STORED, index: [], indexed: true, store, locks: store });
+  }
+  throw new CommandError(`${name} has no entries in ${[...searched].join(" or ")}`, {
+    status: "not_found",
+    next: BUCKETS,
+  });
+}
+
+async function hasBucket(store: Store, name: string): Promise<boolean> {
+  for await (const _ of store.list(`${name}/`, { limit: 1 })) return true;
+  return false;
+}
