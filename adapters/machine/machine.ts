@@ -10,7 +10,7 @@ import { hostname, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
-import { provideAsyncVariable } from "../../runtime/model/open_transaction.ts";
+import { supportTransactions } from "../../runtime/model/open_transaction.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
 import type {
@@ -33,7 +33,7 @@ import { stateDirectory } from "./state_directory.ts";
 import { PARENT_TERMINAL } from "../../runtime/system/log.ts";
 import { acceptStopRequest, terminationEvent } from "./stop_request.ts";
 import { tlsFaults } from "../net/tls_check.ts";
-import { containRejections, ignoreCutStreams } from "./unhandled_rejections.ts";
+import { containRejections, ignoreCutStreams, ignoreRejection } from "./unhandled_rejections.ts";
 import { inodeOf } from "./paths.ts";
 import { windowsFiles } from "./windows_files.ts";
 
@@ -94,7 +94,10 @@ export interface SystemOptions {
  * @param options Replacements for parts of the system.
  */
 export function machineSystem(own: Own, options: SystemOptions = {}): System {
-  provideAsyncVariable(() => new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)());
+  supportTransactions({
+    createVariable: () => new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)(),
+    ignoreRejection,
+  });
   return {
     clock: options.clock ?? machineClock,
     random: options.random ?? machineRandom(),

@@ -9,7 +9,6 @@ import type { AsyncLocalStorage } from "node:async_hooks";
 import process from "node:process";
 import { setImmediate } from "node:timers";
 import { isCutStream } from "../../runtime/model/endless.ts";
-import { ERRORS_AFTER_FAILURE } from "../../runtime/model/open_transaction.ts";
 import type { ContainedTurn } from "../../runtime/system/platform.ts";
 
 type Report = ContainedTurn["report"];
@@ -17,6 +16,7 @@ type Report = ContainedTurn["report"];
 /** Marks the listener of each copy of muon in the process. Otherwise each copy would leave a rejection to the other. */
 const OWN_LISTENER = Symbol.for("muon.rejectionListener");
 
+const ignoredErrors = new WeakSet<object>();
 let reports: AsyncLocalStorage<Report> | undefined;
 let latestReport: Report | undefined;
 let openTurns = 0;
@@ -46,6 +46,12 @@ export function ignoreCutStreams(): void {
   listen(true);
 }
 
+/** From now on, an unhandled rejection with this error does not end the process. */
+export function ignoreRejection(error: unknown): void {
+  ignoredErrors.add(Object(error));
+  ignoreCutStreams();
+}
+
 function listen(wanted: boolean): void {
   if (wanted === isListening) return;
   isListening = wanted;
@@ -55,7 +61,7 @@ function listen(wanted: boolean): void {
 }
 
 function onUnhandled(reason: unknown): void {
-  if (isCutStream(reason) || ERRORS_AFTER_FAILURE.has(reason as object)) return;
+  if (isCutStream(reason) || ignoredErrors.has(reason as object)) return;
   const report = process.versions.bun === undefined ? reports?.getStore() : latestReport;
   if (openTurns > 0 && report !== undefined) return report(reason);
   if (process.listeners("unhandledRejection").some((listener) => !(OWN_LISTENER in listener))) return;

@@ -6,7 +6,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type AsyncVariable, provideAsyncVariable } from "../../runtime/model/open_transaction.ts";
+import { type AsyncVariable, supportTransactions } from "../../runtime/model/open_transaction.ts";
 import type { Platform, RunInContext, System } from "../../runtime/system/platform.ts";
 import { webEntropy, webRandom } from "./random.ts";
 import { webClock } from "./clock.ts";
@@ -29,7 +29,7 @@ export function createSystem(
   dialWebSocket: Platform["dialWebSocket"] = () =>
     Promise.reject(missing("WebSockets in this bundle", "add withCalls to leanEdge")),
 ): System {
-  provideAsyncVariable(createAsyncVariable);
+  supportTransactions({ createVariable: createAsyncVariable });
   const env = (name: string): string | undefined =>
     typeof bindings[name] === "string" ? bindings[name] : undefined;
   return {

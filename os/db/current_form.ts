@@ -7,7 +7,7 @@
 
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { validateToStore } from "../../runtime/model/schema/converted_json.ts";
+import { decodedJson, StoredForms } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isContainer, isSame, type StoredValue } from "../kv/stored_value.ts";
 import { viewOf } from "./row_values.ts";
@@ -27,10 +27,10 @@ type Choice = (part: ChangedPart) => boolean;
  * @throws {MuonError} `invalid_argument`, if the value does not fit the schema, or its conversion would remove a field.
  */
 export async function currentForm(schema: StandardSchemaV1, json: string, key: string): Promise<StoredValue> {
+  const forms = new StoredForms(schema, `value of ${key}`);
   // A schema may change its input, so each call gets a copy.
   const parse = (text: string): unknown =>
-    typeOf(schema)?.restore?.(JSON.parse(text)) ??
-      validateToStore(schema, JSON.parse(text), `value of ${key}`);
+    typeOf(schema)?.restore?.(JSON.parse(text)) ?? forms.validate(decodedJson(text));
   const read = await parse(json);
   const readsTheSame = async (text: string): Promise<boolean> => {
     try {
@@ -50,8 +50,12 @@ export async function currentForm(schema: StandardSchemaV1, json: string, key: s
   };
   await take(() => true);
   if (isSame(best.stored, read)) return { ...best, isInput: false };
-  // Random defaults read the same only if all are stored together.
+  // Random defaults read the same only if all are stored together. The default of a date has no form but its text.
+  const { hasDates } = forms;
+  forms.hasDates = true;
   await take(({ kind }) => kind === "added");
+  forms.hasDates = hasDates;
+  if (best.json !== json && !await readsTheSame(best.json)) forms.hasDates = true;
   for (const path of changedPaths(best)) await take((part) => part.path === path);
   const [path] = changedPaths(best);
   if (path === undefined || !isStorable(read) || !await readsTheSame(JSON.stringify(read))) return best;

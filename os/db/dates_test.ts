@@ -74,3 +74,36 @@ test("a date may be the whole value, or stand beside a transform and a text", as
   const [row] = await Array.fromAsync(rows.find({ where: { at: day(1) } }));
   assert.deepEqual(row.value, { at: day(1), cents: 200, either: "2030-01-01" });
 });
+
+test("a value that needs no conversion keeps a form that needs none, so earlier releases can read it", async () => {
+  await using mesh = await open();
+  const at = z.union([z.date(), z.number().transform((ms) => new Date(ms))]);
+  const stored = () => mesh.use(kv("lines", z.any())).get("1");
+  await mesh.use(table("lines", z.object({ at, due: z.date().default(day(1)) }), { unique: ["at"] })).set(
+    "1",
+    { at: 5 },
+  );
+  assert.deepEqual([(await stored()).at, (await stored()).due], [5, undefined]);
+  await rewrite(mesh.use(table("lines", z.object({ at, note: z.string().default("") }))));
+  assert.deepEqual([(await stored()).at, (await stored()).note], [5, ""]);
+  const rows = mesh.use(table("lines", z.object({ at: z.coerce.string(), due: z.date().default(day(1)) })));
+  await rewrite(rows);
+  assert.equal(await rows.count({ where: { at: "5", due: day(1) } }), 1);
+});
+
+test("a schema that changes its input does so once, and a date may stand beside listed texts", async () => {
+  await using mesh = await open();
+  const Line = z.object({ n: z.int(), ends: z.array(z.date().or(z.literal("never"))) });
+  const rows = mesh.use(kv("lines", z.preprocess((row) => (row.n *= 100, row), Line)));
+  await rows.set("1", { n: 1, ends: [day(1), "never"] });
+  assert.deepEqual(await rows.get("1"), { n: 100, ends: [day(1), "never"] });
+});
+
+test("a query with a date is refused for a field that stores another form", async () => {
+  await using mesh = await open();
+  const count = (at) => mesh.use(table("lines", z.object({ at }))).count({ where: { at: day(1) } });
+  for (const at of [z.number(), z.iso.date()]) {
+    await assert.rejects(count(at), { status: "invalid_argument" });
+  }
+  for (const at of [z.iso.datetime(), z.string(), z.any()]) assert.equal(await count(at), 0);
+});

@@ -77,6 +77,11 @@ export async function rewrite<Stored = Record<string, unknown>>(
   convert?: (stored: Stored) => unknown,
   options: RewriteOptions = {},
 ): Promise<RewriteProgress> {
+  // A warning would come too late.
+  const misspelt = Object.entries(Object(options)).find(([name, value]) => /^dry/i.test(name) && value);
+  if (misspelt !== undefined && !options.dryRun) {
+    throw new TypeError(`rewrite has no option ${misspelt[0]}: write dryRun`);
+  }
   warnOfNames(options, { names: ["onProgress", "onInvalid", "dryRun"], of: "rewrite" });
   if (convert !== undefined && typeof convert !== "function") {
     throw new TypeError(

@@ -85,7 +85,8 @@ export async function comparableRow(
 /** Whether a field may store the text of a date. A query with a `Date` would silently find nothing among numbers. */
 export function mayHaveDates(schema: StandardSchemaV1, field: string): boolean {
   const shape = inputShapeOf(schema).field(field);
-  return shape === undefined || shape.isAny || shape.types.has("Date") || shape.types.has("string");
+  return shape === undefined || shape.isAny || shape.types.has("Date") ||
+    shape.types.has("string") && shape.members.every(({ format = "date-time" }) => format === "date-time");
 }
 
 /** Reads the stored rows of a table. */
@@ -272,7 +273,8 @@ async function foldedForm(schema: StandardSchemaV1, given: DbValue): Promise<DbV
 /** Returns what a schema makes of a value, or `undefined` if it refuses the value. */
 async function parsed(schema: StandardSchemaV1, value: unknown): Promise<unknown> {
   try {
-    const result = await parseStored(schema, value);
+    const json = JSON.stringify(value);
+    const result = await parseStored(schema, { value, again: () => JSON.parse(json) });
     return result.issues === undefined ? result.value : undefined;
   } catch {
     return undefined; // A transform may throw.

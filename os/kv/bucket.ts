@@ -162,7 +162,7 @@ export class BucketCore implements Bucket<unknown> {
       const { name, store } = this.#options;
       warnOfEscape(
         transaction,
-        { effect: `a write to ${name}`, cure: "Write through tx.use(bucket)" },
+        { effect: `a write to ${name}`, cure: "Write through tx.use(bucket)", context: this.#call },
         store.log,
       );
     }
@@ -394,7 +394,11 @@ export class BucketCore implements Bucket<unknown> {
     const stored = parse(key, value);
     // Earlier releases have not checked the fields of a message.
     const parsed = typeOf(schema)?.restore?.(stored) ??
-      valueOfResult(parseStored(schema, stored), `value of ${key}`, "internal");
+      valueOfResult(
+        parseStored(schema, { value: stored, again: () => parse(key, value) }),
+        `value of ${key}`,
+        "internal",
+      );
     const entry = (value: unknown) => ({ key: key.slice(name.length + 1), value, revision });
     return isPromise(parsed) ? parsed.then(entry) : entry(parsed);
   }

@@ -9,7 +9,7 @@
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
-import { parseStored, validateToStore } from "../../runtime/model/schema/converted_json.ts";
+import { decodedJson, parseStored, StoredForms } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isBytes, toBase64 } from "../../runtime/util/bytes.ts";
 import { isJsonValue } from "../../runtime/util/json.ts";
@@ -63,7 +63,7 @@ async function jsonWithMessages(
   plain.catch(() => {});
   try {
     const json = exactJson(value);
-    const result = await parseStored(schema, JSON.parse(json));
+    const result = await parseStored(schema, decodedJson(json));
     if (result.issues === undefined && paths.every((path) => isRestored(result.value, path))) return json;
   } catch {
     // A transform may throw for a form that it does not know.
@@ -77,11 +77,10 @@ async function jsonWithMessages(
   const numbers = parts.filter(({ part }) => typeof part === "number");
   if (numbers.length === 0) return json;
   // A schema may itself turn `null` into an infinity, which `update` then writes back.
-  const read = Object(await parseStored(schema, JSON.parse(json))).value;
+  const read = Object(await parseStored(schema, decodedJson(json))).value;
   const lost = numbers.filter(({ path, part }) => !Object.is(partAt(read, path), part));
-  if (lost.length > 0) {
-    await validateToStore(schema, lost.reduce(withPart, JSON.parse(json)), `value of ${key}`);
-  }
+  const again = (): unknown => lost.reduce(withPart, JSON.parse(json));
+  if (lost.length > 0) await new StoredForms(schema, `value of ${key}`).validate({ value: again(), again });
   return json;
 }
 

@@ -5,7 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import { validateToStore } from "../../runtime/model/schema/converted_json.ts";
+import { decodedJson, StoredForms } from "../../runtime/model/schema/converted_json.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { exactJson, isMessage, isSamePart } from "./message_values.ts";
@@ -35,24 +35,21 @@ export function storedValue(
   json: string,
   what: string,
 ): StoredValue | Promise<StoredValue> {
-  const stored: unknown = JSON.parse(json);
+  const [given, forms] = [decodedJson(json), new StoredForms(schema, what)];
+  const stored = given.value;
   const choose = (read: unknown): StoredValue | Promise<StoredValue> =>
-    isSame(stored, read) ? { json, stored, read } : changedValue(schema, { json, stored, read }, what);
-  const checking = validateToStore(schema, stored, what);
+    isSame(stored, read) ? { json, stored, read } : changedValue(forms, { json, stored, read });
+  const checking = forms.validate(given);
   return isPromise(checking) ? checking.then(choose) : choose(checking);
 }
 
 /** Returns what to store for a value that the schema has changed. */
-async function changedValue(
-  schema: StandardSchemaV1,
-  { json, stored, read }: StoredValue,
-  what: string,
-): Promise<StoredValue> {
+async function changedValue(forms: StoredForms, { json, stored, read }: StoredValue): Promise<StoredValue> {
   for (const candidate of [read, withDefaults(stored, read)]) {
     try {
       if (completesBeyondJson(stored, read)) break;
       const result = JSON.stringify(withMessagesAsJson(candidate));
-      const again = await validateToStore(schema, JSON.parse(result), what);
+      const again = await forms.validate(decodedJson(result));
       if (isSame(read, again)) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
       }

@@ -6,9 +6,8 @@
 
 import { counted } from "../../runtime/client/detachment.ts";
 import type { Context } from "../../runtime/model/context.ts";
-import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
 import {
-  ERRORS_AFTER_FAILURE,
+  ignoreAfterFailure,
   type OpenTransaction,
   openTransaction,
   warnOfEscape,
@@ -32,12 +31,14 @@ export interface TransactionBucket<T> extends Pick<Bucket<T>, "get" | "update" |
 export interface Transaction {
   /** Returns a bucket or table whose operations belong to the transaction. */
   use<T>(bucket: Resource<Bucket<T>>): TransactionBucket<T>;
+  /** The same. With a second signature, the compiler accepts `transaction(tx, …)`, whose own type must not change. */
+  use<T>(bucket: Resource<Bucket<T>>): TransactionBucket<T>;
 }
 
 type Work<R> = (tx: Transaction) => R | Promise<R>;
 
 /** What all attempts of a transaction share. */
-interface SharedByAttempts extends Pick<OpenTransaction, "escaped"> {
+interface SharedByAttempts {
   readonly caller: Pick<Context, "use">;
   /** The transaction whose function has begun this one without `tx`. */
   readonly outer: OpenTransaction | undefined;
@@ -69,7 +70,7 @@ const lastWarnings = new WeakMap<Store, Map<string, number>>();
  * ```
  */
 export function transaction<R>(
-  caller: Pick<Context, "use"> | Transaction,
+  caller: Pick<Context, "use">,
   work: (tx: Transaction) => R | Promise<R>,
 ): Promise<R> {
   if (typeof caller?.use !== "function" || typeof work !== "function") {
@@ -78,11 +79,11 @@ export function transaction<R>(
     );
   }
   return attempts.get(caller)?.track(() => work(caller as Transaction)) ??
-    counted({ runUntilCommitted }, caller as Context).runUntilCommitted(caller as Context, work);
+    counted({ runUntilCommitted }, caller as Context).runUntilCommitted(caller, work);
 }
 
 async function runUntilCommitted<R>(caller: Pick<Context, "use">, work: Work<R>): Promise<R> {
-  const shared = { caller, outer: openTransaction(), escaped: new Set<string>() };
+  const shared = { caller, outer: openTransaction() };
   const first = new TransactionAttempt(shared);
   const result = await first.run(work, { hasTurn: false });
   if (result !== CONFLICT) return result;
@@ -127,7 +128,6 @@ class TransactionAttempt implements OpenTransaction {
   /** What the function has read and written; `undefined` until it uses a bucket. */
   draft: Draft | undefined;
   hasEnded = false;
-  readonly escaped: Set<string>;
   readonly #shared: SharedByAttempts;
   readonly #buckets = new Map<unknown, BucketCore>();
   #running = 0;
@@ -136,7 +136,6 @@ class TransactionAttempt implements OpenTransaction {
 
   constructor(shared: SharedByAttempts) {
     this.#shared = shared;
-    this.escaped = shared.escaped;
   }
 
   async run<R>(work: Work<R>, { hasTurn }: { readonly hasTurn: boolean }): Promise<R | typeof CONFLICT> {
@@ -181,31 +180,25 @@ class TransactionAttempt implements OpenTransaction {
     if (this.hasEnded) {
       const error = notAwaited("This operation has no effect");
       const refusal = Promise.reject(error);
-      if (this.#hasFailed) refusal.catch(() => this.#keepProcess(error));
+      if (this.#hasFailed) refusal.catch(() => ignoreAfterFailure(error));
       return refusal;
     }
     const result = (async () => await part())();
     this.#running++;
     result.then(() => this.#running--, (error) => {
-      if (this.#hasFailed && error !== this.#failure?.error) this.#keepProcess(error);
+      if (this.#hasFailed && error !== this.#failure?.error) ignoreAfterFailure(error);
       this.#failure ??= { error };
     });
     return result;
-  }
-
-  /** Nobody awaits the async callback of a `forEach`, so the error of its next operation would end the process. */
-  #keepProcess(error: unknown): void {
-    ERRORS_AFTER_FAILURE.add(Object(error));
-    (this.draft?.store.system.platform as IgnoresCutStreams | undefined)?.[IGNORE_CUT_STREAMS]?.();
   }
 
   #join(resource: Resource<unknown>): BucketCore {
     const outside = coreOf(this.#shared.caller.use(resource), "transaction(ctx, (tx) => tx.use(bucket)…)");
     const { options, call } = outside.binding();
     const { outer } = this.#shared;
-    if (outer !== undefined) {
+    if (outer !== undefined && this.draft === undefined) {
       const cure = "Join the outer transaction with transaction(tx, …)";
-      warnOfEscape(outer, { effect: "a further transaction", cure }, options.store.log);
+      warnOfEscape(outer, { effect: "a further transaction", cure, context: call }, options.store.log);
     }
     (this.draft ??= new Draft(options.store, call)).add(options);
     const bucket = outside.within(call, this.draft);

@@ -54,7 +54,7 @@ for (const [name, [escape, warning, stored]] of Object.entries(ESCAPES)) {
       assert.equal(service.warnings.length, 1, service.warnings.join());
     }
     assert.match(service.warnings[0], warning);
-    assert.match(service.warnings[0], /transaction_effects_test/);
+    assert.match(service.warnings[0], /"method":"Shop.Run".*transaction_effects_test/);
     assert.equal(await service.use(cents).get("b"), stored);
   });
 }
@@ -140,7 +140,18 @@ test("a slow transaction names the bucket when its call ends, but not for an err
 test("the leftovers of a failed transaction do not end the process, and those of a committed one do", async () => {
   await using program = spawnOn(currentRuntime(), "tests/fixtures/failed_transactions.ts");
   assert.equal(await program.exited, 1);
-  assert.equal(program.stdout, "TypeError\nTypeError\nError\nalive\n");
+  assert.equal(program.stdout, "Error\nTypeError\nTypeError\nalive\n");
   assert.equal(program.stderr.match(/operation\. This operation has no effect/g).length, 1, program.stderr);
   assert.doesNotMatch(program.stderr, /does not fit/);
+});
+
+test("each place of one function gets its warning", async () => {
+  await using service = await serve((ctx) =>
+    transaction(ctx, async () => {
+      await ctx.use(cents).set("a", 1);
+      await ctx.use(cents).set("b", 1);
+    })
+  );
+  await service.once();
+  assert.equal(service.warnings.length, 2);
 });

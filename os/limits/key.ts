@@ -7,7 +7,7 @@
 import type { Context } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Invocation } from "../../runtime/model/interceptor.ts";
-import { validateEvent } from "../../runtime/model/schema/converted_json.ts";
+import { validateDelivered } from "../../runtime/model/schema/converted_json.ts";
 import { validate } from "../../runtime/model/schema/schema.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
 import { ORIGINAL_PEER, type WatchedPeer } from "../../runtime/server/shortcuts.ts";
@@ -58,7 +58,7 @@ async function keyAfterFailure(call: Invocation, error: unknown): Promise<string
   const schema = (definition ?? subscription)?.input;
   if (schema === undefined || error instanceof MuonError || isStream(call.input)) throw error;
   try {
-    await (definition === undefined ? validateEvent : validate)(schema, call.input, "input");
+    await (definition === undefined ? validateDelivered : validate)(schema, call.input, "input");
   } catch {
     return "";
   }

@@ -45,7 +45,7 @@ type FieldConditions<T> = { readonly [K in Field<T>]?: Condition<T[K]> };
 type ListConditions<T> = [ListField<T>] extends [never] ? unknown
   : { readonly [K in ListField<T>]?: { readonly has: ItemOf<T[K]> } | DeclaredList<T[K]> };
 type DateConditions<T> = [DateField<T>] extends [never] ? unknown
-  : { readonly [K in DateField<T>]?: Condition<T[K]> };
+  : { readonly [K in DateField<T>]?: Condition<T[K] | string> };
 /** Lets a `Partial` of a row be a `where`. A list that is written in place has an item 0, and does not compile. */
 type DeclaredList<List> = List & { readonly 0?: never; readonly has?: never };
 type ItemOf<List> = List extends readonly (infer Item)[] ? NonNullable<Item> : never;

@@ -11,7 +11,7 @@ import { messageOf, MuonError } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
 import { type Handler, intercept, type Interceptor, interceptorsProblem } from "../model/interceptor.ts";
 import { mayWrite, roundMs, writes } from "../system/log.ts";
-import { validateEvent } from "../model/schema/converted_json.ts";
+import { validateDelivered } from "../model/schema/converted_json.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
 import type { OpenSpan, SpanEnd, SpanRecorder } from "../model/span.ts";
 import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model/trace.ts";
@@ -71,7 +71,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
   const checked = async (event: unknown, schema: AnySchema): Promise<unknown> => {
     if (event === null && subscription.tombstones) return null;
     try {
-      return await validateEvent(schema, event, what);
+      return await validateDelivered(schema, event, what);
     } catch (error) {
       if (error instanceof MuonError) unfit.add(error);
       throw error;

@@ -220,7 +220,11 @@ export class Publisher {
     // On workerd, an outbox relays in the async context that has opened its store.
     if (transaction !== undefined && !vouched?.relayed) {
       const cure = "Pass { publish: event(topic, value) } to a write through tx";
-      warnOfEscape(transaction, { effect: `an event on ${name}`, cure }, this.#options.log);
+      warnOfEscape(
+        transaction,
+        { effect: `an event on ${name}`, cure, context: parent?.invocation?.context },
+        this.#options.log,
+      );
     }
     const occurrence = at === undefined ? vouched?.occurrence : occurrenceOf(at, uuid(system.entropy));
     const schema = typeof topic === "string" ? undefined : topic.schema;
@@ -395,10 +399,12 @@ export class Publisher {
       }
       let event: unknown;
       try {
-        event = readEvent(message, this.#options.codecs, { input: schema, tombstones, raw });
+        const again = (): unknown =>
+          readEvent(message, this.#options.codecs, { input: schema, tombstones, raw });
+        event = again();
         const isDeletion = tombstones && event === null;
         if (schema !== undefined && !isDeletion) {
-          event = await validateEvent(schema, event, `event on ${name}`);
+          event = await validateEvent(schema, { value: event, again }, `event on ${name}`);
         }
       } catch (cause) {
         throw new MuonError(
@@ -452,9 +458,10 @@ export class Publisher {
     if (schema !== undefined && !isPlain && typeOf(schema) === undefined) {
       // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,
       // every subscriber would refuse it, so fail here.
+      const again = (): unknown => decodeEvent(message, codecs, schema);
       await validateEvent(
         schema,
-        decodeEvent(message, codecs, schema),
+        { value: again(), again },
         `event for ${name}, as its subscribers would read it,`,
       );
     }

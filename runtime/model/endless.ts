@@ -50,6 +50,6 @@ export const IGNORE_CUT_STREAMS: unique symbol = Symbol("muon.ignoreCutStreams")
 
 /** What muon's own platforms have besides the members of a `Platform`. */
 export interface IgnoresCutStreams {
-  /** From now on, an unhandled rejection with an error of {@link cutStream} or of `ERRORS_AFTER_FAILURE` does not end the process. */
+  /** From now on, an unhandled rejection with an error of {@link cutStream} does not end the process. */
   readonly [IGNORE_CUT_STREAMS]?: () => void;
 }

@@ -15,12 +15,18 @@ export interface AsyncVariable {
   run<R>(value: OpenTransaction, work: () => R): R;
 }
 
+/** What transactions need of the runtime. */
+export interface TransactionSupport {
+  /** Returns `undefined` if the runtime has no async contexts. */
+  readonly createVariable: () => AsyncVariable | undefined;
+  /** Keeps unhandled rejections with an error from ending the process. @default {they have their usual effect} */
+  readonly ignoreRejection?: (error: unknown) => void;
+}
+
 /** A transaction, as the code of its function sees it. */
 export interface OpenTransaction {
   /** Whether the function has ended. A timer that the function has set keeps its async context. */
   readonly hasEnded: boolean;
-  /** The effects that have escaped in any run of the function. */
-  readonly escaped: Set<string>;
 }
 
 /** What escapes a transaction. */
@@ -29,6 +35,8 @@ export interface EscapedEffect {
   readonly effect: string;
   /** Shows how to make the effect a part of the transaction. */
   readonly cure: string;
+  /** The context of the handler, whose log names the method and the trace. */
+  readonly context: { readonly log: Logger } | undefined;
 }
 
 /** Number of stacks after which a log may get the same warning again. */
@@ -36,20 +44,25 @@ const MAX_STACKS = 1_000;
 
 /** Created by the first transaction, because Bun and Node 22 run every promise slower from then on. */
 let current: AsyncVariable | undefined;
-let createVariable: (() => AsyncVariable | undefined) | undefined;
+let support: TransactionSupport | undefined;
 const loggedStacks = /* @__PURE__ */ new WeakMap<Logger, Set<unknown>>();
 
-/** The errors of operations that have outlasted a failed transaction, whose caller has its own error. */
-export const ERRORS_AFTER_FAILURE: WeakSet<object> = /* @__PURE__ */ new WeakSet();
-
 /** Each adapter calls this, because a transaction learns its platform only when its function uses a bucket. */
-export function provideAsyncVariable(create: () => AsyncVariable | undefined): void {
-  createVariable = create;
+export function supportTransactions(given: TransactionSupport): void {
+  support = { ...support, ...given };
+}
+
+/**
+ * Takes the error of an operation that has outlasted a failed transaction, whose caller has its own error. Nobody awaits the
+ * async callback of a `forEach`, so that error would end the process.
+ */
+export function ignoreAfterFailure(error: unknown): void {
+  support?.ignoreRejection?.(error);
 }
 
 /** Runs the function of a transaction. A Worker without `nodejs_compat` has no async contexts, and notices nothing. */
 export function withinTransaction<R>(transaction: OpenTransaction, work: () => R): R {
-  current ??= createVariable?.();
+  current ??= support?.createVariable();
   return current === undefined ? work() : current.run(transaction, work);
 }
 
@@ -61,11 +74,10 @@ export function openTransaction(): OpenTransaction | undefined {
 /** Warns of an effect, once for each place in the program. Call it before any `await`, so that the stack shows that place. */
 export function warnOfEscape(
   transaction: OpenTransaction,
-  { effect, cure }: EscapedEffect,
+  { effect, cure, context }: EscapedEffect,
   log: Logger,
 ): void {
-  if (transaction.hasEnded || transaction.escaped.has(effect)) return;
-  transaction.escaped.add(effect);
+  if (transaction.hasEnded) return;
   const error = new Error(`The function of a transaction has begun ${effect} without tx`);
   const logged = loggedStacks.get(log) ?? new Set();
   // The frames of the event loop differ from run to run.
@@ -73,7 +85,7 @@ export function warnOfEscape(
   if (logged.has(place)) return;
   if (logged.size === MAX_STACKS) logged.clear();
   loggedStacks.set(log, logged.add(place));
-  log.warn(
+  (context?.log ?? log).warn(
     `${effect} escapes its transaction: a conflict repeats it, and a failure does not undo it. ${cure}`,
     {
       error,

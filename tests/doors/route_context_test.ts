@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { inspect } from "node:util";
 import { Hono } from "hono";
 import { cors } from "hono/cors";
 import { streamText } from "hono/streaming";
@@ -173,4 +174,10 @@ test("outside of a site, or after the response, contextOf says what to do", asyn
   assert.throws(() => contextOf(kept), /defineWeb/);
   await edge(Bank, { log: SILENT, web }).fetch(new Request("http://localhost/"));
   assert.throws(() => contextOf(kept), /before the route returns/);
+});
+
+test("a log of c.env shows no header", async () => {
+  const web = defineWeb({ app: new Hono().get("/", (c) => c.text(inspect(c.env, { depth: 6 }))) });
+  const request = new Request("http://localhost/", { headers: { authorization: "Bearer hunter2" } });
+  assert.doesNotMatch(await (await edge(Bank, { log: SILENT, web }).fetch(request, {})).text(), /hunter2/);
 });

@@ -39,3 +39,11 @@ test("a schema that converts a text itself still gets the text", async () => {
   await until(() => service.got.length + service.deadLetters.total === 1);
   assert.deepEqual(service.got, [new Date("2030-01-05T12:00Z")]);
 });
+
+test("a schema that changes its input does so once", async () => {
+  const Sold = z.object({ at: z.date(), items: z.array(z.int()) });
+  await using service = await subscribed(z.preprocess((sold) => (sold.items[0] *= 100, sold), Sold));
+  await service.publish("sold", { at: "2030-01-05", items: [1] });
+  await until(() => service.got.length + service.deadLetters.total === 1);
+  assert.deepEqual(service.got, [{ at: new Date("2030-01-05"), items: [100] }]);
+});

@@ -7,6 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 import { z } from "zod";
 import { sql } from "../../engines/postgres/test_support/brokers.ts";
 import { connect, SILENT } from "../../mod.ts";
@@ -33,6 +34,7 @@ async function assertReport(kv, client, run) {
     await rows.delete("deleted");
     await until(async () => await rows.get("expired") === undefined);
   }
+  await sleep(5); // SQLite counts days, so its time may be a millisecond behind.
   const report = await run(await blockWith("docs/guides/reports.md", `-- ${client}`));
   assert.deepEqual(report.map(({ month, cents }) => `${month} ${cents}`), ["2030-01 3", "2030-02 4"]);
 }

@@ -19,6 +19,7 @@ export interface NewProject {
 export function readmeOf(name: string, project: NewProject): string {
   const { template: { install, muon, test, dev }, runtime } = project;
   const entry = dev === undefined ? "" : runtime === "deno" ? " deploy.ts" : " worker.ts";
+  const needsEnvFlag = dev === undefined && runtime !== "bun";
   return `# ${name}
 
 \`\`\`sh
@@ -28,7 +29,9 @@ ${test}
 \`\`\`
 
 \`main.ts\` has the service, and \`web.ts\` says what browsers can reach. Put further
-code and tests into \`src/\`. Git ignores \`.env\`.
+code and tests into \`src/\`. Git ignores \`.env\`.${
+    !needsEnvFlag ? "" : ` To load that file, write\n\`${muon} dev -- --env-file=.env\`.`
+  }
 
 ## Check a change
 
@@ -46,7 +49,7 @@ ${howToUpdate(project)}
 `;
 }
 
-function howToUpdate({ template: { install, dev }, runtime, muon }: NewProject): string {
+function howToUpdate({ template: { install, dev, muon: command }, runtime, muon }: NewProject): string {
   if (muon?.isClone !== false) {
     return `This project uses the clone of muon in \`${muon?.path ?? VENDOR}\`.
 Run \`git pull\` there. Then delete this project's \`node_modules\`, and run
@@ -55,7 +58,7 @@ Run \`git pull\` there. Then delete this project's \`node_modules\`, and run
   return `\`vendor/muon\` is this project's copy of muon, so commit it. To update it:
 
 1. Install the new release in another folder, and run this command there:
-   \`muon new fresh --runtime ${runtime}${dev === undefined ? "" : " --edge"}\`
+   \`${command} new fresh --runtime ${runtime}${dev === undefined ? "" : " --edge"}\`
 2. Replace \`vendor/muon\` with \`fresh/vendor/muon\`.${
     runtime === "deno" ? "\n   Copy the entry `@muon/muon` from `fresh/deno.json`." : ""
   }

@@ -1,4 +1,5 @@
 /** `muon check --save` and `--against`, where no service runs. */
+// test: slow, on bun
 // test: very heavy
 import assert from "node:assert/strict";
 import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
@@ -89,6 +90,12 @@ test("a missing, damaged or foreign file fails the check, and is not overwritten
   assert.equal((await check(PROCESS, "--save", entry)).code, 2);
   assert.equal(await readFile(entry, "utf8"), PROCESS);
   assert.match((await check("export {};", "--save", saved)).text, /name the entry file/);
+  const undecided = PROCESS.replace("Method, run", "Method, Subscribe, run").replace(
+    DROP,
+    '@Subscribe("a") a() {}',
+  );
+  const { text, code } = await check(undecided, "--save", `${saved}.new`);
+  assert.deepEqual([/does not start/.test(text), code], [true, 1]);
   const crash = 'if (process.argv.includes("--describe")) throw new Error("no database");';
   assert.match((await check(crash, "--save", saved)).text, /failed before.*no database/);
 });

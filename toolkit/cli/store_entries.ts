@@ -93,7 +93,13 @@ export async function printRows(
     if (++count > limit) break;
     io.out(`${io.json ? jsonLine(row) : `${clean(row.key)}  ${jsonLine(row.value)}`}\n`);
   }
-  if (count === 0) writeNote(io, "No row matches", "write a number or a boolean with :=, as in cents:=250");
+  if (count === 0) {
+    writeNote(
+      io,
+      "No row matches",
+      "check the names and types of the fields: n=1 is a string, and n:=1 a number",
+    );
+  }
   if (count > limit && query.limit === undefined) {
     writeNote(io, `These are the first ${LIMIT} rows`, `write a query with a limit, as in '{"limit":1000}'`);
   }

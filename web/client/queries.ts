@@ -73,7 +73,7 @@ function queriesOf(
     mutationOptions: (optionsFor) => ({
       mutationKey: path,
       mutationFn: (input, mutation?: unknown) =>
-        call(input, withFirstKey(optionsFor?.(input), mutation, [path.at(-1), input])),
+        call(input, withFirstKey(optionsFor?.(input), mutation, [JSON.stringify(path), input])),
     }),
   };
 }

@@ -69,7 +69,7 @@ export interface SiteResponse {
   readonly whole?: Uint8Array | string | undefined;
 }
 
-/** The key in `c.env` of the {@link RouteRequest}. */
+/** The key in `c.env` of a function that returns the {@link RouteRequest}. A log of `c.env` must not show its headers. */
 export const ROUTE_REQUEST: unique symbol = Symbol("muon.web.request");
 
 /** What `contextOf` needs to know about the client's request. */
@@ -162,7 +162,7 @@ export class Middleware {
     const { trustedProxies = 0 } = this.#options;
     const stopping = this.#stoppingFor(connection);
     const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
-    (bindings as Record<symbol, unknown>)[ROUTE_REQUEST] = forRoutes;
+    (bindings as Record<symbol, unknown>)[ROUTE_REQUEST] = (): RouteRequest => forRoutes;
     return Object.assign(bindings, connection?.bindings(request) ?? connectionBindings(peer), environment);
   }
 

@@ -56,7 +56,7 @@ const traces = /* @__PURE__ */ new WeakMap<RouteRequest, RequestTrace>();
  */
 export function contextOf(c: { readonly env: unknown; readonly req: object }): Context {
   const hono = c as HonoContext;
-  const request: RouteRequest | undefined = hono?.env?.[ROUTE_REQUEST];
+  const request: RouteRequest | undefined = hono?.env?.[ROUTE_REQUEST]?.();
   if (request?.site.process === undefined) {
     throw new TypeError(
       "contextOf needs a request to a site: pass the application to defineWeb({ app }), and c.env to app.request",

@@ -115,7 +115,7 @@ function lostFields(schemas: Comparison, root: SchemaPair): string[] {
     }
   }
   return losses.map((loss) =>
-    `${loss}. To keep its data, let the schema convert the field, and run rewrite after the deploy`
+    `${loss}. To keep its data, write both fields, and run rewrite after the deploy`
   );
 }
 

@@ -6,7 +6,7 @@
 
 import { fromBase64Url } from "../../util/bytes.ts";
 import { MuonError } from "../errors.ts";
-import { Shape } from "./json_shape.ts";
+import { Shape, typesOf, valuesOf } from "./json_shape.ts";
 import { type AnySchema, jsonSchema } from "./schema.ts";
 
 const inputShapes = new WeakMap<AnySchema, Shape>();
@@ -26,15 +26,13 @@ export interface Replacement {
     value: string | number | bigint,
     at: { readonly shape: Shape; readonly path: () => string },
   ) => unknown;
-  /** Whether the objects around a replaced value are copied, and not changed. @default {false} */
-  readonly copies?: boolean;
 }
 
 /** Replaces the texts and numbers at some places of a value that was read from JSON. Changes the value itself, and returns it. */
 export function replaceScalars(
   root: Shape,
   whole: unknown,
-  { where, replace, copies }: Replacement,
+  { where, replace }: Replacement,
 ): unknown {
   const keys: (string | number)[] = [];
   const path = () =>
@@ -46,19 +44,16 @@ export function replaceScalars(
       return where(shape) ? replace(value, { shape, path }) : value;
     }
     if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return value;
-    let parts = value as Record<string | number, unknown>;
+    const parts = value as Record<string | number, unknown>;
     const own = shape.narrowed(value);
     for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
       keys.push(key);
       const inner = typeof key === "number" ? own.item(key) : own.field(key) ?? own.others;
       const replaced = visit(inner, parts[key]);
-      if (replaced !== parts[key]) {
-        if (copies && parts === value) parts = Object(Array.isArray(value) ? [...value] : { ...value });
-        parts[key] = replaced;
-      }
+      if (replaced !== parts[key]) parts[key] = replaced;
       keys.pop();
     }
-    return parts;
+    return value;
   };
   return visit(root, whole);
 }
@@ -94,8 +89,11 @@ export const NATIVE_TYPES: Replacement = {
 /** Reads only dates. */
 export const DATES: Replacement = {
   where: (shape) => shape.types.has("Date") && NATIVE_TYPES.where(shape),
-  replace: (value, { shape }) =>
-    typeof value === "string" && !shape.types.has("string") ? dateOf(value) ?? value : value,
+  replace: (value, { shape: { members } }) =>
+    typeof value === "string" &&
+      !members.some((one) => valuesOf(one)?.includes(value) ?? typesOf(one).includes("string"))
+      ? dateOf(value) ?? value
+      : value,
 };
 
 /** `JSON.stringify(1e20)` writes 21 digits, which are read as a bigint. Digits that a number would change stay one. */

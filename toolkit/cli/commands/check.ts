@@ -77,7 +77,10 @@ export default defineCommand({
       }
     } else report(io, { pairs, alone, findings, accepted, against });
     for (const service of checked) writeEditionAdvice(io, service);
-    if (findings.length > 0) return 1;
+    const cannotStart = checked.some(({ edition, editionRows }) =>
+      edition !== undefined && editionRows !== undefined
+    );
+    if (findings.length > 0 || isOffline && cannotStart) return 1;
     if (save !== undefined) {
       await saveServices(save, checked);
       if (!io.json) io.out(`${save} describes ${clean(checked.map(({ name }) => name).join(", "))}\n`);
