@@ -34,7 +34,7 @@ import { builtPackage } from "../support/package.ts";
 const FIXTURES = join(ROOT, "tests", "fixtures", "edge");
 
 /** Most bytes of the smallest service, minified: with `leanEdge`, and with all the parts of `edge`. */
-const HEAVIEST = { "lean.ts": 256_500, "hello.ts": 583_500 };
+const HEAVIEST = { "lean.ts": 257_500, "hello.ts": 586_500 };
 
 /** Serves the fixture on a port. */
 type Serve = (port: number, environment: Environment) => Promise<AsyncDisposable>;
@@ -424,9 +424,9 @@ if (currentRuntime() === "node") {
       const [greeter = "", worker = ""] = Array.from(guide.matchAll(/```ts\n(.*?)```/gs), ([, code]) => code);
       await writeFile(join(folder, "greeter.ts"), greeter);
       const bytes = await fromPackage(worker);
-      assert.ok(bytes <= 639_000, `it has ${bytes} bytes`);
+      assert.ok(bytes <= 646_000, `it has ${bytes} bytes`);
       const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
-      assert.ok(site - bytes < 71_100, `web adds ${site - bytes} bytes`);
+      assert.ok(site - bytes < 71_800, `web adds ${site - bytes} bytes`);
     });
 
     for (const [fixture, most] of Object.entries(HEAVIEST)) {

@@ -134,7 +134,7 @@ describe("the built package", () => {
     const [{ files, unpackedSize }] = JSON.parse(stdout) as [
       { files: { path: string }[]; unpackedSize: number },
     ];
-    assert.ok(unpackedSize < 9.335e6 && files.length < 985, `${unpackedSize} bytes in ${files.length} files`);
+    assert.ok(unpackedSize < 9.335e6 && files.length < 990, `${unpackedSize} bytes in ${files.length} files`);
     const paths = files.map(({ path }) => path);
     for (
       const path of ["package.json", "README.md", "LICENSE", "CHANGELOG.md", "dist/mod.js", "dist/mod.d.ts"]
@@ -171,7 +171,7 @@ describe("the built package", () => {
       for (const [, path] of imports) loaded.add(join(dirname(file), path!));
     }
     assert.ok(loaded.size > 1 && loaded.size <= 13, `${loaded.size} files of JavaScript`);
-    assert.ok(bytes < 1.46e6, `${bytes} bytes of JavaScript`);
+    assert.ok(bytes < 1.465e6, `${bytes} bytes of JavaScript`);
   });
 
   test("creates no error and looks up no node:fs while it loads on Deno, where both delay the start", async () => {

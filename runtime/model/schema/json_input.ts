@@ -29,11 +29,7 @@ export interface Replacement {
 }
 
 /** Replaces the texts and numbers at some places of a value that was read from JSON. Changes the value itself, and returns it. */
-export function replaceScalars(
-  root: Shape,
-  whole: unknown,
-  { where, replace }: Replacement,
-): unknown {
+export function replaceScalars(root: Shape, whole: unknown, { where, replace }: Replacement): unknown {
   const keys: (string | number)[] = [];
   const path = () =>
     keys.map((key, at) => typeof key === "number" ? `[${key}]` : at === 0 ? key : `.${key}`).join("")

@@ -33,6 +33,13 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     kind: "corrected wrong result",
     reason: "A bucket refused each value with a z.date(). It now stores the date, and reads it back.",
   },
+  {
+    file: "toolkit/cli/golden_test.ts",
+    test: "the text of each error in toolkit/ and web/ is in a golden file",
+    kind: "text of a message",
+    reason:
+      "The release's golden files lack the errors of check --save, check --against, store get and store find.",
+  },
 ];
 
 const SAVE_HELP = "Write the descriptions of the services to this file";
