@@ -34,6 +34,9 @@ for (const [name, date] of Object.entries(DATES)) {
     assert.equal(await keys(rows.find({ where: { at: { in: [day(9), day(11)] }, paid: null } })), "11");
     assert.equal(await rows.count({ where: { paid: day(1) } }), 1);
     await assert.rejects(rows.set("again", line(9)), { status: "already_exists" });
+    await assert.rejects(rows.set("again", { ...line(9), at: "2030-01-09T01:00+01:00" }), {
+      status: "already_exists",
+    });
     for (const at of [new Date(NaN), "never"]) {
       await assert.rejects(rows.set("wrong", { ...line(1), at }), { status: "invalid_argument" });
     }

@@ -238,7 +238,7 @@ test("wrong arguments are refused", async () => {
 test("a dry run changes nothing, and counts the replaced values of each field as the real run does", async () => {
   const values = [
     { tags: ["gift", "retired"], zip: 5, to: { city: "a" }, old: null },
-    { tags: ["gift"], zip: 6, to: { city: 1 } },
+    { tags: ["gift"], zip: 6, to: { city: 1, state: "open" } },
   ];
   await using w = await world(values);
   const tags = z.array(z.literal("gift")).catch([]);

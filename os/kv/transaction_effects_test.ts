@@ -155,3 +155,11 @@ test("each place of one function gets its warning", async () => {
   await service.once();
   assert.equal(service.warnings.length, 2);
 });
+
+test("the failure of a transaction that nobody awaits is not swallowed", async () => {
+  await using program = spawnOn(currentRuntime(), "tests/fixtures/failed_transactions.ts", {
+    args: ["unawaited"],
+  });
+  assert.equal(await program.exited, 1);
+  assert.match(program.stderr, /does not fit/);
+});

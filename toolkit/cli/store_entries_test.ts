@@ -6,6 +6,7 @@ import { test } from "node:test";
 import { z } from "zod";
 import { connect, SILENT } from "../../mod.ts";
 import { kv, table } from "../../os/mod.ts";
+import { Store } from "../../os/kv/stores.ts";
 import { main } from "./main.ts";
 
 const LOCAL = { registry: "memory", broker: "memory" };
@@ -84,4 +85,12 @@ test("they refuse muon's own entries and wrong words, and create no store", asyn
   }
   assert.match((await store("buckets --namespace other")).err, /has no entries/);
   assert.ok(!readdirSync(folder).includes("other"));
+});
+
+test("they leave the events of each store's outbox to the services", async (t) => {
+  const { store } = await setUp(t);
+  const [left, opened] = ["leaveEvents", "open"].map((name) => t.mock.method(Store.prototype, name).mock);
+  await store("get carts ann");
+  const urls = ({ calls }) => [...new Set(calls.map((call) => call.this.url))];
+  assert.deepEqual([urls(left), urls(opened).length], [urls(opened), 2]);
 });

@@ -126,17 +126,6 @@ export function validate(
   return valueOfResult(result, what, status);
 }
 
-/** Returns the parsed value in the result of a schema, or throws as {@link validate} does. */
-export function valueOfResult(
-  result: StandardResult<unknown> | Promise<StandardResult<unknown>>,
-  what: string,
-  status: "invalid_argument" | "internal",
-): unknown {
-  // Convert it to a real promise first: another `then` may return something else, which would count as a valid value.
-  if (isPromise(result)) return Promise.resolve(result).then((settled) => settle(settled, what, status));
-  return settle(result, what, status);
-}
-
 /** Whether a schema accepts a value. False if the schema throws or is asynchronous. */
 export function accepts(schema: AnySchema, value: unknown): boolean {
   try {
@@ -158,11 +147,16 @@ function expectsDate(issue: object): boolean {
   return expected === "date" || expected === "Date";
 }
 
-function settle(
-  result: StandardResult<unknown>,
+/** Returns the parsed value in the result of a schema, or throws as {@link validate} does. */
+export function valueOfResult(
+  result: StandardResult<unknown> | Promise<StandardResult<unknown>>,
   what: string,
   status: "invalid_argument" | "internal",
 ): unknown {
+  // Convert it to a real promise first: another `then` may return something else, which would count as a valid value.
+  if (isPromise(result)) {
+    return Promise.resolve(result).then((settled) => valueOfResult(settled, what, status));
+  }
   if (typeof result !== "object" || result === null) throw noResult(what, result);
   if (result.issues === undefined) {
     if ("value" in result) return result.value;
