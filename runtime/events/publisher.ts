@@ -35,7 +35,7 @@ import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { checkNames } from "../model/policy.ts";
 import { validateEvent } from "../model/schema/converted_json.ts";
-import { type AnySchema, schemaProblem } from "../model/schema/schema.ts";
+import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.ts";
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";
@@ -458,10 +458,10 @@ export class Publisher {
     if (schema !== undefined && !isPlain && typeOf(schema) === undefined) {
       // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,
       // every subscriber would refuse it, so fail here.
-      const again = (): unknown => decodeEvent(message, codecs, schema);
-      await validateEvent(
+      // Without the conversions of `validateEvent`, which the subscribers of earlier releases lack.
+      await validate(
         schema,
-        { value: again(), again },
+        decodeEvent(message, codecs, schema),
         `event for ${name}, as its subscribers would read it,`,
       );
     }

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { createService, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import { createService, Service, SILENT, Subscribe } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 
@@ -26,7 +26,7 @@ test("dates, bytes and bigints are read from JSON, and a wrong text is a dead le
   const json = { at: ["2030-01-05T01:00:00+01:00"], photo: "AQI=", id: "7" };
   const sold = { at: [new Date("2030-01-05")], photo: Uint8Array.of(1, 2), id: 7n };
   await service.publish("sold", json);
-  await service.publish(topic("sold", Sold), sold, { contentType: "application/json" });
+  await service.publish("sold", sold, { contentType: "application/json" });
   await service.publish("sold", { ...json, at: ["2030-02-30"] });
   await service.publish("sold", { ...json, photo: "?" });
   await until(() => service.got.length + service.deadLetters.total === 4);
