@@ -2,7 +2,7 @@
 // test: programs
 // test: once
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { DatabaseSync } from "node:sqlite";
@@ -13,7 +13,8 @@ import { sql } from "../../engines/postgres/test_support/brokers.ts";
 import { connect, SILENT } from "../../mod.ts";
 import { table } from "../../os/mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { blockWith } from "../support/project.ts";
+import { ROOT } from "../../tools/runtimes.ts";
+import { blocksOf } from "../support/snippets.ts";
 import { serverOrSkip } from "../support/server.ts";
 
 const { skip, url } = await serverOrSkip("postgres");
@@ -35,7 +36,8 @@ async function assertReport(kv, client, run) {
     await until(async () => await rows.get("expired") === undefined);
   }
   await sleep(5); // SQLite counts days, so its time may be a millisecond behind.
-  const report = await run(await blockWith("docs/guides/reports.md", `-- ${client}`));
+  const blocks = blocksOf(readFileSync(join(ROOT, "docs/guides/reports.md"), "utf8"));
+  const report = await run(blocks.find(({ code }) => code.startsWith(`-- ${client}`)).code);
   assert.deepEqual(report.map(({ month, cents }) => `${month} ${cents}`), ["2030-01 3", "2030-02 4"]);
 }
 
