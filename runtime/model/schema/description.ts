@@ -5,6 +5,7 @@
  */
 
 import { utf8 } from "../../util/bytes.ts";
+import { fnv1a64 } from "../../util/fnv.ts";
 import type { EndpointDefinition } from "../definition.ts";
 import type { GuardDescription } from "../guard_description.ts";
 import { isEndless } from "../endless.ts";
@@ -148,9 +149,5 @@ export function schemaHash({ input, output, inputOptional, errors }: Partial<End
 
 /** Returns a hash of a value's JSON. Algorithm: 64-bit FNV-1a (Fowler, Noll and Vo). It is not suitable for security. */
 export function jsonHash(value: unknown): string {
-  let hash = 0xcbf29ce484222325n;
-  for (const byte of utf8(JSON.stringify(value))) {
-    hash = BigInt.asUintN(64, (hash ^ BigInt(byte)) * 0x100000001b3n);
-  }
-  return hash.toString(16).padStart(16, "0");
+  return fnv1a64(utf8(JSON.stringify(value)));
 }
