@@ -70,11 +70,12 @@ export class RouteTable<T> {
 
 /** Whether two routes match the same requests. */
 export function sameRequests(a: HttpRoute, b: HttpRoute): boolean {
-  return a.method === b.method && shapeOf(a) === shapeOf(b);
+  return routeKey(a) === routeKey(b);
 }
 
-function shapeOf({ path }: HttpRoute): string {
-  return path.replaceAll(/:\w+/g, ":");
+/** Returns a text that is equal for routes that match the same requests: `GET /users/:`. */
+export function routeKey({ method, path }: HttpRoute): string {
+  return `${method} ${path.replaceAll(/:\w+/g, ":")}`;
 }
 
 function newBranch<T>(): Branch<T> {

@@ -21,7 +21,7 @@ import { ID } from "./errors.ts";
 import { warningOfPages } from "./page_warning.ts";
 import { withRetryIfEndless } from "./reconnect.ts";
 import { RestServer, type RestTarget, routeOptions, routeRows, ROUTES_ONLY } from "./rest_server.ts";
-import { type RouteMatch, RouteTable, sameRequests } from "./route_table.ts";
+import { routeKey, type RouteMatch, RouteTable } from "./route_table.ts";
 import { type DoorPolicy, FrontDoor, routeMethod, wrongMethod } from "./front_door.ts";
 
 /** The longest delay of a timer, in ms. */
@@ -62,14 +62,15 @@ export function serviceRoutes(
   services: readonly ServiceDefinition[],
   { clock, log, limits, accept, local, reconnectStreams, ...pages }: ServiceRoutesOptions,
 ): DeclaredRoutes {
-  const routes: { readonly route: HttpRoute; readonly target: RestTarget }[] = [];
+  const routes = new Map<string, { readonly route: HttpRoute; readonly target: RestTarget }>();
   for (const { name: service, endpoints, edition } of services) {
     for (
       const { name: endpoint, http, input, output, kind, timeout = Infinity, metadata = {} } of endpoints
     ) {
       if (http === undefined) continue;
       const route = parseHttpRoute(http);
-      const other = routes.find((one) => sameRequests(one.route, route))?.target;
+      const key = routeKey(route);
+      const other = routes.get(key)?.target;
       if (other !== undefined) {
         log.warn("two methods have the same http route; the first serves it", {
           http,
@@ -93,10 +94,10 @@ export function serviceRoutes(
           ? Math.ceil(timeout)
           : undefined,
       };
-      routes.push({ route, target });
+      if (other === undefined) routes.set(key, { route, target });
     }
   }
-  const table = new RouteTable(routes);
+  const table = new RouteTable(routes.values());
   const server = new RestServer({
     clock,
     limits,

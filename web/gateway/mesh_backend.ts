@@ -91,10 +91,9 @@ export class MeshBackend implements Backend, AsyncDisposable {
     this.absences.update(catalog.records);
     const away = this.absences.records;
     const routes = this.#routes = new Routes(catalog, { exposure: this.#options.exposure, before, away });
+    const known = new Set(before?.conflicts.map(({ http, second }) => `${http} ${second.service}`));
     for (const { http, first, second } of routes.conflicts) {
-      if (before?.conflicts.some((known) => known.http === http && known.second.service === second.service)) {
-        continue;
-      }
+      if (known.has(`${http} ${second.service}`)) continue;
       this.#options.log.warn("two methods have the same route", {
         http,
         served: first.service,

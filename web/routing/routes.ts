@@ -9,7 +9,7 @@ import type { Recheck } from "../../runtime/server/rechecks.ts";
 import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/model/http_route.ts";
 import type { Schema } from "../../runtime/rest/input.ts";
 import { type RestTarget, routeOptions } from "../../runtime/rest/rest_server.ts";
-import { type RouteMatch, RouteTable, sameRequests } from "../../runtime/rest/route_table.ts";
+import { routeKey, type RouteMatch, RouteTable } from "../../runtime/rest/route_table.ts";
 import type { Catalog } from "../gateway/catalog.ts";
 import type { Exposure } from "./exposure.ts";
 import { schemaOf } from "../openapi/value_schema.ts";
@@ -92,11 +92,14 @@ export class Routes {
       return holder?.service === service && holder.endpoint === endpoint;
     };
     const routed = methods.flatMap((target) =>
-      target.route === undefined ? [] : [{ route: target.route, target }]
+      target.route === undefined ? [] : [{ route: target.route, target, held: had(target, target.route) }]
     );
-    routed.sort((a, b) => Number(had(b.target, b.route)) - Number(had(a.target, a.route)));
-    this.conflicts = routed.flatMap(({ route, target: second }, at) => {
-      const first = routed.slice(0, at).find((other) => sameRequests(other.route, route))?.target;
+    routed.sort((a, b) => Number(b.held) - Number(a.held));
+    const served = new Map<string, ExposedMethod>();
+    this.conflicts = routed.flatMap(({ route, target: second }) => {
+      const key = routeKey(route);
+      const first = served.get(key);
+      if (first === undefined) served.set(key, second);
       return first === undefined ? [] : [{ http: `${route.method} ${route.path}`, first, second }];
     });
     // A route that a deployment changes is served as long as a version with it runs.
@@ -108,11 +111,11 @@ export class Routes {
       this.#byName.set(keyOf(method.service, method.endpoint), method);
       this.#byName.set(keyOf(method.service, method.member), method);
     }
-    for (const target of [...earlier, ...absent]) {
-      const { route } = target;
-      if (route && !routed.some((other) => sameRequests(other.route, route))) routed.push({ route, target });
-    }
-    this.#table = new RouteTable(routed);
+    const fallbacks = [...earlier, ...absent].flatMap((target) =>
+      target.route === undefined ? [] : [{ route: target.route, target }]
+    );
+    // Of the routes that match the same requests, the table keeps the first.
+    this.#table = new RouteTable([...routed, ...fallbacks]);
   }
 
   /** Finds what serves a declared route. */
