@@ -42,6 +42,7 @@ import {
   withRoutes,
 } from "./runtime/edge/parts.ts";
 import { type HostWarmUp, WARM_UP, warmUp } from "./runtime/edge/warm_up.ts";
+import { describeService } from "./runtime/server/describe_service.ts";
 import { checkAnswered } from "./runtime/server/edition_rows.ts";
 import { withShortcuts } from "./runtime/server/shortcuts.ts";
 import type { System } from "./runtime/system/platform.ts";
@@ -194,11 +195,8 @@ function createEdge(
   );
   checkAnswered(served);
   // `muon check` creates this list before it imports a Worker.
-  const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => Promise<unknown>)[] };
-  muonDescribedEdges?.push(async (): Promise<unknown> => {
-    const { describeService } = await import("./runtime/server/debug.ts");
-    return served.map((definition) => describeService(definition));
-  });
+  const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => unknown)[] };
+  muonDescribedEdges?.push((): unknown => served.map((definition) => describeService(definition)));
   if (canWarmUp()) {
     const { [WARM_UP]: host } = Object(settings) as { readonly [WARM_UP]?: HostWarmUp };
     // Only speed depends on it. If a part is missing, the first request says so.

@@ -39,10 +39,10 @@ before(async () => {
 });
 after(() => rm(app, { recursive: true, force: true }));
 
-test("it has less than 6.5 kB, minified and gzipped", () => {
+test("it has less than 6.6 kB, minified and gzipped", () => {
   // At its default level, Bun's library compresses less than the program gzip does.
   const { length } = gzipSync(script, { level: 9 });
-  assert.ok(length < 6_500, `${length} bytes`);
+  assert.ok(length < 6_600, `${length} bytes`);
 });
 
 test("its types need only those of a browser", async () => {

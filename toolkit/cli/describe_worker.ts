@@ -37,7 +37,7 @@ process.getBuiltinModule("node:module").registerHooks?.({
 });
 const edges = globalThis.muonDescribedEdges = [];
 await import(${JSON.stringify(pathToFileURL(path).href)});
-const services = (await Promise.all(edges.map((describe) => describe()))).flat();
+const services = edges.flatMap((describe) => describe());
 process.stdout.write("\\n" + JSON.stringify(services.length === 0 ? null : services) + "\\n", () => process.exit());`;
   if ("Deno" in globalThis) return ["eval", script];
   return [...argumentsFor(path), ..."Bun" in globalThis ? [] : ["--input-type=module"], "--eval", script];
