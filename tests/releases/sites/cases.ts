@@ -46,7 +46,7 @@ export function casesOf(form: Form, extent: Extent): Case[] {
     ...fixed(
       "guard",
       WITH_GUARD,
-      { port: [...WITH_APP, "noApp2027"], api: WITH_APP, fetchHandler: [] }[form],
+      { port: [...WITH_APP, "noApp2027"], native: [], api: WITH_APP, fetchHandler: [] }[form],
     ),
     ...Array.from({ length: seeds }, (_, seed) => {
       const site = FOR_SEEDS[seed % FOR_SEEDS.length]!;

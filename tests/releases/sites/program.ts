@@ -16,8 +16,8 @@ import type { Journal } from "./program/journal.ts";
 /** The folder of the program, from the root of a checkout. */
 export const PROGRAM = "tests/releases/sites/program";
 
-/** How a site is served: at the public port, by `muon api`, or by `fetchHandler` on the runtime's own server. */
-export type Form = "port" | "api" | "fetchHandler";
+/** How a site is served: at the public port, there with `server: "native"`, by `muon api`, or by `fetchHandler` on the runtime's own server. */
+export type Form = "port" | "native" | "api" | "fetchHandler";
 
 /** What a conversation has shown. */
 export interface Outcome {

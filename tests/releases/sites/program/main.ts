@@ -34,6 +34,8 @@ const FORMS: Record<string, (site: Site) => Promise<string>> = {
     return service.publicAddress!;
   },
 
+  native: (site) => FORMS.port!(site),
+
   async fetchHandler({ web, edition }) {
     const service = createService({ ...CODE, system: await runningSystem(), web }).handle(shopOf(edition));
     const handler = fetchHandler(service);
@@ -53,7 +55,10 @@ const FORMS: Record<string, (site: Site) => Promise<string>> = {
 };
 
 const addresses: Record<string, string> = {};
-for (const [name, site] of Object.entries(sites())) addresses[name] = await FORMS[process.argv[2]!]!(site);
+const form = process.argv[2]!;
+for (const [name, site] of Object.entries(sites(form === "native" ? form : undefined))) {
+  addresses[name] = await FORMS[form]!(site);
+}
 
 const control = createServer({ noDelay: true }, (socket) => {
   const send = (message: unknown) => socket.write(`${JSON.stringify(message)}\n`);

@@ -40,21 +40,22 @@ const COMMON = { hosts: ["shop.example"], expose: "shop.echo", handlers: [typedC
 const metadata = { user: (c: Context) => c.get("user") };
 
 /** Returns the sites by their names. */
-export function sites(): Record<string, Site> {
+export function sites(server: "native" | undefined): Record<string, Site> {
+  const common = { ...COMMON, server };
   const customized = application("/api")
     .notFound((c) => (note(c, "notFound"), c.html("<p>Nothing here</p>", 404)))
     .onError((error, c) => (note(c, "onError", { error }), c.json({ problem: error.message }, 502)));
   return {
     noSite: { edition: undefined, web: undefined },
-    noApp: { edition: undefined, web: defineWeb(COMMON) },
-    noApp2027: { edition: 2027, web: defineWeb(COMMON) },
-    onlyRoutes: { edition: 2027, web: defineWeb({ ...COMMON, app: new Hono().route("/own", ownRoutes()) }) },
-    app: { edition: undefined, web: defineWeb({ ...COMMON, app: application(""), metadata }) },
-    app2027: { edition: 2027, web: defineWeb({ ...COMMON, app: application(""), metadata }) },
+    noApp: { edition: undefined, web: defineWeb(common) },
+    noApp2027: { edition: 2027, web: defineWeb(common) },
+    onlyRoutes: { edition: 2027, web: defineWeb({ ...common, app: new Hono().route("/own", ownRoutes()) }) },
+    app: { edition: undefined, web: defineWeb({ ...common, app: application(""), metadata }) },
+    app2027: { edition: 2027, web: defineWeb({ ...common, app: application(""), metadata }) },
     customized: {
       edition: 2027,
       web: defineWeb({
-        ...COMMON,
+        ...common,
         app: customized,
         metadata,
         prefix: "/api",
