@@ -12,7 +12,7 @@ import type { BareAnswer, BareRequest } from "../system/host.ts";
 import type { StreamFormat } from "../transport/http/stream_format.ts";
 import { SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { utf8 } from "../util/bytes.ts";
-import { isPromise } from "../util/async.ts";
+import { andThen } from "../util/async.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
 
 /** Server-sent events whose interruption lacks the id that marks the last event. */
@@ -40,14 +40,12 @@ export function withRetry(answer: BareAnswer): BareAnswer {
   return { status: 200, headers: { ...headers, ...SERVER_SENT_EVENTS.headers }, body };
 }
 
-/** As {@link withRetry}, if an `EventSource` asks for an endless stream. That needs no setting of the door. */
-export function withRetryIfEndless(
+/** As {@link withRetry}, if an `EventSource` has sent the request. */
+export function withRetryForEventSource(
   answer: BareAnswer | Promise<BareAnswer>,
   request: BareRequest,
-  { endless }: { readonly endless?: boolean | undefined },
 ): BareAnswer | Promise<BareAnswer> {
-  if (!endless || !isEventSource(request)) return answer;
-  return isPromise(answer) ? answer.then(withRetry) : withRetry(answer);
+  return isEventSource(request) ? andThen(answer, withRetry) : answer;
 }
 
 function retryEvent(error: MuonError, seconds: number = 1): Uint8Array {

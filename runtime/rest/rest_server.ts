@@ -113,6 +113,17 @@ export interface Admitted {
   readonly input?: unknown;
   /** Content type as which the body is read. @default {that of the request} */
   readonly contentType?: string | undefined;
+  /** How the server reads and fails the call. @default {as any public call} */
+  readonly settings?: CallSettings | undefined;
+}
+
+/** The codec of a call, and what its caller learns of a failure. */
+export type CallSettings = Pick<HttpCall, "marshal" | "shown">;
+
+/** A request's caller and route, with all else that is known about the request. */
+interface RoutedRequest<T> extends Admitted {
+  readonly peer: Peer;
+  readonly match: RouteMatch<T>;
 }
 
 const JSON_TYPE = "application/json";
@@ -153,10 +164,7 @@ export class RestServer<T extends RestTarget> {
   }
 
   /** Responds to a request whose route is known. */
-  answer(
-    request: BareRequest,
-    how: Admitted & { readonly peer: Peer; readonly match: RouteMatch<T> },
-  ): Promise<BareAnswer> | BareAnswer {
+  answer(request: BareRequest, how: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
     if (request.headers.get("last-event-id") === LAST_EVENT) {
       // The stream has ended. Status 204 keeps EventSource from connecting again.
       return { status: 204, headers: { ...how.headers }, body: null };
@@ -197,15 +205,9 @@ export class RestServer<T extends RestTarget> {
   }
 
   /** @throws {MuonError} If its headers, path or query cannot be accepted. */
-  #call(
-    request: BareRequest,
-    { peer, match: { target, parameters }, headers, metadata: added, without, input: known, contentType }:
-      & Admitted
-      & {
-        readonly peer: Peer;
-        readonly match: RouteMatch<T>;
-      },
-  ): Promise<BareAnswer> | BareAnswer {
+  #call(request: BareRequest, how: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
+    const { peer, headers, metadata: added, without, input: known, contentType } = how;
+    const { target, parameters } = how.match;
     const { clock, refusesConflicts, servesTypedCalls, prefix = "" } = this.#options;
     const limits = this.#limits;
     const { maxMessage, maxMetadata, window } = limits;
@@ -269,10 +271,10 @@ export class RestServer<T extends RestTarget> {
     };
     const { download } = target;
     const call = download === undefined ? new HttpCall(options) : new Download(options, Shape.of(download));
-    if (input !== undefined) return this.#handOver(call, { target, input });
+    if (input !== undefined) return this.#handOver(call, input, how);
     const take = (body: RequestBody): void => {
       try {
-        if (!call.over) void this.#handOver(call, { target, input: inputWith(body) });
+        if (!call.over) void this.#handOver(call, inputWith(body), how);
       } catch (thrown) {
         refuseCall(call, thrown);
       }
@@ -285,9 +287,12 @@ export class RestServer<T extends RestTarget> {
 
   #handOver(
     call: HttpCall,
-    { target, input }: { readonly target: T; readonly input: Uint8Array },
+    input: Uint8Array,
+    { match: { target }, settings }: RoutedRequest<T>,
   ): Promise<BareAnswer> | BareAnswer {
     call.body = input;
+    call.marshal = settings?.marshal;
+    call.shown = settings?.shown;
     call.handed = true;
     try {
       this.#options.accept(call, target);

@@ -10,7 +10,7 @@ import type { Limits } from "../model/policy.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
 import type { Clock } from "../system/clock.ts";
 import { Cors, type CorsOptions } from "../system/cors.ts";
-import type { Protocol, RequestHead } from "../system/host.ts";
+import type { BareRequest, Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
 import { withoutQuery } from "../system/request_path.ts";
@@ -19,10 +19,17 @@ import type { CallHandler, ServedProtocol } from "../transport/transport.ts";
 import { requestWithCookieToken } from "./cookie_token.ts";
 import { ID } from "./errors.ts";
 import { warningOfPages } from "./page_warning.ts";
-import { withRetryIfEndless } from "./reconnect.ts";
+import { withRetryForEventSource } from "./reconnect.ts";
 import { RestServer, type RestTarget, routeOptions, routeRows, ROUTES_ONLY } from "./rest_server.ts";
 import { routeKey, type RouteMatch, RouteTable } from "./route_table.ts";
-import { type DoorPolicy, FrontDoor, routeMethod, wrongMethod } from "./front_door.ts";
+import {
+  type Answer,
+  checkHostAndOrigin,
+  type DoorPolicy,
+  pathOf,
+  routeMethod,
+  wrongMethod,
+} from "./front_door.ts";
 
 /** The longest delay of a timer, in ms. */
 const LONGEST = 2 ** 31;
@@ -118,40 +125,37 @@ export function serviceRoutes(
     }
     return last.found;
   };
-  const door = new FrontDoor<RestTarget>({
-    routes: {
-      match,
-      call: ({ request, arrival: { peer }, page, headers }, match) =>
-        withRetryIfEndless(
-          server.answer(requestWithCookieToken(request, page), { peer, match, headers }),
-          request,
-          match.target,
-        ),
-    },
-    otherwise: (visit) => wrongMethod(visit, table.methodsOf(visit.path), ID),
-  }, {
+  const policy = {
     id: ID,
     cors,
     hosts: local ? hostsOf(cors, pages.origins) : undefined,
     hasOnlyRoutes: true,
-    reconnectStreams,
-  });
+  };
+  const answer = (request: BareRequest, peer: Peer): Answer => {
+    const route = match(routeMethod(request.method, (name) => request.headers.get(name)), pathOf(request));
+    const visit = checkHostAndOrigin(request, policy, { arrival: { peer }, target: route?.target });
+    if ("status" in visit) return visit;
+    const { path, page, headers } = visit;
+    if (route === undefined) return wrongMethod(visit, table.methodsOf(path), ID);
+    const response = server.answer(requestWithCookieToken(request, page), { peer, match: route, headers });
+    return reconnectStreams || route.target.endless ? withRetryForEventSource(response, request) : response;
+  };
   const isForMethods = (head: RequestHead): boolean =>
     head.header(ROUTES_ONLY) === null && !asksForSocket(head);
-  const fetch: Protocol["fetch"] = async (request, peer) => responseOf(await door.answer(request, { peer }));
+  const fetch: Protocol["fetch"] = async (request, peer) => responseOf(await answer(request, peer));
   return {
     name: "rest",
     matches: (head) =>
       isForMethods(head) &&
       match(routeMethod(head.method, (name) => head.header(name)), withoutQuery(head.path)) !== undefined,
     fetch,
-    answer: (request, peer) => door.answer(request, { peer }),
+    answer,
     drain: (signal) => server.drain(signal),
     otherMethods: {
       name: "rest",
       matches: (head) => isForMethods(head) && table.methodsOf(withoutQuery(head.path)).length > 0,
       fetch,
-      answer: (request, peer) => door.answer(request, { peer }),
+      answer,
     },
   };
 }

@@ -4,8 +4,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
-import { LIMITS } from "../../runtime/model/policy.ts";
-import { ApiDoor } from "../../web/routing/api_door.ts";
+import { MethodRouter } from "../../web/calls/router.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 
 @Service("shop")
@@ -81,7 +80,7 @@ test("a route is searched again only if the method, the path or the routes have 
     match: (method: string, path: string) => void searches.push(`${name} ${method} ${path}`),
   });
   const backend = { routes: routesOf("old") };
-  const routeAt = new ApiDoor({ backend, handlers: [], limits: LIMITS } as never).routeFinder();
+  const routeAt = new MethodRouter(backend as never, { prefix: "" } as never).routeFinder();
   routeAt("GET", "/a");
   routeAt("GET", "/a");
   routeAt("GET", "/b");

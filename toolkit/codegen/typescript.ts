@@ -8,7 +8,7 @@ import type { EndpointDescription, EndpointRecord, ServiceRecord } from "../../p
 import { jsonLine } from "../cli/view/json.ts";
 import { clean } from "../cli/view/style.ts";
 import { choicesOf, isObject, isVoid, type Schema, targetOf } from "../../web/openapi/json_schema.ts";
-import { schemaOf } from "../../web/openapi/value_schema.ts";
+import { schemaOf } from "../../web/routing/value_schema.ts";
 
 /** A service, and the schemas that its nodes have. */
 export interface ServiceTypes extends Pick<ServiceRecord, "name" | "version" | "endpoints"> {

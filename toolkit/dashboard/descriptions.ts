@@ -9,7 +9,7 @@ import { type Description, type EndpointRecord, MuonError, type ServiceRecord } 
 import { memberOf, methodsOf } from "../cli/services.ts";
 import { typeText } from "../cli/view/type.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";
-import { schemaOf } from "../../web/openapi/value_schema.ts";
+import { schemaOf } from "../../web/routing/value_schema.ts";
 import type { MethodDetails, Schema, SubscriptionDetails, VersionDetails } from "./model.ts";
 import { fields } from "./stats.ts";
 import { callTo } from "./targets.ts";

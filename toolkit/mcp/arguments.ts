@@ -20,7 +20,7 @@ import {
 } from "../../web/openapi/json_schema.ts";
 import { withNativeTypes } from "../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { schemaOf } from "../../web/openapi/value_schema.ts";
+import { schemaOf } from "../../web/routing/value_schema.ts";
 
 /** The arguments of a tool. */
 export interface Arguments {

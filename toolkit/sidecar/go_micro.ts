@@ -28,7 +28,7 @@ import { checkedRecord } from "../cli/record.ts";
 import { allServices, findService } from "../cli/services.ts";
 import { headersOf } from "../../web/handlers/seed_request.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
-import { publishingAs } from "../../web/gateway/publishing.ts";
+import { publishingAs } from "../../web/access/publishing.ts";
 
 const READING = { limit: LIMITS.maxMessage, what: "input", id: "muon.sidecar" } as const;
 const EMPTY: BareAnswer = { status: 200, headers: {}, body: null };

@@ -18,7 +18,7 @@ import type { CommandService } from "../process/command_line.ts";
 import { MuonError, type Peer, SILENT } from "../../mod.ts";
 import { LIMITS } from "../../runtime/model/policy.ts";
 import { errorText } from "../../runtime/rest/errors.ts";
-import { type Arrival, FrontDoor } from "../../runtime/rest/front_door.ts";
+import { checkHostAndOrigin, type DoorPolicy } from "../../runtime/rest/front_door.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import { refuse, RestServer, type RestTarget } from "../../runtime/rest/rest_server.ts";
 import { Cors } from "../../runtime/system/cors.ts";
@@ -47,7 +47,7 @@ import { checkedSocket } from "../../web/access/checked_socket.ts";
 import { forwarder } from "../../web/gateway/forward.ts";
 import { readRpc, type RpcRequest } from "../../web/handlers/rpc.ts";
 import { exposed, type ExposedMethod } from "../../web/routing/routes.ts";
-import { carriedAccount, checkTopic, publishingAs } from "../../web/gateway/publishing.ts";
+import { carriedAccount, checkTopic, publishingAs } from "../../web/access/publishing.ts";
 import { serveCommand } from "./commands.ts";
 import { brokerSocket, publishRaw, registryRequest, registrySocket } from "./go_micro.ts";
 import type { HealthCheck } from "./health.ts";
@@ -110,7 +110,7 @@ export interface SidecarServerOptions {
 /** Handles the requests that passed the guard. */
 export class SidecarServer {
   readonly #options: SidecarServerOptions;
-  readonly #door: FrontDoor<RestTarget, Arrival & { readonly request: Request }>;
+  readonly #policy: DoorPolicy;
   readonly #schemas: Schemas;
   /** The methods that were called, with their schemas. A change of a service replaces its records. */
   readonly #methods = new WeakMap<
@@ -131,12 +131,7 @@ export class SidecarServer {
       setting: "--sidecar_cors",
       methods: "GET, POST, DELETE",
     });
-    this.#door = new FrontDoor({
-      otherwise: async ({ arrival: { request, peer }, headers }) => {
-        const answer = await this.#route(request, peer).catch((error) => refuse(request, shown(error)));
-        return { ...answer, headers: { ...headers, ...answer.headers } };
-      },
-    }, { ...ID, cors });
+    this.#policy = { ...ID, cors };
     this.#calls = new RestServer({
       clock,
       limits: LIMITS,
@@ -151,7 +146,10 @@ export class SidecarServer {
 
   /** Responds to a request. */
   async fetch(request: Request, peer: Peer): Promise<Response> {
-    return responseOf(await this.#door.answer(request, { request, peer }));
+    const visit = checkHostAndOrigin(request, this.#policy, { arrival: { peer } });
+    if ("status" in visit) return responseOf(visit);
+    const answer = await this.#route(request, peer).catch((error) => refuse(request, shown(error)));
+    return responseOf({ ...answer, headers: { ...visit.headers, ...answer.headers } });
   }
 
   /** Whether a WebSocket can be opened at a path. */

@@ -28,7 +28,7 @@ export const EDGE_CHUNKS: readonly string[] = [
   "web/openapi/docs_page.js",
   "web/openapi/openapi.js",
   "web/static/static_files.js",
-  "web/openapi/value_schema.js",
+  "web/routing/value_schema.js",
 ];
 
 /**

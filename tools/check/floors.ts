@@ -14,7 +14,7 @@
  * | 0 | `runtime/model`, `runtime/system`, `runtime/util`, `runtime/http2`, `runtime/engine_support` |
  * | leaf | `adapters/`: imported only by `preset.ts`, and `adapters/workers/` by `edge.ts` |
  *
- * Floors 2 and 5 have layers of their own: {@link LAYERS}.
+ * Floors 2 and 5 have layers of their own: {@link LAYERS}. So has floor 6: {@link WEB}.
  *
  * Each part of `engines/<server>/` stands where the code that it extends does: {@link ENGINE_PARTS}. No engine imports another,
  * and only {@link ENGINE_TABLES} and {@link OUTBOX_TABLE} import an engine.
@@ -47,6 +47,17 @@ const STORAGE: readonly (readonly string[])[] = [
 ];
 /** A folder may import the folders of lower layers. Of its own layer and higher ones, it may import only types. */
 const LAYERS = [COMPOSITION, STORAGE];
+/** The layers of floor 6, from the lowest to the highest. Here, the rule also holds for types. */
+const WEB: readonly (readonly string[])[] = [
+  ["web/client"],
+  ["web/routing"],
+  ["web/access", "web/static"],
+  ["web/calls"],
+  ["web/deprecated", "web/handlers", "web/openapi"],
+  ["web/dispatch"],
+  ["web/site"],
+  ["web/gateway"],
+];
 
 /** The parts that an engine's folder can have, and the folder whose place each part takes. */
 const ENGINE_PARTS: ReadonlyMap<string, string> = new Map([
@@ -108,7 +119,9 @@ export function placeOf(file: string): Place {
   if (top === "adapters") return { floor: "leaf" };
   if (top === "decorators" || top === "deprecated") return { floor: 3 };
   if (top === "os" || top === "protobuf") return { floor: 5 };
-  if (top === "web") return { floor: 6 };
+  if (top === "web" && (second === "inferred.ts" || WEB.flat().includes(`web/${second}`))) {
+    return { floor: 6 };
+  }
   if (top === "toolkit") return { floor: 7 };
   if (top === "runtime") {
     if (rest.length > 0 && SHARED.has(second)) return { floor: 0 };
@@ -205,15 +218,15 @@ export function climbs(
       "serving/ and inspect/ are libraries, which know neither the command nor the dashboard",
     );
   }
-  if (!options.type && climbsLayers(from, to)) {
+  if (climbsLayers(from, to, options.type ? [WEB] : [WEB, ...LAYERS])) {
     return no("within a floor, a folder imports only the folders of lower layers (tools/check/floors.ts)");
   }
   return undefined;
 }
 
-function climbsLayers(from: string, to: string): boolean {
+function climbsLayers(from: string, to: string, floors: typeof LAYERS): boolean {
   const [importer, imported] = [folderOf(from), folderOf(to)];
-  return importer !== imported && LAYERS.some((layers) => {
+  return importer !== imported && floors.some((layers) => {
     const importerLayer = layers.findIndex((folders) => folders.includes(importer));
     const importedLayer = layers.findIndex((folders) => folders.includes(imported));
     return importerLayer !== -1 && importedLayer >= importerLayer;

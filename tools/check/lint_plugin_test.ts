@@ -146,6 +146,13 @@ export type { Usage } from "../../toolkit/dashboard/model.ts"; //! floors
 export { killProcess } from "../../toolkit/process/child_process.ts"; //! floors
 export { files } from "../../adapters/machine/files.ts"; //! floors
 `,
+  "web/handlers/events.ts": `
+export { withPaths } from "../routing/handler.ts";
+export { docsPage } from "../openapi/docs_page.ts"; //! floors
+export { Site } from "../site/site.ts"; //! floors
+export type { Catalog } from "../gateway/catalog.ts"; //! floors
+export { helper } from "../unlisted/helper.ts"; //! floors
+`,
   "os/auth/pages.ts": `
 export type { GatewayHandler } from "../../web/routing/handler.ts"; //! floors
 `,

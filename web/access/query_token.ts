@@ -38,13 +38,8 @@ export function headWithToken(head: RequestHead, target: ExposedMethod | undefin
 
 /** The same for a request over HTTP. */
 export function requestWithToken(request: BareRequest, target: ExposedMethod | undefined): BareRequest {
-  const { method, url, headers } = request;
-  const given: RequestHead = {
-    method,
-    path: request.path ?? pathOfUrl(url),
-    header: (name) => headers.get(name),
-    forEach: (told) => headers.forEach(told),
-  };
+  const { method, url } = request;
+  const given = headOf(request);
   const head = headWithToken(given, target);
   if (head === given) return request;
   return {
@@ -56,4 +51,9 @@ export function requestWithToken(request: BareRequest, target: ExposedMethod | u
     signal: request.signal,
     bytes: () => request.bytes(),
   };
+}
+
+/** Returns the head of a request. */
+export function headOf({ method, url, path = pathOfUrl(url), headers }: BareRequest): RequestHead {
+  return { method, path, header: (name) => headers.get(name), forEach: (told) => headers.forEach(told) };
 }

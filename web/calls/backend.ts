@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { CallSettings } from "../../runtime/rest/rest_server.ts";
 import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { Unrouted } from "../routing/handler.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
@@ -17,6 +18,8 @@ export interface Backend extends Pick<Unrouted, "routes" | "catalog" | "absences
    * @throws {MuonError} `unavailable` if the method cannot be called now.
    */
   choose(method: ExposedMethod): ExposedMethod | Promise<ExposedMethod>;
+  /** Returns what the server of this process has to know about a call over HTTP. @default {nothing} */
+  settingsFor?(target: ExposedMethod): CallSettings;
   /** Handles a call over HTTP. */
   readonly accept: (call: HttpCall, target: ExposedMethod) => void;
   /** Handles a call over a WebSocket. It rejects with the error that the client may see. */

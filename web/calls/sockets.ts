@@ -9,6 +9,8 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import { errorText, refusal } from "../../runtime/rest/errors.ts";
 import { inputOf } from "../../runtime/rest/input.ts";
+import { refuse } from "../../runtime/rest/rest_server.ts";
+import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { type Clock, sleep, type Timer } from "../../runtime/system/clock.ts";
 import { PING_INTERVAL, type PingableSocket } from "../../runtime/system/pings.ts";
 import { EMPTY, utf8 } from "../../runtime/util/bytes.ts";
@@ -123,4 +125,16 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
       run(admitted).catch((error) => end(MuonError.from(error), isEndOfEndless(error) ? RESTART : 1011)),
     (error) => end(MuonError.from(error), 1008),
   );
+}
+
+/** Whether a request asks for a WebSocket. */
+export function wantsSocket({ method, headers }: BareRequest): boolean {
+  return method === "GET" && headers.get("upgrade")?.toLowerCase() === "websocket";
+}
+
+/** Returns the response to an upgrade that is not for a WebSocket. Its body cannot be read: a method would get no input. */
+export function refuseUpgrade(request: BareRequest): ProxyAnswer | undefined {
+  if (wantsSocket(request)) return undefined;
+  const detail = "only a GET can upgrade, and only to a WebSocket";
+  return refuse(request, new MuonError("invalid_argument", detail, { id: "muon.api" }));
 }

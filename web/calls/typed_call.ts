@@ -9,25 +9,19 @@ import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { onlyReads } from "../../runtime/rest/body.ts";
 import { isWrittenFor } from "../../runtime/rest/written_request.ts";
-import { type CallNote, STALE_ROUTE, TAGGED_OUTPUT, textsOf } from "../client/route_form.ts";
+import { type CallNote, ENDLESS_HEADER, STALE_ROUTE, TAGGED_OUTPUT, textsOf } from "../client/route_form.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { pathOf, type Visit } from "../../runtime/rest/front_door.ts";
-import { refuse } from "../../runtime/rest/rest_server.ts";
+import { type Admitted, refuse } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { notAvailable } from "../routing/absences.ts";
-import type { Backend } from "./backend.ts";
+import { calledByName, isTagged } from "../routing/by_name.ts";
+import type { MethodRouter } from "./router.ts";
 import { ErrorWithFacts } from "./typed_client.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { type ReadNote, typedInput } from "./typed_input.ts";
-
-/** Where a door serves its methods. */
-export interface Place {
-  readonly backend: Backend;
-  /** The path below which it serves them, or `""`. */
-  readonly prefix: string;
-}
 
 /** What the response to a typed `GET` has at the end of an `ETag`. */
 const VARIANT = new RegExp(`-${TAGGED_OUTPUT}(?="?\\s*(?:,|$))`, "g");
@@ -93,33 +87,50 @@ export function httpOf({ route }: ExposedMethod): string | undefined {
   return route && `${route.method} ${route.path}`;
 }
 
-/** Returns a method that reads its input as a typed call declares it. */
-export function readTyped(method: ExposedMethod, note: ReadNote): ExposedMethod {
+/** What differs between plain REST, a call by name and a typed call. */
+export interface CallStyle extends Pick<Admitted, "headers"> {
+  /** Returns a version of the method that reads its input and writes its output in this style. */
+  adapt(version: ExposedMethod): ExposedMethod;
+  /** Replaces `If-Match` with the tags as the method has set them. The method compares them itself. */
+  readonly ifMatch?: string | undefined;
+}
+
+/** Returns the style in which a request calls a method. `byName` is set if a handler has chosen that method. */
+export function callStyleOf(
+  { request, headers }: Visit,
+  method: ExposedMethod,
+  { note, byName }: {
+    readonly note: ReadNote | undefined;
+    readonly byName: Pick<Admitted, "input"> | undefined;
+  },
+): CallStyle {
+  const readsRequest = byName?.input === undefined;
+  const forBrowser = method.endless ? { ...headers, [ENDLESS_HEADER]: "true" } : headers;
+  if (readsRequest && note !== undefined && isFor(note, method)) {
+    const ifMatch = request.headers.get("if-match")?.replace(VARIANT, "");
+    return { headers: typedHeaders(forBrowser), ifMatch, adapt: (version) => readTyped(version, note) };
+  }
+  if (byName === undefined) return { headers, adapt: (version) => version };
+  return readsRequest && isTagged(request)
+    ? { headers: forBrowser, adapt: (version) => calledByName(version, "browser") }
+    : { headers, adapt: (version) => calledByName(version, "other") };
+}
+
+function readTyped(method: ExposedMethod, note: ReadNote): ExposedMethod {
   return {
-    ...method,
+    ...calledByName(method, "browser"),
     readInput: (parts, how) => typedInput(note, parts, { ...how, hasOneSpelling: method.hasOneSpelling }),
     variant: TAGGED_OUTPUT,
   };
 }
 
 /** Adds the headers of a typed call's response. A cache must keep it apart from the response to plain REST. */
-export function typedHeaders(
-  headers: Visit["headers"],
-  mark: string = TAGGED_OUTPUT,
-): NonNullable<Visit["headers"]> {
+function typedHeaders(headers: Visit["headers"], mark: string = TAGGED_OUTPUT): Visit["headers"] {
   return { ...headers, [TYPED_CALL_HEADER]: mark, vary: joinVary(headers?.vary, TYPED_CALL_HEADER) };
 }
 
-/**
- * Returns the `If-Match` of a typed call with the tags as the method has set them, or `undefined`. The method compares
- * them itself.
- */
-export function ownVersions({ headers }: BareRequest): string | undefined {
-  return headers.get("if-match")?.replace(VARIANT, "");
-}
-
 /** Whether a request is a typed call that was written for a path which its method does not have, in any version. */
-export function isStale(request: BareRequest, { backend: { routes }, prefix }: Place): boolean {
+export function isStale(request: BareRequest, { backend: { routes }, prefix }: MethodRouter): boolean {
   const note = noteOf(request, prefix);
   const meant = note && routes.find(note.service, note.method);
   if (meant === undefined || meant.away) return false;
@@ -131,8 +142,9 @@ export function isStale(request: BareRequest, { backend: { routes }, prefix }: P
 /** Refuses a typed call whose request does not lead to its method. If its route is stale, the client asks for the new one. */
 export function refuseAstray(
   { request, path, headers }: Pick<Visit, "request" | "path" | "headers">,
-  { backend, prefix }: Place,
+  router: MethodRouter,
 ): BareAnswer {
+  const { backend, prefix } = router;
   const { service, method: member } = noteOf(request, prefix)!;
   const meant = backend.routes.find(service, member);
   if (meant?.away || backend.absences?.awaited.has(service)) {
@@ -149,7 +161,7 @@ export function refuseAstray(
       options,
     );
   // A gateway that has just started may not have seen the service yet.
-  const repeat = meant === undefined ? "later" : isStale(request, { backend, prefix }) ? "route" : undefined;
+  const repeat = meant === undefined ? "later" : isStale(request, router) ? "route" : undefined;
   return refuse(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
     headers: typedHeaders(headers, repeat === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
   });

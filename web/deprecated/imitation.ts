@@ -10,46 +10,39 @@ import { checkSpellings } from "../../runtime/rest/path_spelling.ts";
 import { isForEveryone, withVary } from "../../runtime/transport/http/vary.ts";
 import { TAGGED_JSON } from "../client/tagged_json.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
-import { readRequestBody } from "../../runtime/rest/body.ts";
-import { refusal } from "../../runtime/rest/errors.ts";
+import { type BodyLimits, readRequestBody } from "../../runtime/rest/body.ts";
 import { looseText } from "../../runtime/util/bytes.ts";
-import type { ApiDoor, ApiDoorOptions } from "../routing/api_door.ts";
+import type { MethodRouter } from "../calls/router.ts";
 import { taggedJson, withRoomForBase64 } from "../calls/typed_client.ts";
 import { isTagged } from "../routing/by_name.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
-import { asRoute, TYPED_CALL } from "./as_route.ts";
-import { browserCalls } from "./browser_calls.ts";
-import { type Passage, rebuilt, withoutBodyHeaders } from "../site/passage.ts";
+import { asRoute } from "./as_route.ts";
+import { type Passage, rebuilt, withoutBodyHeaders } from "../routing/passage.ts";
 
 /** Options of {@link imitation}. */
-export interface ImitationOptions extends Pick<ApiDoorOptions, "backend" | "clock" | "limits" | "handlers"> {
-  readonly door: Pick<ApiDoor, "namedAt" | "prefix">;
+export interface ImitationOptions extends BodyLimits {
+  readonly router: MethodRouter;
 }
 
 /**
  * Returns the passage of a call by name to a method with a route; `undefined` for any other request.
  *
- * @param match Returns the route of a method that the request matches.
- * @throws {MuonError} `invalid_argument` if the request looks like an imitation, or the route cannot carry its input.
+ * @param request It matches no route.
+ * @throws {MuonError} `invalid_argument` if the route cannot carry its input.
  */
 export function imitation(
   request: Request,
-  match: () => object | undefined,
   options: ImitationOptions,
 ): Passage | Promise<Passage> | undefined {
-  if (request.url.includes("?") && new URL(request.url).searchParams.has(TYPED_CALL)) {
-    throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
-  }
-  if (!options.handlers.includes(browserCalls) || match() !== undefined) return undefined;
   const url = new URL(request.url);
-  const named = options.door.namedAt(url.pathname);
+  const named = options.router.namedAt(url.pathname);
   if (named?.route === undefined) return undefined;
   if (isTagged(request)) return typedCall(request, named, options);
   if (request.method !== "OPTIONS") return undefined;
   // The middleware for CORS may be on the path of the route, too.
   return {
-    shown: rebuilt(request, { url: url.origin + withPrefix(options.door.prefix, named.route.path) }),
+    shown: rebuilt(request, { url: url.origin + withPrefix(options.router.prefix, named.route.path) }),
     forDoor: () => request,
   };
 }
@@ -57,7 +50,7 @@ export function imitation(
 async function typedCall(
   request: Request,
   target: ExposedMethod,
-  { backend, clock, limits, door: { prefix } }: ImitationOptions,
+  { clock, limits, router: { backend, prefix } }: ImitationOptions,
 ): Promise<Passage> {
   const { origin } = new URL(request.url);
   const { bytes } = await readRequestBody(request, { clock, limits: withRoomForBase64(limits) });

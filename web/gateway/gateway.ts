@@ -29,14 +29,15 @@ import { exposedMethods } from "../handlers/exposed_methods.ts";
 import { openApiDocument } from "../openapi/openapi.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import { queuedRequests, queueFor } from "./queued_calls.ts";
-import { recording } from "../routing/recorded_requests.ts";
+import { recording } from "../dispatch/recorded_requests.ts";
 import type { Routes } from "../routing/routes.ts";
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import type { Web } from "../../runtime/rest/web.ts";
 import { RunningStreams } from "../../runtime/server/running_streams.ts";
 import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import { type ApiArrival, ApiDoor, refuseUpgrade } from "../routing/api_door.ts";
+import { refuseUpgrade } from "../calls/sockets.ts";
+import { type ApiArrival, Dispatcher } from "../dispatch/dispatcher.ts";
 import { MeshBackend } from "./mesh_backend.ts";
 import { settingsOf } from "../site/define.ts";
 import { WEB_TIMEOUT } from "../site/options.ts";
@@ -232,7 +233,7 @@ export async function openGateway(
     });
   const setting = options.corsFlag ?? "--api_cors (or the option cors)";
   const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
-  const door = site?.door ?? new ApiDoor({
+  const dispatcher = site?.dispatcher ?? new Dispatcher({
     ...shared,
     cors,
     refusesEmbedding,
@@ -243,13 +244,13 @@ export async function openGateway(
   const front = site ?? {
     answer: recording(
       requests,
-      (request: BareRequest, arrival: ApiArrival) => door.front.answer(request, arrival),
+      (request: BareRequest, arrival: ApiArrival) => dispatcher.answer(request, arrival),
       ({ status }) => status,
     ),
   };
   // With `web`, a WebSocket comes through `upgrade`, which runs the middleware first.
-  const streamAt = (path: string): ReturnType<ApiDoor["streamAt"]> =>
-    site === undefined ? door.streamAt(path.split("?", 1)[0]!) : undefined;
+  const streamAt = (path: string): ReturnType<Routes["match"]> =>
+    site === undefined ? dispatcher.settings.router.streamAt(path.split("?", 1)[0]!) : undefined;
   const respond: CommandGateway["respond"] = async (request, peer, connection) =>
     await site?.fetch(request, peer, connection) ?? responseOf(await front.answer(request, { peer }));
   await backend.open();
@@ -259,7 +260,7 @@ export async function openGateway(
     },
     catalog: backend.catalog,
     get paths(): readonly string[] {
-      return (site ?? door).paths;
+      return (site ?? dispatcher).paths;
     },
     respond,
     fetch: (request, { peer = { address: "" } } = {}) => respond(request, peer),
@@ -268,14 +269,14 @@ export async function openGateway(
     takesSocket: (path) => streamAt(path) !== undefined,
     socket(socket, peer, head) {
       const page = cors.pageOf(head.method, { get: (name) => head.header(name) });
-      door.calls.socket(head, streamAt(head.path)!, { arrival: { peer }, page }).serve(socket);
+      dispatcher.socket(head, streamAt(head.path)!, { arrival: { peer }, page }).serve(socket);
     },
     async drain(signal) {
       stopping.abort();
       streams.stop(signal);
-      // The door does not know the requests that still wait before the middleware.
+      // The dispatcher does not know the requests that still wait before the middleware.
       if (inTurn !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
-      await door.calls.drain(signal);
+      await dispatcher.drain(signal);
       await background.ended(signal);
     },
     [Symbol.asyncDispose]() {

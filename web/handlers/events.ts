@@ -12,7 +12,7 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { eventCredentials, isCredential, VOUCHED } from "../../runtime/events/event_credentials.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import type { GatewayHandler } from "../routing/handler.ts";
-import { carriedAccount, checkTopic } from "../gateway/publishing.ts";
+import { carriedAccount, checkTopic } from "../access/publishing.ts";
 import { seedService } from "./seed_paths.ts";
 import { bodyText, headersOf, pairsOf } from "./seed_request.ts";
 

@@ -9,13 +9,12 @@ import { applies } from "../../runtime/model/edition.ts";
 import { valueText } from "../../runtime/model/errors.ts";
 import { jsonSchema } from "../../runtime/model/schema/schema.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import type { Catalog } from "../gateway/catalog.ts";
 import { fieldsOf, isVoid, type Schema } from "./json_schema.ts";
 import type { HttpRoute } from "../../runtime/model/http_route.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
-import { schemaOf } from "./value_schema.ts";
-import { type GatewayHandler, servingGet } from "../routing/handler.ts";
+import { schemaOf } from "../routing/value_schema.ts";
+import { type GatewayCatalog, type GatewayHandler, servingGet } from "../routing/handler.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
 import { requestOf } from "./openapi_request.ts";
 import { checkErrorStatuses, ERROR_BODY, errorResponses, type OpenApiErrors } from "./openapi_errors.ts";
@@ -57,7 +56,7 @@ export async function openApi(
     /** Whether errors have a form that muon does not know. @default {false} */
     readonly hasOwnErrors?: boolean | undefined;
     readonly routes: Pick<Routes, "methods" | "conflicts">;
-    readonly catalog: Pick<Catalog, "describe">;
+    readonly catalog: Pick<GatewayCatalog, "describe">;
   },
   { auth = "none", title = "muon", version = "1", description, errors: ofSite }: OpenApiOptions = {},
 ): Promise<Schema> {

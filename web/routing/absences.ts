@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { ServiceRecord } from "../../plugin.ts";
-import { isUnlisted } from "../gateway/unlisted_methods.ts";
+import { isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
 
 /** Most services that are remembered while they are away. Those that left first are forgotten first. */
 const MOST = 1_000;

@@ -4,18 +4,22 @@
  * @module
  */
 
-import type { Clock } from "../../plugin.ts";
+import type { Clock, Description, ServiceRecord } from "../../plugin.ts";
 import { onlyReads, type RequestBody } from "../../runtime/rest/body.ts";
 import type { Recheck } from "../../runtime/server/rechecks.ts";
 import type { Limits } from "../../runtime/model/policy.ts";
 import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
-import type { Catalog } from "../gateway/catalog.ts";
 import type { Absences } from "./absences.ts";
-import type { Account } from "../access/authorize.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 
 /** The services, as a gateway and its handlers have them. */
-export interface GatewayCatalog extends Pick<Catalog, "records" | "recordsOf" | "describe"> {
+export interface GatewayCatalog {
+  /** The records of all services, one for each version. */
+  readonly records: readonly ServiceRecord[];
+  /** Returns the records of a service, one for each version. */
+  recordsOf(service: string): readonly ServiceRecord[];
+  /** Returns the schemas of a version; `undefined` if its nodes have none. */
+  describe(record: ServiceRecord): Promise<Description | undefined>;
   /** @deprecated Dispose the gateway, which disposes its catalog. */
   [Symbol.asyncDispose]?(): Promise<void>;
 }
@@ -76,6 +80,22 @@ export interface Unrouted {
    * @throws {MuonError} If the caller is not known, may not use it, or has sent too many requests.
    */
   admit(name: string): Promise<Passed>;
+}
+
+/** Who calls. */
+export interface Account {
+  /** Its name. The called service gets it as the metadata `muon-account`. */
+  readonly name: string;
+  /** Its scopes, for rules. @default {none} */
+  readonly scopes?: readonly string[];
+  /** The claims of its verified token. Events of the handler `event` carry them. @default {it has no token} */
+  readonly claims?: Readonly<Record<string, unknown>>;
+  /** What its key may use, as the file has it. @default {it has no key} */
+  readonly patterns?: readonly string[];
+  /** Further metadata for the called service. @default {none} */
+  readonly metadata?: Readonly<Record<string, string>>;
+  /** Headers that the called service must not get, such as one with a key. @default {none} */
+  readonly secrets?: readonly string[];
 }
 
 /** Headers of a request that is passed on. */

@@ -5,6 +5,7 @@
  */
 
 import type { BareAnswer } from "../../runtime/system/host.ts";
+import { withDefaults } from "./default_headers.ts";
 
 /**
  * Headers of every response that has none of its own by that name: a page runs only its own files, and no other page can
@@ -35,4 +36,11 @@ export function pagePolicyOf({ headers }: BareAnswer): BareAnswer["headers"] {
 /** Adds these headers to a response that lacks them. */
 export function withPagePolicy<T extends BareAnswer>(answer: T, changed?: BareAnswer["headers"]): T {
   return { ...answer, headers: { ...pagePolicyOf(answer), ...changed, ...answer.headers } };
+}
+
+/** Adds the default headers of a site's download, which may be HTML that a user has uploaded. */
+export function withDownloadPolicy(file: BareAnswer): BareAnswer {
+  // The site has refused the pages that may not embed the file. Without a referrer, a form would have no `Origin`.
+  const changed = { "cross-origin-resource-policy": "cross-origin", "referrer-policy": "same-origin" };
+  return withDefaults(file, { ...pagePolicyOf(file), ...changed });
 }

@@ -10,9 +10,9 @@ import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/mod
 import type { Schema } from "../../runtime/rest/input.ts";
 import { type RestTarget, routeOptions } from "../../runtime/rest/rest_server.ts";
 import { routeKey, type RouteMatch, RouteTable } from "../../runtime/rest/route_table.ts";
-import type { Catalog } from "../gateway/catalog.ts";
+import type { GatewayCatalog as Catalog } from "./handler.ts";
 import type { Exposure } from "./exposure.ts";
-import { schemaOf } from "../openapi/value_schema.ts";
+import { schemaOf } from "./value_schema.ts";
 
 /** A method that the gateway serves. */
 export interface ExposedMethod extends RestTarget {

@@ -22,7 +22,7 @@ import { sentUrlOf } from "../../runtime/system/web_messages.ts";
 import { exposureOf, matchesAny } from "../routing/exposure.ts";
 import { limitsOf } from "../../runtime/model/policy.ts";
 import { Admission, PROXY_HEADERS } from "../access/admission.ts";
-import { refuseUpgrade, wantsSocket } from "../routing/api_door.ts";
+import { refuseUpgrade, wantsSocket } from "../calls/sockets.ts";
 import { type Passed, TUNNELING } from "../routing/handler.ts";
 import { addLastRoute } from "./last_route.ts";
 import { localBackend } from "./local_backend.ts";
@@ -138,7 +138,7 @@ function openDoor(
         open: upgrade.opened,
       });
     },
-    drain: (signal) => site.door.calls.drain(signal),
+    drain: (signal) => site.dispatcher.drain(signal),
   };
 }
 

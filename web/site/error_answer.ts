@@ -10,10 +10,11 @@ import { emptyAnswer, headAnswer } from "../../runtime/rest/empty_answer.ts";
 import { issuesOf } from "../../runtime/rest/errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import { redactForCaller } from "../../runtime/system/redact.ts";
-import { type DoorPolicy, pathOf } from "../../runtime/rest/front_door.ts";
+import { pathOf } from "../../runtime/rest/front_door.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { isPromise } from "../../runtime/util/async.ts";
+import type { DispatcherOptions } from "../dispatch/dispatcher.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import type { ErrorResponse, WebOptions } from "./options.ts";
 
@@ -21,7 +22,7 @@ import type { ErrorResponse, WebOptions } from "./options.ts";
 export function errorAnswerBy(
   hook: NonNullable<WebOptions["errors"]>,
   log: Logger,
-): DoorPolicy["errorAnswer"] {
+): DispatcherOptions["errorAnswer"] {
   return (answer, request) => {
     if (isFromTypedClient(request)) return answer;
     const error = answer.error!;

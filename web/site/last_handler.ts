@@ -7,7 +7,7 @@
 
 import type { Context } from "hono";
 import { applies, editionIn } from "../../runtime/model/edition.ts";
-import { type BodyLimits, onlyReads } from "../../runtime/rest/body.ts";
+import { onlyReads } from "../../runtime/rest/body.ts";
 import { statusOf } from "../../runtime/rest/errors.ts";
 import { pathOf } from "../../runtime/rest/front_door.ts";
 import { type DownloadCheck, POLICY } from "../../runtime/rest/page_warning.ts";
@@ -15,7 +15,8 @@ import { refuse } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { withRoomForBase64 } from "../calls/typed_client.ts";
-import type { ApiArrival, ApiDoor, ApiDoorOptions, RouteFinder } from "../routing/api_door.ts";
+import type { RouteFinder } from "../calls/router.ts";
+import type { ApiArrival, Dispatcher, DispatchSettings } from "../dispatch/dispatcher.ts";
 import { isTagged } from "../routing/by_name.ts";
 import { isDefault } from "../routing/default_headers.ts";
 import { withPrefix } from "../routing/prefix.ts";
@@ -25,14 +26,13 @@ import type { Dispatch, MatchedRoute } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
 import { OpenStreams } from "./open_streams.ts";
 import type { WebOptions } from "./options.ts";
-import { type Passage, rebuilt, withoutBodyHeaders } from "./passage.ts";
+import { type Passage, rebuilt, withoutBodyHeaders } from "../routing/passage.ts";
 import { SharedBody } from "./shared_body.ts";
 import type { CallProgress } from "./typed_refusal.ts";
 
 /** What the handlers of all requests to a site share. */
-export interface HandlerSettings
-  extends BodyLimits, Pick<ApiDoorOptions, "errorAnswer">, Pick<WebOptions, "metadata"> {
-  readonly door: ApiDoor;
+export interface HandlerSettings extends Omit<DispatchSettings, "hosts">, Pick<WebOptions, "metadata"> {
+  readonly dispatcher: Dispatcher;
   readonly checkDownload: DownloadCheck;
 }
 
@@ -69,13 +69,13 @@ export class LastHandler implements Dispatch {
   }
 
   begin({ req }: Context, hasOwnRoute: () => boolean): MatchedRoute | undefined {
-    const { door, clock, limits } = this.#site;
+    const { router, clock, limits } = this.#site;
     const request = req.raw;
     const path = pathOf(request);
     const match = isTagged(request) ? undefined : this.#routeAt(request, path);
-    const named = match === undefined ? door.namedAt(path) : undefined;
+    const named = match === undefined ? router.namedAt(path) : undefined;
     const route = match !== undefined
-      ? { path: withPrefix(door.prefix, match.target.route!.path), parameters: match.parameters }
+      ? { path: withPrefix(router.prefix, match.target.route!.path), parameters: match.parameters }
       : named && named.route === undefined
       ? { path, parameters: {} }
       : undefined;
@@ -96,7 +96,7 @@ export class LastHandler implements Dispatch {
     let isUnserved = false;
     let called: ExposedMethod | undefined;
     const request = passage?.forDoor(passed) ?? this.#readable(passed);
-    let answer = await this.#site.door.front.answer(isPromise(request) ? await request : request, {
+    let answer = await this.#site.dispatcher.answer(isPromise(request) ? await request : request, {
       peer: arrival.peer,
       environment: arrival.environment,
       anySpelling: arrival.anySpelling,
@@ -163,7 +163,7 @@ export class LastHandler implements Dispatch {
     if (body === undefined) return passed;
     const path = pathOf(passed);
     if (this.#routeAt(passed, path) !== undefined) return new MethodRequest(passed, body);
-    const named = this.#site.door.namedAt(path);
+    const named = this.#site.router.namedAt(path);
     if (named !== undefined && named.route === undefined) return new MethodRequest(passed, body);
     if (!passed.bodyUsed || body.isLost) return passed;
     return rebuilt(passed, { body: body.stream() });
@@ -176,7 +176,7 @@ export class LastHandler implements Dispatch {
   /** Whether a request is for the route of a method, or for its name if it has no route. */
   #isFor(method: ExposedMethod, request: Request): boolean {
     const path = pathOf(request);
-    if (method.route === undefined) return path === this.#site.door.prefix + namePathOf(method);
+    if (method.route === undefined) return path === this.#site.router.prefix + namePathOf(method);
     // Hono reads `/users/%6De` as `/users/me`, which may have other guards than `/users/:id`.
     const seen = path.includes("%") ? path.replace(ESCAPED_ASCII, asHonoReads) : path;
     const found = this.#routeAt(request, seen)?.target;

@@ -71,14 +71,12 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
       }
       return found;
     },
-    accept(call, target) {
-      call.shown = shownFor(call, target);
-      if (target.tagged) {
-        const { input, output } = endpointOf(target);
-        call.marshal = joinMarshals(taggedFor(input, target), taggedFor(output, target));
-      }
-      accept(call);
+    settingsFor(target) {
+      const typed = target.tagged ? endpointOf(target) : undefined;
+      const marshal = typed && joinMarshals(taggedFor(typed.input, target), taggedFor(typed.output, target));
+      return { marshal, shown: shownFor(target) };
     },
+    accept,
     acceptSocket: (call) =>
       new Promise((resolve, reject) => {
         const fail = (error: MuonError): void =>
@@ -113,8 +111,8 @@ function prepare(
   };
 }
 
-function shownFor({ head: { metadata } }: HttpCall, target: ExposedMethod): HttpCall["shown"] {
-  return ({ error, trailer }) => {
+function shownFor(target: ExposedMethod): HttpCall["shown"] {
+  return ({ error, trailer }, { metadata }) => {
     const outside = errorForOutside(error, target.service, { isReply: true });
     const progress = { trailer, id: error.id, answered: true, notProcessed: error.notProcessed };
     return {

@@ -7,29 +7,32 @@
 import type { ExecutionContext } from "hono";
 import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { onlyReads } from "../../runtime/rest/body.ts";
+import { refusal } from "../../runtime/rest/errors.ts";
 import { middlewareFor } from "../../runtime/rest/hono_app.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
-import { pathOf, routeMethod } from "../../runtime/rest/front_door.ts";
+import { pathOf } from "../../runtime/rest/front_door.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
-import type { RouteMatch } from "../../runtime/rest/route_table.ts";
 import type { SiteDoorOptions } from "../../runtime/rest/web.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import { type ApiArrival, type ApiDoorOptions, type RouteFinder, wantsSocket } from "../routing/api_door.ts";
+import type { RouteFinder } from "../calls/router.ts";
+import { wantsSocket } from "../calls/sockets.ts";
+import type { ApiArrival } from "../dispatch/dispatcher.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import { forwardedAddress } from "../access/client_address.ts";
-import type { ExposedMethod } from "../routing/routes.ts";
 import { spellingOf } from "../static/spelling.ts";
 import { isStale, refuseAstray } from "../calls/typed_call.ts";
 import { connectionBindings, siteBindings } from "./conn_info.ts";
 import { executionContextOf } from "./execution_context.ts";
+import { TYPED_CALL } from "../deprecated/as_route.ts";
+import { browserCalls } from "../deprecated/browser_calls.ts";
 import { imitation } from "../deprecated/imitation.ts";
 import { type HandlerSettings, LastHandler } from "./last_handler.ts";
 import { type Dispatch, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
-import { type Passage, socketPassage } from "./passage.ts";
+import { type Passage, socketPassage } from "../routing/passage.ts";
 import { AppRequests, isForwardedHttps, isWebRequest } from "./shown_request.ts";
 import { type CallProgress, corsFor, forTypedClient } from "./typed_refusal.ts";
 
@@ -40,7 +43,6 @@ const LATE_ABORT = 250;
 export interface MiddlewareOptions
   extends
     HandlerSettings,
-    Pick<ApiDoorOptions, "backend" | "handlers" | "cors" | "requests">,
     Pick<SiteDoorOptions, "process">,
     Pick<WebOptions, "trustedProxies" | "forwardedProto"> {
   readonly app: HonoApp;
@@ -99,18 +101,14 @@ export class Middleware {
    * @param routeAt Finds the route of this request.
    */
   async respond(sent: BareRequest, arrival: SiteArrival, routeAt: RouteFinder): Promise<SiteResponse> {
-    const { app, door, backend, log } = this.#options;
+    const { app, router, log } = this.#options;
     // A middleware may still change the HTTP method or the path of a call. The login check of a proxy only reads.
     const tagged = !onlyReads(sent) && sent.headers.get(TYPED_CALL_HEADER) !== null ||
       isFromTypedClient(sent);
-    const place = { backend, prefix: door.prefix };
     // The application may serve the old path itself by now, and the client would never learn of the new one.
-    if (tagged && door.servesTypedCalls && isStale(sent, place)) {
-      return {
-        response: responseOf(
-          refuseAstray({ request: sent, path: pathOf(sent), headers: corsFor(sent) }, place),
-        ),
-      };
+    if (tagged && router.servesTypedCalls && isStale(sent, router)) {
+      const visit = { request: sent, path: pathOf(sent), headers: corsFor(sent) };
+      return { response: responseOf(refuseAstray(visit, router)) };
     }
     const delivery = { isHttps: this.#isForwardedHttps(sent), isNative: arrival.connection !== undefined };
     // The port responds itself to a method that no `Request` can have.
@@ -184,24 +182,24 @@ export class Middleware {
   };
 
   #isForwardedHttps(request: BareRequest): boolean {
-    const { door, trustedProxies = 0, forwardedProto } = this.#options;
+    const { router, trustedProxies = 0, forwardedProto } = this.#options;
     if (!forwardedProto || trustedProxies === 0) return false;
     // Deno upgrades only the original request, which the application's own WebSockets therefore keep.
-    if (wantsSocket(request) && !this.#match(request, door.routeAt)) return false;
+    if (wantsSocket(request) && !router.match(request)) return false;
     return isForwardedHttps(request, trustedProxies);
   }
 
   #passageOf(request: Request, routeAt: RouteFinder): Passage | Promise<Passage> | undefined {
-    const match = (): RouteMatch<ExposedMethod> | undefined => this.#match(request, routeAt);
-    const imitated = imitation(request, match, this.#options);
+    const { router, handlers } = this.#options;
+    // A cache in the middleware would keep the response for the typed client.
+    if (request.url.includes("?") && new URL(request.url).searchParams.has(TYPED_CALL)) {
+      throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
+    }
+    const mayBeByName = handlers.includes(browserCalls) && router.match(request, routeAt) === undefined;
+    const imitated = mayBeByName ? imitation(request, this.#options) : undefined;
     if (imitated !== undefined || !wantsSocket(request)) return imitated;
-    const target = match()?.target;
+    const target = router.match(request, routeAt)?.target;
     return target && socketPassage(request, target.route?.method ?? "POST");
-  }
-
-  #match(request: BareRequest, routeAt: RouteFinder): RouteMatch<ExposedMethod> | undefined {
-    const method = routeMethod(request.method, (name) => request.headers.get(name));
-    return this.#options.door.match(method, pathOf(request), request, routeAt);
   }
 
   /**
@@ -209,17 +207,17 @@ export class Middleware {
    * client's call on: as a copy, or as a call by name or a WebSocket at another path.
    */
   async #innerDispatch(request: Request, outer: LastHandler): Promise<Dispatch> {
-    const { door } = this.#options;
+    const { router } = this.#options;
     const { arrival, call, passage } = outer.given;
     if (request === outer.given.request || await passage?.isCopy?.(request)) return outer;
     const isSocket = arrival.isUpgrade === true && request.headers.has("upgrade") &&
-      door.streamAt(pathOf(request)) !== undefined;
+      router.streamAt(pathOf(request)) !== undefined;
     const isHandedOn = isSocket || call !== undefined && this.#isTypedCall(request);
     const handler = new LastHandler(this.#options, {
       request,
       passage: isSocket ? socketPassage(request, request.method) : undefined,
       arrival: { ...arrival, anySpelling: this.#hasSameGuards(pathOf(request)) },
-      routeAt: door.routeFinder(),
+      routeAt: router.routeFinder(),
       call: isHandedOn ? call : undefined,
     });
     const finish = async (pending: Promise<Response | undefined>): Promise<Response | undefined> => {
@@ -239,7 +237,7 @@ export class Middleware {
   /** Whether the door takes a request for the typed client's, and not for plain REST with copied headers. */
   #isTypedCall(request: Request): boolean {
     return request.headers.has(TYPED_CALL_HEADER)
-      ? this.#options.door.noteOf(request) !== undefined
+      ? this.#options.router.noteOf(request) !== undefined
       : isFromTypedClient(request);
   }
 

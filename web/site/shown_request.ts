@@ -8,7 +8,7 @@
 import { type Cors, pageHeaders } from "../../runtime/system/cors.ts";
 import { sentUrlOf, webRequestOf } from "../../runtime/system/web_messages.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
-import { rebuilt } from "./passage.ts";
+import { rebuilt } from "../routing/passage.ts";
 
 /** Matches a path and a query that a parser of URLs would leave as they are. */
 const PLAIN_TARGET = /(?:\/(?!\.|%2e)[\w\-.~%!$&()*+,;=:@]*)+(?:\?[\w\-.~%!$&()*+,;=:@/?[\]]*)?$/iy;

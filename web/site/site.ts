@@ -10,20 +10,21 @@ import { type AppRoute, pathsOf } from "../../runtime/rest/hono_app.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../../runtime/system/cors.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import { type Answer, pathOf, routeMethod } from "../../runtime/rest/front_door.ts";
+import { type Answer, pathOf, refuseHost } from "../../runtime/rest/front_door.ts";
 import { warningOfPages } from "../../runtime/rest/page_warning.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { responseOf } from "../../runtime/system/response.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
-import { ApiDoor, type ApiDoorOptions, wantsSocket } from "../routing/api_door.ts";
+import { wantsSocket } from "../calls/sockets.ts";
+import { Dispatcher, type DispatcherOptions, type DispatchSettings } from "../dispatch/dispatcher.ts";
 import { methodTimeouts } from "../calls/typed_client.ts";
 import { browserCalls } from "../deprecated/browser_calls.ts";
 import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import { belowPrefix, withPrefix } from "../routing/prefix.ts";
-import { recording } from "../routing/recorded_requests.ts";
+import { recording } from "../dispatch/recorded_requests.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { errorAnswerBy } from "./error_answer.ts";
 import { checkLastRoute } from "./last_route.ts";
@@ -34,8 +35,8 @@ import { basePathOf, surprises } from "./surprises.ts";
 /** What a process adds to the settings of a site. */
 export interface SiteOptions
   extends
-    Pick<ApiDoorOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
-    Pick<ApiDoorOptions, "apiAuth" | "requests">,
+    Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
+    Pick<DispatcherOptions, "apiAuth" | "requests">,
     Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */
@@ -58,14 +59,13 @@ const HEALTHY: BareAnswer = {
 
 /** Serves a site: its application, the methods of a backend, and its handlers. */
 export class Site {
-  readonly door: ApiDoor;
+  readonly dispatcher: Dispatcher;
   /** Responds with a web `Response`. */
   readonly respond: (request: BareRequest, arrival: SiteArrival) => Promise<SiteResponse>;
   readonly #answerWithoutApp: (request: BareRequest, arrival: SiteArrival) => Answer;
   readonly #options: SiteOptions;
-  readonly #cors: Cors;
+  readonly #settings: DispatchSettings;
   readonly #middleware: Middleware | undefined;
-  readonly #errorAnswer: ApiDoorOptions["errorAnswer"];
   readonly #ownRoutes: readonly AppRoute[];
   readonly #ownPaths: readonly string[];
   readonly #basePath: string;
@@ -76,7 +76,7 @@ export class Site {
     const { app, metadata, errors, prefix, forwardedProto, timeout = WEB_TIMEOUT } = web;
     this.#options = options;
     if (app !== undefined) checkLastRoute(app);
-    const cors = this.#cors = new Cors({
+    const cors = new Cors({
       ...options,
       origins: [...options.origins, ...web.cors ?? []],
       hosts: [...options.hosts ?? [], ...web.hosts ?? []],
@@ -87,9 +87,8 @@ export class Site {
     if (handlers.includes(browserCalls) || handlers.includes(typedCalls)) {
       handlers.unshift(belowPrefix(methodTimeouts(timeout)));
     }
-    this.#errorAnswer = errors && errorAnswerBy(errors, options.log);
     const checkDownload = warningOfPages(options.log);
-    this.door = new ApiDoor({
+    const dispatcher = this.dispatcher = new Dispatcher({
       ...options,
       cors,
       hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.isOwnHost(host) },
@@ -101,20 +100,11 @@ export class Site {
       checkDownload: app === undefined ? checkDownload : undefined,
       readsQueryToken: true,
       reconnectStreams: options.reconnectStreams ?? true,
-      errorAnswer: this.#errorAnswer,
+      errorAnswer: errors && errorAnswerBy(errors, options.log),
     });
+    const settings = this.#settings = dispatcher.settings;
     this.#middleware = app &&
-      new Middleware({
-        ...options,
-        door: this.door,
-        cors,
-        errorAnswer: this.#errorAnswer,
-        app,
-        metadata,
-        handlers,
-        forwardedProto,
-        checkDownload,
-      });
+      new Middleware({ ...options, ...settings, dispatcher, app, metadata, forwardedProto, checkDownload });
     this.#ownRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#ownPaths = pathsOf(this.#ownRoutes);
@@ -126,7 +116,7 @@ export class Site {
     this.#answerWithoutApp = recording(
       options.requests,
       (request: BareRequest, arrival: SiteArrival): Answer =>
-        this.#health(request) ?? this.door.front.answer(request, arrival),
+        this.#health(request) ?? dispatcher.answer(request, arrival),
       ({ status }) => status,
     );
   }
@@ -134,8 +124,9 @@ export class Site {
   /** Warns once about each pattern of the application that does not do to the current methods what it seems to do. */
   checkRoutes(): void {
     const { backend, log } = this.#options;
+    const { router } = this.#settings;
     const app = { routes: this.#ownRoutes, basePath: this.#basePath };
-    for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, this.door)) {
+    for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, router)) {
       if (!this.#warned.has(key)) log.warn(message, { route, pattern });
       this.#warned.add(key);
     }
@@ -143,13 +134,14 @@ export class Site {
 
   /** All that the site serves now, as `GET /orders/:id`. */
   get paths(): readonly string[] {
-    return [...new Set([...this.#ownPaths, ...this.door.paths, `GET ${HEALTH}`])];
+    return [...new Set([...this.#ownPaths, ...this.dispatcher.paths, `GET ${HEALTH}`])];
   }
 
   /** Whether a route of a method or of the application has exactly this path. */
   declares(path: string): boolean {
-    const route = this.door.routeAt("GET", path)?.target.route;
-    return route !== undefined && withPrefix(this.door.prefix, route.path) === path ||
+    const { router } = this.#settings;
+    const route = router.routeAt("GET", path)?.target.route;
+    return route !== undefined && withPrefix(router.prefix, route.path) === path ||
       this.#ownPaths.some((own) => own.endsWith(` ${path}`));
   }
 
@@ -176,37 +168,38 @@ export class Site {
   }
 
   #respond(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
-    const { front } = this.door;
+    const { dispatcher } = this;
     const answer = this.#health(request) ??
-      (this.#middleware === undefined ? front.answer(request, arrival) : front.refuseHost(request));
+      (this.#middleware === undefined
+        ? dispatcher.answer(request, arrival)
+        : refuseHost(request, this.#settings));
     if (answer !== undefined) return siteResponseOf(answer);
     // Read now: Deno forgets the headers of a request that a route has upgraded.
     const origin = request.headers.get("origin");
     const sent = pageHeaders(request);
-    if (origin === null || this.#cors.pageOf(request.method, sent) !== "allowed") {
+    if (origin === null || this.#settings.cors.pageOf(request.method, sent) !== "allowed") {
       return this.#throughMiddleware(request, arrival);
     }
     // A preflight has no credentials, so it would not pass a guard.
     if (request.method === "OPTIONS" && sent.get("access-control-request-method") !== null) {
-      return siteResponseOf(front.answer(request, arrival));
+      return siteResponseOf(dispatcher.answer(request, arrival));
     }
-    const cors = this.#cors.headers(origin, sent)!;
+    const cors = this.#settings.cors.headers(origin, sent)!;
     return this.#throughMiddleware(request, arrival)
       .then((result) => ({ ...result, response: withCors(result.response, cors) }));
   }
 
   #throughMiddleware(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
     const { inTurn } = this.#options;
-    const routeAt = this.door.routeFinder();
+    const { router, errorAnswer } = this.#settings;
+    const routeAt = router.routeFinder();
     const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, arrival, routeAt);
     if (inTurn === undefined) return respond();
-    const path = pathOf(request);
-    const method = routeMethod(request.method, (name) => request.headers.get(name));
-    const target = this.door.match(method, path, request, routeAt)?.target ?? this.door.namedAt(path);
+    const target = router.match(request, routeAt)?.target ?? router.namedAt(pathOf(request));
     return inTurn(request, target, respond).then((result) => {
       if (!(result instanceof MuonError)) return result;
       const answer = refuse(request, result);
-      return { response: responseOf(this.#errorAnswer?.(answer, request) ?? answer) };
+      return { response: responseOf(errorAnswer?.(answer, request) ?? answer) };
     });
   }
 

@@ -9,7 +9,7 @@ import { STATUSES, statusOf } from "../../runtime/model/status.ts";
 import { ROUTES_PATH } from "../client/route_form.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
-import { withoutBodyHeaders } from "./passage.ts";
+import { withoutBodyHeaders } from "../routing/passage.ts";
 
 /** How far the call of a typed client has come. Once it is `refused`, the door takes it no more. */
 export interface CallProgress {

@@ -96,7 +96,7 @@ export class HttpCall implements IncomingCall {
   handed = false;
   marshal: IncomingCall["marshal"] = undefined;
   /** Decides what the caller learns of a failure, in place of the server's rule for public calls. */
-  shown: ((failure: Failure) => Failure) | undefined = undefined;
+  shown: ((failure: Failure, head: RequestHeader) => Failure) | undefined = undefined;
   readonly #options: HttpCallOptions;
   #answer: BareAnswer | undefined;
   #asked: PromiseWithResolvers<BareAnswer> | undefined;
@@ -267,7 +267,7 @@ export class HttpCall implements IncomingCall {
 
   fail(error: MuonError, trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over) return;
-    if (this.shown !== undefined) ({ error, trailer } = this.shown({ error, trailer }));
+    if (this.shown !== undefined) ({ error, trailer } = this.shown({ error, trailer }, this.head));
     // gRPC-Web's libraries name themselves in this header. muon's clients do not, and read JSON.
     if (this.#options.type.protocol === GRPC_WEB && this.head.metadata.has("x-user-agent")) {
       error = withProtobufDetails(error);

@@ -24,7 +24,7 @@ import { typedCalls } from "../../../web/handlers/typed_calls.ts";
 import { rpc } from "../../../web/handlers/rpc.ts";
 import { seedPaths } from "../../../web/handlers/seed_paths.ts";
 import { staticFiles } from "../../../web/static/static_files.ts";
-import { routeNames } from "../../../web/routing/route_name.ts";
+import { routeNames } from "../../../web/gateway/route_name.ts";
 import { parseOrigin } from "../../../runtime/system/cors.ts";
 import { type GuardedServer, serveGuarded } from "../../serving/guarded_server.ts";
 import { openOps } from "../../serving/ops.ts";

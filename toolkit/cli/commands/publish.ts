@@ -65,7 +65,7 @@ async function withAccount(
 ): Promise<{ readonly metadata: Metadata }> {
   const isGiven = metadata.has("authorization");
   if (!isGiven && !token) return { metadata };
-  const { publishingAs } = await import("../../../web/gateway/publishing.ts");
+  const { publishingAs } = await import("../../../web/access/publishing.ts");
   if (isGiven) return await publishingAs(mesh, metadata, io.guest?.publisher?.account);
   const { authOf } = await import("../../../web/access/tokens.ts");
   try {

@@ -5,7 +5,7 @@
  */
 
 import type { ValueRecord } from "../../plugin.ts";
-import type { Schema } from "./json_schema.ts";
+import type { Schema } from "../../runtime/model/schema/json_shape.ts";
 
 const TYPES: readonly (readonly [RegExp, string])[] = [
   [/^u?int\d*$/, "integer"],

@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { RouteOf } from "./request_observer.ts";
-import type { Gateway } from "../gateway/gateway.ts";
+import type { RouteOf } from "../routing/request_observer.ts";
+import type { Gateway } from "./gateway.ts";
 import { seedService, seedTarget } from "../handlers/seed_paths.ts";
 import { pathsOf } from "../../runtime/rest/hono_app.ts";
-import { withoutPrefix, withPrefix } from "./prefix.ts";
+import { withoutPrefix, withPrefix } from "../routing/prefix.ts";
 import type { HonoApp } from "../site/options.ts";
 
 /**

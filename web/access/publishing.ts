@@ -12,8 +12,8 @@ import {
   isCredential,
   VOUCHED,
 } from "../../runtime/events/event_credentials.ts";
-import type { Account } from "../access/authorize.ts";
-import { verifyPublishers } from "../access/tokens.ts";
+import type { Account } from "./authorize.ts";
+import { verifyPublishers } from "./tokens.ts";
 
 /** The topics in which muon's services record changes, such as `muon.auth.changed`. */
 const AUDIT_TOPIC = /^muon\.\w+\.changed$/i;

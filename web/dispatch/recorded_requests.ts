@@ -11,7 +11,7 @@ import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import type { Arrival } from "../../runtime/rest/front_door.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import type { Admission } from "../access/admission.ts";
-import type { Passed } from "./handler.ts";
+import type { Passed } from "../routing/handler.ts";
 
 /** Returns a function that also records each request. Without a recorder, that is `respond` itself. */
 export function recording<Q extends BareRequest, A extends Arrival, R>(

@@ -1,0 +1,299 @@
+/**
+ * Routes a request, admits its caller, and calls its method: at a gateway, and at a site in any process.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Limits } from "../../runtime/model/policy.ts";
+import { readRequestBody } from "../../runtime/rest/body.ts";
+import { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
+import { textOf } from "../../runtime/rest/field_value.ts";
+import { readFields } from "../../runtime/rest/fields.ts";
+import { checkHostAndOrigin } from "../../runtime/rest/front_door.ts";
+import type { Answer, Arrival, DoorPolicy, Visit } from "../../runtime/rest/front_door.ts";
+import { isEventSource, withRetryForEventSource } from "../../runtime/rest/reconnect.ts";
+import { refuse, RestServer, ROUTES_ONLY, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import type { RestServerOptions } from "../../runtime/rest/rest_server.ts";
+import type { RouteMatch } from "../../runtime/rest/route_table.ts";
+import { pageHeaders } from "../../runtime/system/cors.ts";
+import type { BareAnswer, BareRequest, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
+import type { Logger } from "../../runtime/system/log.ts";
+import { subprotocols } from "../../runtime/system/protocol_router.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
+import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
+import { CallHeaders } from "../../runtime/transport/http/headers.ts";
+import { andThen, isPromise } from "../../runtime/util/async.ts";
+import type { Admission } from "../access/admission.ts";
+import type { Called } from "../access/authorize.ts";
+import { checkedSocket } from "../access/checked_socket.ts";
+import { headOf, headWithToken, requestWithToken } from "../access/query_token.ts";
+import type { Backend } from "../calls/backend.ts";
+import { MethodRouter, type RouteFinder } from "../calls/router.ts";
+import { serveSocket, wantsSocket } from "../calls/sockets.ts";
+import { callStyleOf, queryOf } from "../calls/typed_call.ts";
+import { withRoomForBase64 } from "../calls/typed_client.ts";
+import { typedCalls } from "../handlers/typed_calls.ts";
+import { type GatewayHandler, type Passed, pathsOfHandler, type Unrouted } from "../routing/handler.ts";
+import { withDownloadPolicy } from "../routing/page_policy.ts";
+import { withPrefix } from "../routing/prefix.ts";
+import type { ExposedMethod } from "../routing/routes.ts";
+import { recordedAdmission } from "./recorded_requests.ts";
+import { serveUnrouted } from "./unrouted.ts";
+
+/** Options of {@link Dispatcher}. */
+export interface DispatcherOptions
+  extends Omit<RestServerOptions<never>, "accept">, Omit<DoorPolicy, "id">, Pick<Unrouted, "apiAuth"> {
+  readonly backend: Backend;
+  readonly admission: Pick<Admission, "admit">;
+  readonly limits: Required<Limits>;
+  /** Whether a stream or a WebSocket may have its token in `?access_token=`. */
+  readonly readsQueryToken: boolean;
+  /** Serve the requests that no route matches, tried in order. */
+  readonly handlers: readonly GatewayHandler[];
+  /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
+  readonly isWeb?: boolean;
+  /** Learns who calls what, under `muon dev`. @default {nothing is recorded} */
+  readonly requests?: RequestRecorder | undefined;
+  /** Gets the errors of handlers whose text the client does not get. @default {none} */
+  readonly log?: Logger;
+  /** Gives the response for an error another form. @default {it has muon's form} */
+  readonly errorAnswer?: ((answer: BareAnswer, request: BareRequest) => BareAnswer) | undefined;
+}
+
+/** The options of a dispatcher, with its router and the id of its errors. */
+export type DispatchSettings = DispatcherOptions & DoorPolicy & { readonly router: MethodRouter };
+
+/** What the code in front of a {@link Dispatcher} knows about a request. */
+export interface ApiArrival extends Arrival, Pick<Unrouted, "environment" | "anySpelling"> {
+  /** Metadata from the site's middleware. The client's headers of these names are dropped. @default {none} */
+  readonly metadata?: Readonly<Record<string, string | undefined>> | undefined;
+  /** Whether it asks for a WebSocket, and its host can open one. @default {false} */
+  readonly isUpgrade?: boolean;
+  /** Whether the request has passed the middleware of a method. @default {there is no middleware} */
+  readonly hasPassed?: (method: ExposedMethod) => boolean;
+  /** From {@link MethodRouter.routeFinder}, if the request's route was needed before. @default {it was not} */
+  readonly routeAt?: RouteFinder;
+  /** Called if neither a route nor a handler serves the request. */
+  readonly unserved?: () => void;
+}
+
+/** The method that a handler has chosen for a request without a route. */
+interface HandlerChoice extends RouteMatch<ExposedMethod> {
+  readonly visit: Visit<ApiArrival>;
+  /** The input; `undefined`: what the query and the body of the request have. */
+  readonly input: unknown;
+}
+
+const ID = "muon.api";
+/** What is called if it is no method. */
+const NO_METHOD = { name: "", request: null, response: null, metadata: {} };
+/** Headers of a WebSocket's request that become metadata, if its host cannot list them all. */
+const SOCKET_METADATA: readonly string[] = ["authorization", "cookie", "x-api-key"];
+
+/** Serves the methods of a backend, and handlers. */
+export class Dispatcher {
+  readonly settings: DispatchSettings;
+  readonly #server: RestServer<ExposedMethod>;
+  readonly #typedServer: RestServer<ExposedMethod>;
+
+  constructor(options: DispatcherOptions) {
+    const { backend, clock, limits, requests, prefix = "", isWeb = false } = options;
+    const { checkDownload, reconnectStreams, refusesConflicts } = options;
+    const servesTypedCalls = options.handlers.includes(typedCalls);
+    const router = new MethodRouter(backend, { prefix, servesTypedCalls, isWeb });
+    const admission = requests ? recordedAdmission(options.admission, requests) : options.admission;
+    this.settings = { ...options, id: ID, router, admission };
+    const shared = { clock, accept: backend.accept, servesTypedCalls, prefix, checkDownload };
+    this.#server = new RestServer({ ...shared, limits, reconnectStreams, refusesConflicts });
+    this.#typedServer = new RestServer({ ...shared, limits: withRoomForBase64(limits) });
+  }
+
+  /** All that is served now, as `GET /orders/:id`. */
+  get paths(): readonly string[] {
+    const { backend: { routes }, handlers, prefix = "" } = this.settings;
+    const versions = routes.methods.flatMap((method) => method.versions ?? method);
+    const routed = versions.flatMap(({ route }) =>
+      route === undefined ? [] : `${route.method} ${withPrefix(prefix, route.path)}`
+    );
+    const ofHandlers = handlers.flatMap((handler) => pathsOfHandler(handler, routes, prefix));
+    return [...new Set([...routed, ...ofHandlers])];
+  }
+
+  /** Responds to a request, and gives an error its final form. It neither throws nor rejects. */
+  answer(request: BareRequest, arrival: ApiArrival): Answer {
+    const { reconnectStreams, errorAnswer } = this.settings;
+    let answer = this.#dispatch(request, arrival);
+    if (reconnectStreams) answer = withRetryForEventSource(answer, request);
+    if (errorAnswer === undefined) return answer;
+    return andThen(answer, (final) => final.error === undefined ? final : errorAnswer(final, request));
+  }
+
+  /** The only way from a request to a method. A handler that calls a method comes back here with its `choice`. */
+  #dispatch(sent: BareRequest, arrival: ApiArrival, choice?: HandlerChoice): Answer {
+    const { settings } = this;
+    const { router, backend, isWeb } = settings;
+
+    // Find the method, and check where the request comes from.
+    const match = choice ?? router.match(sent, arrival.routeAt);
+    const visit = choice?.visit ?? checkHostAndOrigin(sent, settings, { arrival, target: match?.target });
+    if ("status" in visit) return visit;
+    if (match === undefined) return serveUnrouted(visit, this.#forHandlers(visit), settings);
+    const { target: method, parameters } = match;
+    const refusal = isWeb ? this.#refusalOfSite(visit, method) : undefined;
+    if (refusal !== undefined) return refuse(sent, refusal, visit);
+    if (isWeb && method.method.metadata.stream === "true" && wantsSocket(sent)) {
+      return orRefusal(visit, () => this.#upgrade(visit, match));
+    }
+
+    // Admit the caller, choose the method's version, and call it.
+    const style = callStyleOf(visit, method, { note: router.noteOf(sent), byName: choice });
+    const request = this.#withToken(visit, method.streams && isEventSource(sent), method);
+    const call = ({ added, without, recheck }: Passed, target: ExposedMethod): Answer =>
+      (target.tagged ? this.#typedServer : this.#server).answer(request, {
+        peer: arrival.peer,
+        match: { target: recheck === undefined ? target : { ...target, recheck }, parameters },
+        contentType: target.tagged && target.readInput === undefined ? "application/json" : undefined,
+        headers: style.headers,
+        metadata: style.ifMatch === undefined ? added : { "if-match": style.ifMatch, ...added },
+        without,
+        input: choice?.input,
+        settings: backend.settingsFor?.(target),
+      });
+    let answer = orRefusal({ request, headers: style.headers }, () =>
+      andThen(
+        this.#admit(request, arrival, method),
+        (caller) => andThen(backend.choose(method), (version) => call(caller, style.adapt(version))),
+      ));
+
+    if (method.endless) answer = withRetryForEventSource(answer, sent);
+    return isWeb && method.download !== undefined ? andThen(answer, withDownloadPolicy) : answer;
+  }
+
+  #refusalOfSite(
+    { request, page, arrival }: Visit<ApiArrival>,
+    method: ExposedMethod,
+  ): MuonError | undefined {
+    if (page === "embedding" && !method.crossSite) {
+      return this.settings.cors.refusal(pageHeaders(request), ID);
+    }
+    if (arrival.hasPassed?.(method) !== false && request.headers.get(ROUTES_ONLY) === null) return undefined;
+    const detail = "this method is served only at its own path, behind the guards of that path";
+    return new MuonError("permission_denied", detail, { id: ID, notProcessed: true });
+  }
+
+  /**
+   * Returns a request with its token in `authorization`.
+   *
+   * @param lacksHeaders Whether a browser cannot set headers on such a request, so that the token may be in the query.
+   */
+  #withToken({ request, page }: Visit, lacksHeaders: boolean, method?: ExposedMethod): BareRequest {
+    const readsQuery = lacksHeaders && this.settings.readsQueryToken;
+    return requestWithCookieToken(readsQuery ? requestWithToken(request, method) : request, page);
+  }
+
+  /** As {@link Admission.admit}, with the metadata of the site's middleware. */
+  #admit(
+    request: Pick<BareRequest, "headers">,
+    { peer, metadata }: ApiArrival,
+    called: Called,
+  ): Passed | Promise<Passed> {
+    const passed = this.settings.admission.admit(request, peer, called);
+    if (metadata === undefined) return passed;
+    const given = Object.entries(metadata).filter((entry): entry is [string, string] =>
+      entry[1] !== undefined
+    );
+    return andThen(passed, (first) => ({
+      ...first,
+      without: [...first.without, ...Object.keys(metadata)],
+      added: { ...Object.fromEntries(given), ...first.added },
+    }));
+  }
+
+  #upgrade(visit: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>): Answer {
+    if (!visit.arrival.isUpgrade) {
+      throw new MuonError("unimplemented", "this server accepts no WebSockets", { id: ID });
+    }
+    const head = headOf(visit.request);
+    const { admitted, serve } = this.socket(head, match, visit);
+    const offersJson = subprotocols(head.header("sec-websocket-protocol")).includes("json");
+    const headers: BareAnswer["headers"] = offersJson ? { "sec-websocket-protocol": "json" } : {};
+    return admitted.then(() => ({ status: 101, headers, body: null, opened: serve }));
+  }
+
+  /** Begins a call over a WebSocket. If the caller is refused, `admitted` rejects, and `serve` sends only that error. */
+  socket(
+    sent: RequestHead,
+    { target, parameters }: RouteMatch<ExposedMethod>,
+    { arrival, page }: Pick<Visit<ApiArrival>, "arrival" | "page">,
+  ): { readonly admitted: Promise<unknown>; serve(socket: MessageSocket): void } {
+    const { backend, clock, limits, readsQueryToken } = this.settings;
+    const head = readsQueryToken ? headWithToken(sent, target) : sent;
+    const headers = headersWithCookieToken({
+      get: (name) => head.header(name),
+      forEach: head.forEach?.bind(head) ?? ((told) => {
+        for (const name of SOCKET_METADATA) if (head.header(name) !== null) told(head.header(name)!, name);
+      }),
+    }, page);
+    const given = new CallHeaders(headers);
+    const passed = new Promise<Passed>((resolve) => resolve(this.#admit({ headers }, arrival, target)));
+    const admitted = passed.then(async ({ added, without }) => ({
+      target: await backend.choose(target),
+      metadata: withoutInternal(given.metadata(limits.maxMetadata), without).with(added),
+      peer: arrival.peer,
+    }));
+    const recheck = async (): Promise<unknown> => (await passed).recheck?.();
+    const query = queryOf(head.path);
+    const how = { call: backend.acceptSocket, clock, limits, parameters, query, admitted };
+    return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), how) };
+  }
+
+  #forHandlers(visit: Visit<ApiArrival>): Unrouted {
+    const { backend: { routes, catalog, absences }, clock, limits, errorAnswer, isWeb, cors } = this.settings;
+    const { path, page, arrival } = visit;
+    const upgrade = arrival.isUpgrade === true;
+    const request = this.#withToken(visit, upgrade || isEventSource(visit.request));
+    return {
+      request,
+      path,
+      upgrade,
+      routes,
+      catalog,
+      ...absences && { absences },
+      environment: arrival.environment,
+      isWeb,
+      prefix: this.settings.router.prefix,
+      apiAuth: this.settings.apiAuth,
+      anySpelling: arrival.anySpelling,
+      hasOwnErrors: errorAnswer !== undefined,
+      clock,
+      limits,
+      query: () =>
+        readFields(queryOf(request.path ?? pathOfUrl(request.url)), limits)
+          .map(([name, value]) => [name, textOf(value, name)]),
+      body: () => readRequestBody(request, { clock, limits }),
+      call: (target, input) =>
+        this.#dispatch(visit.request, arrival, { target, parameters: {}, visit, input }),
+      admit: async (name) => {
+        if (isWeb && page === "embedding") throw cors.refusal(pageHeaders(request), ID);
+        return await this.#admit(request, arrival, { record: { name }, method: NO_METHOD });
+      },
+    };
+  }
+
+  /** Waits for running calls. At the signal, ends the streams that are still open. */
+  async drain(signal: AbortSignal): Promise<void> {
+    await Promise.all([this.#server.drain(signal), this.#typedServer.drain(signal)]);
+  }
+}
+
+/** Returns the response of a step. What the step throws or rejects with becomes the response. */
+function orRefusal({ request, headers }: Pick<Visit, "request" | "headers">, step: () => Answer): Answer {
+  const refused = (error: unknown): BareAnswer => refuse(request, error, { headers });
+  try {
+    const answer = step();
+    return isPromise(answer) ? answer.catch(refused) : answer;
+  } catch (error) {
+    return refused(error);
+  }
+}
