@@ -17,6 +17,7 @@ import { isLastUpload, serveLastUpload } from "./last_upload.ts";
 import { MethodSocket, SiteSockets } from "./site_sockets.ts";
 
 type Server = BunServer<unknown>;
+type AddBindings = (env: Record<string, unknown>) => void;
 
 /** Without muon, `c.env` is the server, so applications call these methods on it. */
 const METHODS = ["upgrade", "requestIP", "timeout", "publish", "subscriberCount"] as const;
@@ -38,7 +39,7 @@ export class BunNativeHost extends NativeHost {
   readonly #clock: Clock;
   readonly #server: Server;
   readonly #sockets: SiteSockets;
-  readonly #bindings: object;
+  readonly #addBindings: AddBindings;
 
   /** @throws {Error} If it cannot listen on the address. */
   constructor(options: SiteHostOptions, clock: Clock) {
@@ -52,7 +53,7 @@ export class BunNativeHost extends NativeHost {
       fetch: (request) => this.#fetch(request),
       websocket: this.#sockets.handler,
     });
-    this.#bindings = bindingsOf(this.#server);
+    this.#addBindings = bindingsOf(this.#server);
     this.addresses = [hostPort(this.#server.address.address, this.#server.address.port)];
   }
 
@@ -68,7 +69,8 @@ export class BunNativeHost extends NativeHost {
     server.timeout(request, 0);
     const from = server.requestIP(request);
     const connection: NativeConnection = {
-      bindings: (given) => given === request ? this.#bindings : bindingsOf(forCopies(server, request)),
+      addBindings: (env, given) =>
+        given === request ? this.#addBindings(env) : bindingsOf(forCopies(server, request))(env),
       upgrade: ({ headers, open }) =>
         server.upgrade(request, { headers, data: new MethodSocket(headers, open) })
           ? new Response(null, { status: 101 })
@@ -76,16 +78,31 @@ export class BunNativeHost extends NativeHost {
     };
     // Without the header `Host`, the URL is only a path.
     const whole = request.url.startsWith("/") ? new WebRequest(request).forFetch : request;
-    const peer = { address: from === null ? "" : hostPort(from.address, from.port) };
+    const peer = { address: from === null ? "" : addressOf(from) };
     return RESETS_UPLOADS && isLastUpload(whole)
       ? serveLastUpload(whole, (copy) => this.respond(copy, peer, connection), this.#clock)
       : this.respond(whole, peer, connection);
   }
 }
 
-function bindingsOf(server: Server): object {
-  const methods = METHODS.map((name) => [name, Reflect.get(server, name).bind(server)]);
-  return { server, ...Object.fromEntries(methods) };
+function bindingsOf(server: Server): AddBindings {
+  const [upgrade, requestIP, timeout, publish, subscriberCount] = METHODS.map((name) =>
+    Reflect.get(server, name).bind(server)
+  );
+  // Assignments by name cost much less than `Object.assign`.
+  return (env) => {
+    env.server = server;
+    env.upgrade = upgrade;
+    env.requestIP = requestIP;
+    env.timeout = timeout;
+    env.publish = publish;
+    env.subscriberCount = subscriberCount;
+  };
+}
+
+/** As `hostPort`, which costs more so that a lasting address takes less memory. */
+function addressOf({ address, port }: Server["address"]): string {
+  return address.includes(":") ? `[${address}]:${port}` : `${address}:${port}`;
 }
 
 /** Bun knows only its own request. Returns a server that also takes the copy that muon has made. */

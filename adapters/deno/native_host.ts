@@ -51,7 +51,10 @@ export class DenoNativeHost extends NativeHost {
       else this.#uploads.add(info);
     }
     return this.respond(request, { address: addressOf(remoteAddr) }, {
-      bindings: () => ({ remoteAddr, completed: new Completion(info) }),
+      addBindings(env) {
+        env.remoteAddr = remoteAddr;
+        env.completed = new Completion(info);
+      },
       upgrade: (how) => this.#upgrade(request, how),
     });
   }

@@ -7,9 +7,9 @@
 import type { Host, HostOptions, Peer, Protocol, RequestHead } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { ProtocolRouter, type SiteProtocol, toResponse } from "../../runtime/system/protocol_router.ts";
+import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { asLast, type GracefulStop } from "./graceful_stop.ts";
 import { broken, type Report, reporter } from "./report.ts";
-import { headOf } from "./request_head.ts";
 
 /** What `Bun.serve` and `Deno.serve` have in common as the host of a site. */
 export abstract class NativeHost implements Host {
@@ -39,7 +39,7 @@ export abstract class NativeHost implements Host {
 
   /** Responds to a request of the runtime. */
   protected respond(request: Request, peer: Peer, connection: NativeConnection): Promise<Response> {
-    const head = headOf(request);
+    const head = new LazyHead(request);
     const serve = (): Promise<Response> =>
       this.#serve(head, (protocol) => protocol.fetch!(request, peer, connection));
     return this.stop.arrivesLate() ? this.stop.serveLate(head, serve) : serve();
@@ -57,5 +57,26 @@ export abstract class NativeHost implements Host {
     } catch (error) {
       return toResponse(broken(error, { report: this.#report, protocol, request: head }));
     }
+  }
+}
+
+/** The head of a request, with its path on demand: a site takes all paths. */
+class LazyHead implements RequestHead {
+  readonly method: string;
+  readonly #url: string;
+  readonly #headers: Headers;
+
+  constructor({ method, url, headers }: Request) {
+    this.method = method;
+    this.#url = url;
+    this.#headers = headers;
+  }
+
+  get path(): string {
+    return pathOfUrl(this.#url);
+  }
+
+  header(name: string): string | null {
+    return this.#headers.get(name);
   }
 }

@@ -30,6 +30,7 @@ export class InvalidJson extends MuonError {
 
 const POOL = 16_384;
 const encoder = new TextEncoder();
+const MARSHALS = new WeakSet<Marshal>();
 let pool = EMPTY;
 let used = 0;
 
@@ -63,7 +64,13 @@ export function json(options: JsonOptions = {}): Codec {
     text: (value) => writeJson(value, maxDepth),
     decode: (bytes) => bytes.length === 0 ? undefined : decode(bytes, maxDepth),
   };
+  MARSHALS.add(marshal);
   return { contentType: "application/json", bind: () => marshal };
+}
+
+/** Whether a marshal is that of {@link json} itself, without a conversion around it. */
+export function isPlainJson(marshal: Marshal): boolean {
+  return MARSHALS.has(marshal);
 }
 
 function bytesOf(written: string): Uint8Array {

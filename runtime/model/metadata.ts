@@ -66,6 +66,7 @@ export class Metadata implements Iterable<[string, string]> {
     const given = init as Readonly<Record<string, string>>;
     const keys = Object.keys(given);
     if (like !== undefined && like.#isOf(given, keys)) return like;
+    if (keys.length === 0) return Metadata.EMPTY;
     const entries = new Map<string, string>();
     for (const key of keys) entries.set(lowerKey(key), checkedValue(key, given[key]));
     return Metadata.trusted(entries);
@@ -196,6 +197,11 @@ export class Metadata implements Iterable<[string, string]> {
     }
     return true;
   }
+}
+
+/** As {@link Metadata.trusted}, for alternating keys and values. No key may be repeated. */
+export function metadataOfPairs(pairs: readonly string[]): Metadata {
+  return pairs.length === 0 ? Metadata.EMPTY : Reflect.construct(Metadata, [pairs]);
 }
 
 /**

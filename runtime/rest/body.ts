@@ -143,17 +143,16 @@ export function received(request: SharedRequest, how: BodyLimits): Promise<Uint8
         refusal("deadline_exceeded", `the body did not arrive within ${bodyTimeout} ms (limit bodyTimeout)`),
       );
     const timer = bodyTimeout > MAX_DELAY ? undefined : clock.after(bodyTimeout, late);
-    readSized(request, request.headers.get("content-length"), { limit: maxMessage, what: "input", id: ID })
-      .then(
-        resolve,
-        (error) =>
-          reject(
-            error instanceof MuonError
-              ? error
-              : new MuonError("invalid_argument", CUT_OFF, { id: ID, notProcessed: true, cause: error }),
-          ),
-      )
-      .finally(() => timer?.cancel());
+    const reading = { limit: maxMessage, what: "input", id: ID } as const;
+    // Not `finally`, which costs three further promises.
+    readSized(request, request.headers.get("content-length"), reading).then((bytes) => {
+      timer?.cancel();
+      resolve(bytes);
+    }, (cause) => {
+      timer?.cancel();
+      const options = { id: ID, notProcessed: true, cause };
+      reject(cause instanceof MuonError ? cause : new MuonError("invalid_argument", CUT_OFF, options));
+    });
   });
 }
 

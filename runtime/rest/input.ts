@@ -64,9 +64,19 @@ export interface RequestParts {
  */
 export function inputOf(
   target: InputTarget,
-  { path = {}, query = "", onlyFields = false, body, known, refusesConflicts }: RequestParts,
+  parts: RequestParts,
   limits: Required<Limits> = LIMITS,
 ): Uint8Array {
+  const input = fieldsOrJsonOf(target, parts, limits);
+  return ArrayBuffer.isView(input) ? input as Uint8Array : jsonWithin(limits).encode(input);
+}
+
+/** As {@link inputOf}, but a flat object, such as the fields of most URLs, stays a value. */
+export function fieldsOrJsonOf(
+  target: InputTarget,
+  { path = {}, query = "", onlyFields = false, body, known, refusesConflicts }: RequestParts,
+  limits: Required<Limits>,
+): Uint8Array | Fields {
   const shape = Shape.of(target.input);
   if (known !== undefined) return checked(known, { shape, limits });
   if (target.readInput !== undefined) {
@@ -221,14 +231,34 @@ const ENUMS: Replacement = {
   },
 };
 
-function checked(input: unknown, { shape, limits }: Reading): Uint8Array {
+function checked(input: unknown, { shape, limits }: Reading): Uint8Array | Fields {
   const { maxItems } = limits;
   if (maxItems < Infinity && sizeOf(input, maxItems) > maxItems) throw overLimit("maxItems", maxItems);
   replaceScalars(shape, input, ENUMS);
+  const flat = flatCopyOf(input);
+  if (flat !== undefined) return flat;
   try {
     return jsonWithin(limits).encode(input);
   } catch (error) {
     // The name of a field and the JSON in it may be too deep together, and `1e999` is no number.
     throw refusal("invalid_argument", (error as Error).message.slice(0, 400));
   }
+}
+
+/** Copies a plain object whose fields are all scalars that JSON would not change; `undefined` for any other value. */
+function flatCopyOf(input: unknown): Fields | undefined {
+  if (!isObject(input) || (Object.getPrototypeOf(input) ?? Object.prototype) !== Object.prototype) {
+    return undefined;
+  }
+  const copy: Record<string, unknown> = {};
+  for (const name of Object.keys(input)) {
+    const value = input[name];
+    const isKept = typeof value === "string"
+      ? value.isWellFormed()
+      : typeof value === "boolean" || Number.isSafeInteger(value) && !Object.is(value, -0);
+    // The codec decides about inherited names, such as `__proto__`.
+    if (!isKept || name in copy || !name.isWellFormed()) return undefined;
+    copy[name] = value;
+  }
+  return copy;
 }

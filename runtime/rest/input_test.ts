@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
+import { LIMITS } from "../model/policy.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
-import { inputOf, type Schema } from "./input.ts";
+import { fieldsOrJsonOf, inputOf, type Schema } from "./input.ts";
 import { JSON_CODEC } from "./json.ts";
 
 const ofQuery = (input: Schema, query: string) => JSON_CODEC.decode(inputOf({ input }, { query }));
@@ -124,4 +125,17 @@ test("a number wins over a text that valibot checks in a way that JSON Schema do
     "1.50",
     "1.50",
   ]);
+});
+
+test("an input stays a value only if JSON would not change it", () => {
+  const read = (known) => fieldsOrJsonOf({ input: {} }, { known }, LIMITS);
+  const flat = { id: "thé", limit: 20, isOpen: false };
+  assert.deepEqual(read(flat), flat);
+  assert.notEqual(read(flat), flat);
+  const changed = [-0, 2 ** 53, 7n, "\ud800", undefined, new Date(0), Uint8Array.of(1), [1]].map((a) => ({
+    a,
+  }));
+  for (const input of [...changed, { "\ud800": 1 }, { ["__proto__"]: "a" }, new Date(0), ["a"], "a", null]) {
+    assert.deepEqual(read(input), JSON_CODEC.encode(input));
+  }
 });

@@ -25,7 +25,7 @@ import { EMPTY, utf8 } from "../util/bytes.ts";
 import { arrivedBody, hasBody, readRequestBody, type RequestBody, type SharedRequest } from "./body.ts";
 import { Download } from "./download.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
-import { inputOf, type InputTarget } from "./input.ts";
+import { fieldsOrJsonOf, type InputTarget } from "./input.ts";
 import { type DownloadCheck, POLICY } from "./page_warning.ts";
 import { type OutputTarget, routeAnswer } from "./route_answer.ts";
 import type { RouteMatch } from "./route_table.ts";
@@ -231,7 +231,7 @@ export class RestServer<T extends RestTarget> {
       idempotent: false,
     };
     const inputWith = (body: RequestBody) =>
-      inputOf(
+      fieldsOrJsonOf(
         target,
         {
           path: parameters,
@@ -287,10 +287,11 @@ export class RestServer<T extends RestTarget> {
 
   #handOver(
     call: HttpCall,
-    input: Uint8Array,
+    input: Uint8Array | object,
     { match: { target }, settings }: RoutedRequest<T>,
   ): Promise<BareAnswer> | BareAnswer {
-    call.body = input;
+    if (ArrayBuffer.isView(input)) call.body = input as Uint8Array;
+    else call.fields = input;
     call.marshal = settings?.marshal;
     call.shown = settings?.shown;
     call.handed = true;

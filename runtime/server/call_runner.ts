@@ -5,6 +5,7 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
+import { isPlainJson } from "../codec/json.ts";
 import { declaredOf } from "../model/declared_detail.ts";
 import { isEndless } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
@@ -13,6 +14,8 @@ import { withoutAddresses } from "../rest/without_addresses.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import { uuid } from "../system/entropy.ts";
 import type { IncomingCall } from "../transport/transport.ts";
+import type { HttpCall } from "../transport/http/inbound.ts";
+import { EMPTY } from "../util/bytes.ts";
 import { isPromise, isStream } from "../util/async.ts";
 import { type CallOutcomes, type Failed, SLACK, type Success } from "./call_outcomes.ts";
 import { joinSpan, spanOf } from "./call_span.ts";
@@ -63,6 +66,16 @@ export class CallRunner {
     stats.requests++;
     stats.inflight++;
     const started = call.arrived ?? this.#options.clock.now();
+    const { fields } = call as Partial<HttpCall>;
+    if (fields !== undefined && isPlainJson(marshal)) {
+      // The input from a URL is a value already. Any other codec gets it as bytes.
+      const { encode, text } = marshal;
+      return this.#run(call, entry, {
+        marshal: { encode, text, decode: () => fields },
+        started,
+        body: EMPTY,
+      });
+    }
     const { body } = call;
     if (body === undefined && meansOneInput(call, entry.definition.kind)) {
       onlyItem(call, entry.definition.name).then(

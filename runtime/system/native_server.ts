@@ -38,8 +38,8 @@ export interface SocketAcceptance {
 
 /** What the runtime's server offers for one request. */
 export interface NativeConnection {
-  /** Returns the values of `c.env` that the runtime would give. `request` is the runtime's request, or a copy of it. */
-  bindings(request: Request): object;
+  /** Adds the values to `c.env` that the runtime would give. `request` is the runtime's request, or a copy of it. */
+  addBindings(env: Record<string, unknown>, request: Request): void;
   /** Accepts the request's WebSocket, and returns the response for the runtime. */
   upgrade(how: SocketAcceptance): Response;
 }

@@ -37,7 +37,11 @@ export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
 }
 
 /** Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is what trusted proxies report. */
-export function siteBindings(peer: Peer, stopping: AbortSignal, forwarded: string | undefined): object {
+export function siteBindings(
+  peer: Peer,
+  stopping: AbortSignal,
+  forwarded: string | undefined,
+): Record<string | symbol, unknown> {
   return { peer, stopping, [CLIENT]: forwarded ?? peer.address };
 }
 

@@ -5,6 +5,7 @@
  */
 
 import type { Context } from "hono";
+import type { StatusCode } from "hono/utils/http-status";
 import { headerList } from "../../runtime/system/response.ts";
 import { Cors } from "../../runtime/system/cors.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
@@ -15,16 +16,25 @@ import { isDefault } from "../routing/default_headers.ts";
 export interface RespondOptions {
   /** Whether the body may be a page that a user has uploaded. */
   readonly isDownload: boolean;
+  /** Whether the runtime's own server gets the response. */
+  readonly isNative: boolean;
 }
 
 /**
  * Makes an answer the response of a context. The headers that middleware has set so far replace muon's defaults. As for any
  * route, the other headers of the answer replace those of the middleware.
  */
-export function respondWith(context: Context, answer: BareAnswer, { isDownload }: RespondOptions): Response {
+export function respondWith(
+  context: Context,
+  answer: BareAnswer,
+  { isDownload, isNative }: RespondOptions,
+): Response {
+  const body = answer.body as Uint8Array<ArrayBuffer> | null;
+  // Reading `context.res` would create a second `Response`.
+  const native = isNative ? context.newResponse(body, answer.status as StatusCode) : undefined;
   // The `Response` of @hono/node-server would share its headers with Hono's own. In version 1, it also forgets later changes
   // unless it is given a `Headers`, which costs more than a record.
-  const headers = new Headers(context.res.headers);
+  const headers = native?.headers ?? new Headers(context.res.headers);
   for (const [name, value] of headerList(answer)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
     else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
@@ -34,7 +44,7 @@ export function respondWith(context: Context, answer: BareAnswer, { isDownload }
   }
   // Hono would merge the two responses by replacing the cookies and `Vary` of the later response.
   context.res = undefined;
-  return context.res = new Response(answer.body as BodyInit | null, { status: answer.status, headers });
+  return context.res = native ?? new Response(body, { status: answer.status, headers });
 }
 
 function yields(answer: BareAnswer, name: string): boolean {

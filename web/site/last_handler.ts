@@ -24,6 +24,7 @@ import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
 import type { Dispatch, MatchedRoute } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
+import type { SiteArrival } from "./middleware.ts";
 import { OpenStreams } from "./open_streams.ts";
 import type { WebOptions } from "./options.ts";
 import { type Passage, rebuilt, withoutBodyHeaders } from "../routing/passage.ts";
@@ -42,7 +43,7 @@ export interface AppRequest {
   readonly request: Request;
   /** Set if that is not what the client has sent, as for a WebSocket. */
   readonly passage: Passage | undefined;
-  readonly arrival: ApiArrival;
+  readonly arrival: SiteArrival;
   readonly routeAt: RouteFinder;
   /** How far the typed client's call has come, if this request is that call. */
   readonly call: CallProgress | undefined;
@@ -118,7 +119,10 @@ export class LastHandler implements Dispatch {
     if (own !== undefined) return own;
     // A `Response` cannot have the status 101.
     const shown = answer.status === 101 ? { ...answer, status: 204, body: null } : answer;
-    const response = respondWith(context, shown, { isDownload: called?.download !== undefined });
+    const response = respondWith(context, shown, {
+      isDownload: called?.download !== undefined,
+      isNative: arrival.connection !== undefined,
+    });
     this.#made = { response, body: shown.body };
     if (called?.download !== undefined && answer.error === undefined) this.#download = called;
     return response;

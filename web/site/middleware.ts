@@ -160,8 +160,10 @@ export class Middleware {
     const { trustedProxies = 0 } = this.#options;
     const stopping = this.#stoppingFor(connection);
     const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
-    (bindings as Record<symbol, unknown>)[ROUTE_REQUEST] = (): RouteRequest => forRoutes;
-    return Object.assign(bindings, connection?.bindings(request) ?? connectionBindings(peer), environment);
+    bindings[ROUTE_REQUEST] = (): RouteRequest => forRoutes;
+    if (connection === undefined) return Object.assign(bindings, connectionBindings(peer), environment);
+    connection.addBindings(bindings, request);
+    return bindings;
   }
 
   /** Deno's port may stay open during a stop. A route that begins then and listens for the abort would never end. */
@@ -192,7 +194,8 @@ export class Middleware {
   #passageOf(request: Request, routeAt: RouteFinder): Passage | Promise<Passage> | undefined {
     const { router, handlers } = this.#options;
     // A cache in the middleware would keep the response for the typed client.
-    if (request.url.includes("?") && new URL(request.url).searchParams.has(TYPED_CALL)) {
+    const { url } = request;
+    if ((url.includes(TYPED_CALL) || url.includes("%")) && new URL(url).searchParams.has(TYPED_CALL)) {
       throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
     }
     const mayBeByName = handlers.includes(browserCalls) && router.match(request, routeAt) === undefined;

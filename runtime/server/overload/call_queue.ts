@@ -107,7 +107,7 @@ export class CallQueue implements SlicedWork {
       call,
       arrived: call.arrived ?? now,
       number: ++this.added,
-      bytes: BYTES_OF_CALL + (call.body?.length ?? 0),
+      bytes: BYTES_OF_CALL + inputSizeOf(call),
       proceed: (refusal) => inContext(proceed, refusal),
       place: undefined,
       isOrphan: false,
@@ -353,4 +353,13 @@ export class CallQueue implements SlicedWork {
     }
     return first;
   }
+}
+
+/** Returns about how many bytes an input takes. Reading the body of an HTTP call would encode its fields. */
+function inputSizeOf(call: QueuedCall & { readonly fields?: object | undefined }): number {
+  const { fields } = call;
+  if (fields === undefined) return call.body?.length ?? 0;
+  let size = 0;
+  for (const name in fields) size += name.length + String(Reflect.get(fields, name)).length;
+  return size;
 }

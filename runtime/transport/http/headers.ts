@@ -7,7 +7,13 @@
 import { decodeValue, encodeValue } from "../header_values.ts";
 import { MuonError, type ResponseMetadata, withReason } from "../../model/errors.ts";
 import type { BareHeaders } from "../../system/host.ts";
-import { isReservedHeader, Metadata, NEXT_COOKIE, SET_COOKIE } from "../../model/metadata.ts";
+import {
+  isReservedHeader,
+  Metadata,
+  metadataOfPairs,
+  NEXT_COOKIE,
+  SET_COOKIE,
+} from "../../model/metadata.ts";
 import { isTrace, TRACEPARENT } from "../../model/trace.ts";
 import { countedBytes } from "../metadata_limit.ts";
 import { unprocessed } from "./errors.ts";
@@ -47,6 +53,8 @@ const TRANSPORT: ReadonlySet<string> = new Set([
   "x-grpc-web",
 ]);
 const TRANSPORT_FAMILIES = /^(?:connect|grpc|content|proxy|sec|access-control|trailer)-/;
+/** Up to this many keys, a search costs less than a map. */
+const MOST_SEARCHED = 32;
 const TRAILER = "trailer-";
 /** The namespaces in which a call may run. With this prefix, no server takes the header for metadata. */
 export const NAMESPACES = "connect-muon-namespaces";
@@ -101,7 +109,10 @@ export class CallHeaders {
   accept: string | null = null;
   /** {@link NAMESPACES}. */
   namespaces: string | undefined = undefined;
-  #metadata: Map<string, string> | undefined;
+  readonly #keys: string[] = [];
+  readonly #values: string[] = [];
+  /** The position of each key, once there are too many keys to search. */
+  #positions: Map<string, number> | undefined;
   /** Bytes of the metadata before it is decoded. */
   #size = 0;
 
@@ -152,11 +163,17 @@ export class CallHeaders {
     }
     if (isTransport(name)) return;
     if (!isTrace(name, value)) this.#size += name.length + value.length;
-    (this.#metadata ??= new Map()).set(name, value);
+    const keys = this.#keys;
+    if (keys.length === MOST_SEARCHED) this.#positions ??= new Map(keys.map((key, at) => [key, at]));
+    // A repeated header keeps its position, and gets the last value.
+    let at = this.#positions === undefined ? keys.indexOf(name) : this.#positions.get(name) ?? -1;
+    if (at < 0) at = keys.push(name) - 1;
+    this.#positions?.set(name, at);
+    this.#values[at] = value;
   }
 
   get traceparent(): string | undefined {
-    return this.#metadata?.get(TRACEPARENT);
+    return this.#values[this.#keys.indexOf(TRACEPARENT)];
   }
 
   /**
@@ -167,11 +184,8 @@ export class CallHeaders {
    * @throws {MuonError} `resource_exhausted` if it is larger.
    */
   metadata(limit: number, isDropped?: (key: string) => boolean): Metadata {
-    const entries = this.#metadata;
-    if (entries === undefined) return Metadata.EMPTY;
-    for (const [key, value] of entries) if (value.startsWith("=?")) entries.set(key, decodeValue(value));
     // Encoded metadata is never smaller. If it is within the limit, there is no need to measure the decoded one.
-    const size = this.#size > limit ? countedBytes(Metadata.trusted(entries)) : 0;
+    const size = this.#size > limit ? countedBytes(this.#decoded()) : 0;
     if (size > limit) {
       const error = unprocessed(
         "resource_exhausted",
@@ -179,8 +193,16 @@ export class CallHeaders {
       );
       throw withReason(error, "metadata_too_large");
     }
-    if (isDropped !== undefined) entries.forEach((_, key) => isDropped(key) && entries.delete(key));
-    return Metadata.trusted(entries);
+    return this.#decoded(isDropped);
+  }
+
+  #decoded(isDropped?: (key: string) => boolean): Metadata {
+    const pairs: string[] = [];
+    this.#keys.forEach((key, at) => {
+      const value = this.#values[at]!;
+      if (!isDropped?.(key)) pairs.push(key, value.startsWith("=?") ? decodeValue(value) : value);
+    });
+    return metadataOfPairs(pairs);
   }
 }
 

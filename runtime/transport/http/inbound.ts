@@ -91,7 +91,9 @@ export class HttpCall implements IncomingCall {
   forwarded: { readonly traceparent?: string | undefined } | undefined = undefined;
   readonly hidesUnknownErrors = true;
   deadline: number | undefined;
-  body: Uint8Array | undefined;
+  /** The input as a value that JSON would not change. {@link HttpCall.body} then encodes it on demand. */
+  fields: object | undefined = undefined;
+  #body: Uint8Array | undefined;
   /** Whether the handler got the call. */
   handed = false;
   marshal: IncomingCall["marshal"] = undefined;
@@ -126,6 +128,14 @@ export class HttpCall implements IncomingCall {
       this.deadline = arrived + timeout;
       this.#timer = clock.after(Math.min(timeout, 2 ** 31 - 1), () => this.#late(timeout));
     }
+  }
+
+  get body(): Uint8Array | undefined {
+    return this.#body ??= this.fields && utf8(JSON.stringify(this.fields));
+  }
+
+  set body(bytes: Uint8Array | undefined) {
+    this.#body = bytes;
   }
 
   /** The response, or a promise of it that never rejects. */
