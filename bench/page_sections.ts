@@ -117,14 +117,21 @@ function site(of: string, titles: Readonly<Record<string, string>>): Row[] {
 const rest: Table = {
   text:
     `Browsers' requests as a proxy passes them on, with varying paths and headers and one \`OPTIONS\` in 50, compared with Hono on the runtime's own server.
-Both run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. On Node, a native site runs on muon's server.`,
+All run \`requestId\` and \`secureHeaders\` on Hono 5, and check a method's input and output with zod. On Node, a native site runs on muon's server.
+oRPC does less than muon: it has no deadline or overload control, and its responses lose \`X-Request-Id\`.`,
   head: "the server's CPU for a request, µs",
   rows: [
     ...site(SERVERS.native, {
       middleware_get: "native: `GET` of a method",
+      middleware_query: "native: `GET` with a query of three fields",
       middleware_post: "native: `POST` of 1 kB",
       middleware_own: "native: a route of the application",
       middleware_page: "native: a page of 100 kB",
+    }),
+    ...site(SERVERS.orpc, {
+      middleware_get: "oRPC in Hono: `GET` of a method",
+      middleware_query: "oRPC in Hono: `GET` with a query of three fields",
+      middleware_post: "oRPC in Hono: `POST` of 1 kB",
     }),
     ...site(SERVERS.handler, {
       middleware_get: "`fetchHandler`: `GET` of a method",

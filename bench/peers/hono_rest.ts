@@ -3,13 +3,17 @@
  */
 import type { Hono } from "hono";
 import { serve } from "../load.ts";
-import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "../rest/site.ts";
+import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder, Search } from "../rest/site.ts";
 import { start } from "./hono_app.ts";
 
 // The peers install their own copy of Hono, whose type is not that of the site's application.
 const app = applicationWithMiddleware() as unknown as Hono;
 app.get("/orders/:id", async (context) => {
   const input = OrderId.parse(context.req.param());
+  return context.json(Order.parse(await findOrder(input)));
+});
+app.get("/search", async (context) => {
+  const input = Search.parse(context.req.query());
   return context.json(Order.parse(await findOrder(input)));
 });
 app.post("/orders", async (context) => {

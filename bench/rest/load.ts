@@ -2,7 +2,7 @@
  * Requests a route of the site as a proxy does for many browsers, and compares each body whole. Paths and headers differ from
  * request to request, and one request in 50 is an `OPTIONS`.
  *
- *   load.ts get|post|own|page
+ *   load.ts get|query|post|own|page
  */
 import process from "node:process";
 import { BROWSER_HEADERS } from "../browser_headers.ts";
@@ -27,6 +27,9 @@ async function exchangeOf(route: RouteName, n: number): Promise<Exchange> {
   const id = `o-${n}`;
   if (n % 50 === 49) return [headOf(`OPTIONS /orders/${id}`, n), ""];
   if (route === "get") return [headOf(`GET /orders/${id}`, n), JSON.stringify(await findOrder({ id }))];
+  if (route === "query") {
+    return [headOf(`GET /search?id=${id}&limit=20&sort=newest`, n), JSON.stringify(await findOrder({ id }))];
+  }
   if (route === "own") return [headOf(`GET /own/${id}`, n), JSON.stringify({ id })];
   if (route === "page") return [headOf("GET /page", n), PAGE];
   const body = JSON.stringify(sampleOrder(id, 12));

@@ -4,11 +4,11 @@
  *   muon.ts port|native|handler
  */
 import process from "node:process";
-import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
+import { createService, fetchHandler, type Input, Method, Service, SILENT } from "../../mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { serve, settings } from "../load.ts";
 import { start } from "../peers/hono_app.ts";
-import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder } from "./site.ts";
+import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder, Search } from "./site.ts";
 
 const form = process.argv[2];
 
@@ -16,6 +16,11 @@ const form = process.argv[2];
 class Shop {
   @Method({ input: OrderId, output: Order, http: "GET /orders/:id" })
   find(input: OrderId): Promise<Order> {
+    return findOrder(input);
+  }
+
+  @Method({ input: Search, output: Order, http: "GET /search" })
+  search(input: Input<typeof Search>): Promise<Order> {
     return findOrder(input);
   }
 

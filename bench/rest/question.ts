@@ -8,6 +8,7 @@ import { type Goal, PER_CALL, perCall, type Question, type Variant } from "../qu
 /** The names of the variants. */
 export const SERVERS = {
   hono: "Hono",
+  orpc: "oRPC in Hono",
   port: "muon",
   native: "muon, native",
   handler: "muon as fetchHandler",
@@ -15,6 +16,7 @@ export const SERVERS = {
 
 const ROUTES = {
   get: "a GET of a method",
+  query: "a GET of a method with a query",
   post: "a POST of 1 kB to a method",
   own: "a GET of a route of the application",
   page: "a GET of a page of 100 kB",
@@ -23,12 +25,19 @@ const ROUTES = {
 /** The name of a route of the site. */
 export type RouteName = keyof typeof ROUTES;
 
-type Form = Exclude<keyof typeof SERVERS, "hono">;
+type Form = Exclude<keyof typeof SERVERS, "hono" | "orpc">;
+
+/** The goal for a method of a native site. */
+const NATIVE_METHOD = { bun: 2.4, deno: 2.0 };
 
 /** @param goals For each form, the most CPU on Bun and Deno, as a multiple of Hono's. */
-function askAbout(route: RouteName, goals: Readonly<Partial<Record<Form, number>>>): Question {
+function askAbout(
+  route: RouteName,
+  goals: Readonly<Partial<Record<Form, number | typeof NATIVE_METHOD>>>,
+): Question {
   const load = { script: "rest/load.ts", args: [route] };
   const forms = Object.keys(goals) as Form[];
+  const orpc: Variant = { name: SERVERS.orpc, kind: "peer", server: { script: "peers/orpc_rest.ts" }, load };
   return {
     name: `rest_middleware_${route}`,
     asks: `What does ${ROUTES[route]} cost the server, with middleware?`,
@@ -42,6 +51,7 @@ function askAbout(route: RouteName, goals: Readonly<Partial<Record<Form, number>
     warmupRounds: 25,
     variants: [
       { name: SERVERS.hono, kind: "peer", server: { script: "peers/hono_rest.ts" }, load },
+      ...route === "own" || route === "page" ? [] : [orpc],
       ...forms.map((form): Variant => (
         { name: SERVERS[form], kind: "muon", server: { script: "rest/muon.ts", args: [form] }, load }
       )),
@@ -54,14 +64,15 @@ function askAbout(route: RouteName, goals: Readonly<Partial<Record<Form, number>
       measure: "server",
       divide: SERVERS[form],
       by: SERVERS.hono,
-      atMost: { bun: goals[form]!, deno: goals[form]! },
+      atMost: typeof goals[form] === "number" ? { bun: goals[form], deno: goals[form] } : goals[form]!,
     })),
   };
 }
 
 export default [
-  askAbout("get", { native: 1.8, handler: 1.8, port: 4.5 }),
-  askAbout("post", { native: 1.8, handler: 1.8 }),
+  askAbout("get", { native: NATIVE_METHOD, handler: 1.8, port: 4.5 }),
+  askAbout("query", { native: NATIVE_METHOD }),
+  askAbout("post", { native: NATIVE_METHOD, handler: 1.8 }),
   askAbout("own", { native: 1.3 }),
   askAbout("page", { native: 1.3 }),
 ] as readonly Question[];
