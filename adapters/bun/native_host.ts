@@ -47,9 +47,11 @@ export class BunNativeHost extends NativeHost {
     allowLongHeads();
     this.#clock = clock;
     this.#sockets = new SiteSockets(options.native?.websocket ?? {}, options.maxMessage ?? LIMITS.maxMessage);
+    const settings = Object.entries(options.native?.bun ?? {}).filter(([, value]) => value !== undefined);
     this.#server = listenWithBun(options, {
       // Otherwise Bun shows errors to clients, with their source code.
       development: false,
+      ...Object.fromEntries(settings),
       fetch: (request) => this.#fetch(request),
       websocket: this.#sockets.handler,
     });
@@ -75,6 +77,10 @@ export class BunNativeHost extends NativeHost {
         server.upgrade(request, { headers, data: new MethodSocket(headers, open) })
           ? new Response(null, { status: 101 })
           : new Response("Cannot upgrade to a WebSocket", { status: 400 }),
+      // Bun forgets the client of a request that is upgraded or closed.
+      afterUpgrade: async (response) =>
+        await response ??
+          (server.requestIP(request) === null ? new Response(null, { status: 101 }) : undefined),
     };
     // Without the header `Host`, the URL is only a path.
     const whole = request.url.startsWith("/") ? new WebRequest(request).forFetch : request;

@@ -21,7 +21,8 @@ export function checkNativePort(
   const others = {
     "publicReusePort (--public_reuse_port)": options.publicReusePort,
     "maxConnectionAge (--max_connection_age)": options.maxConnectionAge !== undefined,
-    "certificates that are renewed (--tls_cert_file or renewTls, without --insecure)": tls?.renewable,
+    "certificates that are renewed (renewTls, without --insecure)": tls?.renewable &&
+      options.renewTls !== undefined,
   };
   checkNativeServer(native, { runtime: platform.runtime, limits: options.limits, others });
 }

@@ -93,6 +93,9 @@ export async function servePublic(
       ...(tls === undefined ? {} : { tls }),
     };
     const host = await platform.serve(listening);
+    if (native !== undefined && tls?.renewable && host.renew === undefined) {
+      log.warn('with server: "native", the public port needs a restart to use a renewed certificate');
+    }
     for (const protocol of routes) host.mount(protocol);
     return host;
   } catch (error) {

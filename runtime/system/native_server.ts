@@ -12,6 +12,8 @@ import { StartError } from "./start_error.ts";
 export interface NativeOptions {
   /** Bun's handler for the WebSockets of the application. */
   readonly websocket: object | undefined;
+  /** Further settings of `Bun.serve`. @default {none} */
+  readonly bun?: object | undefined;
   /** Whether the site has the handler `proxy`, which needs whole connections for WebSockets. */
   readonly hasProxy: boolean;
 }
@@ -42,22 +44,39 @@ export interface NativeConnection {
   addBindings(env: Record<string, unknown>, request: Request): void;
   /** Accepts the request's WebSocket, and returns the response for the runtime. */
   upgrade(how: SocketAcceptance): Response;
+  /** Supplies the response that Hono needs, if a route has upgraded its request and returned nothing. @default {none} */
+  readonly afterUpgrade?: (response: Promise<Response | undefined>) => Promise<Response | undefined>;
 }
 
+/** The settings of `Bun.serve` that muon makes itself, and what a program does instead. */
+const OWN_SETTINGS: Readonly<Record<string, string>> = {
+  fetch: "use the option app",
+  websocket: "use the option websocket",
+  hostname: "use --public_address or --api_address",
+  port: "use --public_address or --api_address",
+  unix: "use --public_address or --api_address",
+  reusePort: "only muon's server can share a port",
+  tls: "use --tls_cert_file and --tls_key_file",
+};
+
 /**
- * Checks that a native site has no setting that only muon's server can follow.
+ * Checks that a native site has no setting that only muon's server can follow, or that would replace one of muon's own.
  *
  * @param asked `limits`: only those that the program has set. `others`: whether each such setting is on, by its name.
  * @throws {StartError} If there is such a setting.
  */
 export function checkNativeServer(
-  { hasProxy }: NativeOptions,
+  { hasProxy, bun = {} }: NativeOptions,
   { runtime, limits, others }: {
     readonly runtime: string;
     readonly limits: Partial<Limits> | undefined;
     readonly others: Readonly<Record<string, boolean | undefined>>;
   },
 ): void {
+  for (const [name, advice] of Object.entries(OWN_SETTINGS)) {
+    if (Reflect.get(bun, name) === undefined) continue;
+    throw new StartError(`Option "bun" of defineWeb cannot set ${name}: ${advice}`);
+  }
   if (runtime !== "bun" && runtime !== "deno") return;
   const [setting] = Object.entries({
     "the limit maxConnections": Number.isFinite(limits?.maxConnections),

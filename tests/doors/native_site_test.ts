@@ -4,8 +4,10 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { get } from "node:https";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import process from "node:process";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { setCookie } from "hono/cookie";
@@ -14,12 +16,12 @@ import { secureHeaders } from "hono/secure-headers";
 import { streamText } from "hono/streaming";
 import { WebSocket } from "ws";
 import { z } from "zod";
-import { Method, Service, system } from "../../mod.ts";
+import { jsonLogger, Method, Service, system } from "../../mod.ts";
 import { below, seeded } from "../../runtime/system/random.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { createGateway, proxy } from "../../web/gateway/mod.ts";
-import { defineWeb, getConnInfo } from "../../web/site/mod.ts";
+import { defineWeb, getConnInfo, staticFiles } from "../../web/site/mod.ts";
 import { apiDoor, doorAt, HAS_NATIVE_SERVER, publicDoor } from "../support/doors.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
 
@@ -317,4 +319,116 @@ test("limits that the server can follow pass, and wrong options do not", async (
   assert.throws(() => defineWeb({ server: "bun" }), /"server" of defineWeb must be "native"/);
   assert.throws(() => defineWeb({ websocket: { message() {} } }), /needs server: "native"/);
   assert.throws(() => nativeWeb({ websocket: {} }), /with a function message/);
+});
+
+function bunTest(name, body) {
+  test(name, ifApplicable(() => bun ? body() : notApplicable("this is about Bun.serve")));
+}
+
+function logInto(messages, level) {
+  return jsonLogger((line) => messages.push(JSON.parse(line).message), { level });
+}
+
+async function folderWith(files) {
+  const path = await mkdtemp(join(tmpdir(), "muon-native-"));
+  for (const [name, content] of Object.entries(files)) await writeFile(join(path, name), content);
+  return { path, [Symbol.asyncDispose]: () => rm(path, { recursive: true }) };
+}
+
+bunTest("the option bun limits bodies, and serves an HTML import without middleware", async () => {
+  await using folder = await folderWith({ "page.html": "<h1>Tea</h1>" });
+  const routes = { "/page": (await import(join(folder.path, "page.html"))).default };
+  const read = [];
+  const app = new Hono().use(async (c, next) => (read.push((await c.req.text()).length), next()));
+  const web = nativeWeb({ app, bun: { maxRequestBodySize: 100, routes } });
+  await using port = await publicDoor([Shop], { web });
+  await using api = await apiDoor(web, "--api_auth none");
+  for (const door of [port, api]) {
+    assert.equal((await door.send("POST /unknown", { body: "x".repeat(100) })).status, 404);
+    assert.equal((await door.send("POST /unknown", { body: "x".repeat(101) })).status, 413);
+    assert.match((await door.send("GET /page")).text, /<h1>Tea/);
+  }
+  assert.deepEqual(read, [100, 100]);
+});
+
+bunTest("a setting of the option bun that is undefined keeps muon's value", async () => {
+  const app = new Hono().get("/", (c) => c.json(c.env.server.development));
+  for (const development of [undefined, true]) {
+    await using door = await publicDoor([Shop], { web: nativeWeb({ app, bun: { development } }) });
+    assert.equal((await door.send("GET /")).text, String(development ?? false));
+  }
+});
+
+test("on every runtime, the option bun takes no setting that muon makes itself", async () => {
+  assert.throws(() => defineWeb({ bun: {} }), /"bun" of defineWeb needs server: "native"/);
+  assert.throws(() => nativeWeb({ bun: true }), /"bun" of defineWeb must be an object/);
+  for (const name of ["fetch", "websocket", "hostname", "port", "unix", "reusePort", "tls"]) {
+    await assert.rejects(
+      publicDoor([Shop], { web: nativeWeb({ bun: { [name]: 0 } }) }),
+      new RegExp(`cannot set ${name}:`),
+    );
+  }
+  await using door = await publicDoor([Shop], { web: nativeWeb({ bun: { maxRequestBodySize: 100 } }) });
+  assert.equal((await door.send("GET /healthz")).status, 200);
+});
+
+test("a site starts with certificate files, and warns if its server cannot renew them", async () => {
+  await using folder = await folderWith({ cert: SERVER_CERT, key: SERVER_KEY });
+  const files = {
+    MUON_TLS_CERT_FILE: join(folder.path, "cert"),
+    MUON_TLS_KEY_FILE: join(folder.path, "key"),
+  };
+  Object.assign(process.env, files);
+  using _ = { [Symbol.dispose]: () => Object.keys(files).forEach((name) => delete process.env[name]) };
+  const warnings = [];
+  await using door = await publicDoor([Shop], { web: nativeWeb(), log: logInto(warnings, "warn") });
+  const [response] = await once(
+    get(`https://${door.address}/healthz`, { ca: CA_CERT, agent: false }),
+    "response",
+  );
+  assert.equal(response.resume().statusCode, 200);
+  assert.equal(warnings.filter((text) => /restart/.test(text)).length, HAS_NATIVE_SERVER ? 1 : 0);
+});
+
+bunTest("a route may return nothing after an upgrade, but not without one", async () => {
+  const websocket = { message: (socket, text) => socket.send(text) };
+  for (const app of [new Hono(), new Hono().use(secureHeaders())]) {
+    app.get("/env", (c) => void c.env.upgrade(c.req.raw))
+      .get("/server", async (c) => void c.env.server.upgrade(await c.req.raw))
+      .get("/forgotten", () => {});
+    const errors = [];
+    await using door = await publicDoor([Shop], {
+      web: nativeWeb({ app, websocket }),
+      log: logInto(errors, "error"),
+    });
+    for (const path of ["/env", "/server"]) assert.equal(await (await socketAt(door, path)).ask("hi"), "hi");
+    assert.deepEqual(errors, []);
+    await assert.rejects(socketAt(door, "/forgotten"));
+    assert.equal(errors.length, 1);
+  }
+});
+
+test("a static file or a range of up to 1 MiB has its length", async () => {
+  await using folder = await folderWith({
+    small: new Uint8Array(1_048_576),
+    large: new Uint8Array(2_000_000),
+  });
+  const late = new Hono().use(async (c, next) => (await next(), c.header("x-late", "1")));
+  for (const app of [undefined, late]) {
+    await using door = await publicDoor([Shop], {
+      web: nativeWeb({ app, handlers: [staticFiles(folder.path)] }),
+    });
+    const ask = async (line, headers) => {
+      const response = await door.send(line, { headers });
+      return [response.status, response.headers.get("content-length"), response.bytes.length];
+    };
+    assert.deepEqual(await ask("GET /small"), [200, "1048576", 1_048_576]);
+    assert.deepEqual(await ask("GET /small", { range: "bytes=0-9", "if-range": '"old"' }), [
+      200,
+      "1048576",
+      1_048_576,
+    ]);
+    assert.deepEqual(await ask("GET /large", { range: "bytes=1500000-" }), [206, "500000", 500_000]);
+    assert.deepEqual(await ask("HEAD /large"), [200, "2000000", 0]);
+  }
 });

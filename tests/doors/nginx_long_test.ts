@@ -63,7 +63,12 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
       stack.use(await publicDoor([Shop], { namespace: "native", web: defineWeb({ server: "native", app }) }))
         .address;
     const native = await nativeAt(undefined);
-    const nativeApp = await nativeAt(new Hono().post("/mine", (c) => c.text("no", 401)));
+    const nativeApp = await nativeAt(
+      new Hono().post("/mine", (c) => c.text("no", 401)).get(
+        "/offer",
+        (c) => c.json([c.req.header("upgrade"), c.req.header("connection")]),
+      ),
+    );
     const locations = Object.entries({
       own: service.address,
       public: service.publicAddress,
@@ -77,6 +82,8 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
       location /kept/${name}/ { proxy_pass http://${address}/; proxy_http_version 1.1; proxy_set_header Connection ""; }
       location /cached/${name}/ { proxy_pass http://${address}/; proxy_cache all; }`);
     writeFileSync(join(folder, "large"), new Uint8Array(20_000_000));
+    const guide = readFileSync(new URL("../../docs/guides/public_api.md", import.meta.url), "utf8");
+    locations.push(/```nginx\n(.*?)```/s.exec(guide)[1].replace("127.0.0.1:8080", nativeApp));
     const http = `client_max_body_size 50m; proxy_cache_path cache keys_zone=all:1m;
       server { listen unix:${folder}/socket; ${locations.join("")} }`;
     stack.use(await startNginx(folder, http));
@@ -125,6 +132,15 @@ describe("behind nginx", { skip: without("nginx", "curl") }, () => {
       assert.equal(readFileSync(join(folder, "part"), "utf8"), "abc3456789");
     });
   }
+
+  test("the guide's configuration passes on only upgrades to WebSocket", async () => {
+    const offer = (name) => curl("-H", `upgrade: ${name}`, "-H", "connection: upgrade", "localhost/offer");
+    assert.deepEqual([await offer("WebSocket"), await offer("h2c")], [
+      '["websocket","upgrade"]',
+      "[null,null]",
+    ]);
+    assert.equal(await curl("--http2", "-d", "{}", "-w", "%{http_code}", "localhost/upload"), "204");
+  });
 
   test("a response that the gateway passes on has its length or chunks, not both", async () => {
     assert.equal(await curl("localhost/kept/api/shop/mine"), "mine");

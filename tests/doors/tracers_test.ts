@@ -53,3 +53,22 @@ test("so does each request to a route of service.app", async () => {
   await service.start();
   assert.equal(await (await fetch(`http://${service.publicAddress}/own`)).text(), "GET /own");
 });
+
+test("the router's result has the route of a method before any handler runs, which is when Sentry reads it", async () => {
+  for (const app of [new Hono(), new Hono().use((_, next) => next())]) {
+    await using site = await siteDoors([Shop], defineWeb({ app, prefix: "/api" }));
+    const match = app.router.match.bind(app.router);
+    const patterns = [];
+    app.router.match = (method, path) => {
+      const result = match(method, path);
+      patterns.push(result[0].at(-1)[0][1].path);
+      return result;
+    };
+    await site.each(async (door) => {
+      await door.send("POST /api/orders");
+      await app.request("/unknown");
+      await door.send("GET /unknown");
+      assert.deepEqual(patterns.splice(0), ["/api/orders", "/*", "/*"]);
+    });
+  }
+});

@@ -68,3 +68,42 @@ for (const version of ["10", "11.27.0"]) {
     }
   });
 }
+
+const SITE = `
+const { createService, Method, Service } = await import("@muon/muon");
+const { defineWeb } = await import("@muon/muon/web");
+const { Hono } = await import("hono");
+
+@Service("shop", { edition: 2027 })
+class Shop {
+  @Method({ http: "GET /orders/:id" })
+  find({ id }) {
+    throw id === "bug" ? new Error("a bug") : new MuonError("not_found", "no such order");
+  }
+}
+
+const service = createService({
+  registry: "memory",
+  broker: "memory",
+  publicAddress: "127.0.0.1:0",
+  onError: (error) => Sentry.captureException(error),
+  web: defineWeb({ server: "native", app: new Hono().use((_, next) => next()) }),
+}).handle(Shop);
+await service.start();
+for (const id of ["7", "bug"]) await fetch("http://" + service.publicAddress + "/orders/" + id);
+await service.stop();
+await Sentry.flush(30_000);
+process.exit(0);`;
+
+test("with the guide's filter, Sentry gets a site's bug once and with its route, and no 404", async () => {
+  await using project = await projectWith(["@sentry/bun@11.27.0", "hono"]);
+  const guide = await readFile(new URL("../../docs/guides/logs_and_tracing.md", import.meta.url), "utf8");
+  const [, filter] = /```js\n([^`]*honoIntegration[^`]*)```/.exec(guide);
+  await writeFiles(project, { "site.ts": `import * as Sentry from "@sentry/bun";\n${filter}${SITE}` });
+  using sentry = await mockOfSentry();
+  await project.sh("bun site.ts", { env: { SENTRY_DSN: sentry.dsn, no_proxy: "127.0.0.1" } });
+  const reports = sentry.errors.map((
+    { exception, transaction },
+  ) => [exception.values.at(-1).value, transaction]);
+  assert.deepEqual(reports, [["a bug", "GET /orders/:id"]]);
+});

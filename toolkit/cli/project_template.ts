@@ -341,8 +341,10 @@ function siteOf(name: string, isForEdge: boolean): string {
     }} }), { url: "/" })`,
     "export default defineWeb({",
     ...isForEdge ? [] : [
-      "  // Bun.serve or Deno.serve. Remove this line if no proxy or platform stands between the port and the internet.",
+      "  // Bun.serve or Deno.serve. Remove `server` and `bun` if no proxy or platform stands between the port and the internet.",
       '  server: "native",',
+      "  // On Bun, no body may be larger than this. Methods have the lower limit maxMessage on every runtime.",
+      "  bun: { maxRequestBodySize: 16 * 1024 * 1024 },",
       '  // Your domains, such as "shop.example". localhost needs no entry.',
       "  hosts: [],",
       "  // Methods with an `http` route are public. Name further methods here.",

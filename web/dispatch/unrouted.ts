@@ -15,7 +15,7 @@ import { browserCalls } from "../deprecated/browser_calls.ts";
 import { methodsWithoutRoutes } from "../handlers/exposed_methods.ts";
 import { notAvailable } from "../routing/absences.ts";
 import { isFromTypedClient, isTagged } from "../routing/by_name.ts";
-import type { GatewayHandler, Unrouted } from "../routing/handler.ts";
+import { type GatewayHandler, SENT_WHOLE, type Unrouted } from "../routing/handler.ts";
 import { collectingLastResorts, type LastResort, lastResortFor } from "../routing/last_resort.ts";
 import { withoutPrefix } from "../routing/prefix.ts";
 import type { ApiArrival, DispatchSettings } from "./dispatcher.ts";
@@ -60,6 +60,8 @@ async function askHandlers(
   }
   if (answer === undefined) return undefined;
   if (request.method === "HEAD") answer = { ...answer, ...headAnswer(answer) };
+  const readWhole = SENT_WHOLE.get(answer.body as object);
+  if (readWhole) answer = { ...answer, body: await readWhole() };
   // A mix of two policies could allow what neither does, or what browsers refuse.
   const own = answer.headers["access-control-allow-origin"] !== undefined;
   const vary = headers && { vary: joinVary(answer.headers.vary, "origin") };

@@ -147,5 +147,8 @@ export function pathsOfHandler(
     : paths ?? [`ALL /* (handler ${name || "without a name"})`];
 }
 
+/** The streams that are sent as bytes once all handlers have seen them, each with the function that reads it. */
+export const SENT_WHOLE: WeakMap<object, () => Promise<Uint8Array>> = new WeakMap();
+
 /** The handlers that take over connections, which the runtimes' own servers cannot hand over. */
 export const TUNNELING: WeakSet<GatewayHandler> = new WeakSet();

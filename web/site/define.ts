@@ -71,9 +71,13 @@ export function settingsOf(web: Web): WebOptions {
 }
 
 /** Returns what the port of a site has to know about it. */
-export function needsOf({ app, server, websocket, handlers = [] }: WebOptions): SiteNeeds {
+export function needsOf({ app, server, websocket, bun, handlers = [] }: WebOptions): SiteNeeds {
   const hasProxy = handlers.some((handler) => TUNNELING.has(handler));
-  return { hasApp: app !== undefined, upgradesOnlySockets: true, native: server && { websocket, hasProxy } };
+  return {
+    hasApp: app !== undefined,
+    upgradesOnlySockets: true,
+    native: server && { websocket, bun, hasProxy },
+  };
 }
 
 /** Returns the rows of the edition that the middleware of a site can notice. */

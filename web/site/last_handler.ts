@@ -57,6 +57,7 @@ export class LastHandler implements Dispatch {
   readonly streams: OpenStreams = new OpenStreams();
   /** muon's response, once the request has passed all middleware. */
   answer: ProxyAnswer | undefined;
+  finish: Dispatch["finish"];
   /** That response as the middleware has got it, and what its body was made of. */
   #made: { readonly response: Response; readonly body: ProxyAnswer["body"] } | undefined;
   /** The method that has responded with a file. */
@@ -69,18 +70,25 @@ export class LastHandler implements Dispatch {
     this.given = given;
   }
 
+  /** Returns the route of a request's method, or its name if that method has no route. */
+  routeOf(request: Request): MatchedRoute | undefined {
+    const { router } = this.#site;
+    const path = pathOf(request);
+    const match = isTagged(request) ? undefined : this.#routeAt(request, path);
+    if (match) {
+      return { path: withPrefix(router.prefix, match.target.route!.path), parameters: match.parameters };
+    }
+    const named = router.namedAt(path);
+    return named && named.route === undefined ? { path, parameters: {} } : undefined;
+  }
+
   begin({ req }: Context, hasOwnRoute: () => boolean): MatchedRoute | undefined {
     const { router, clock, limits } = this.#site;
     const request = req.raw;
-    const path = pathOf(request);
-    const match = isTagged(request) ? undefined : this.#routeAt(request, path);
-    const named = match === undefined ? router.namedAt(path) : undefined;
-    const route = match !== undefined
-      ? { path: withPrefix(router.prefix, match.target.route!.path), parameters: match.parameters }
-      : named && named.route === undefined
-      ? { path, parameters: {} }
-      : undefined;
-    if ((match ?? named) !== undefined && this.given.passage === undefined && !onlyReads(request)) {
+    const route = this.routeOf(request);
+    if (
+      !onlyReads(request) && this.given.passage === undefined && (route ?? router.namedAt(pathOf(request)))
+    ) {
       const within = { clock, limits: this.given.call === undefined ? limits : withRoomForBase64(limits) };
       this.#body ??= new SharedBody(request, route === undefined || hasOwnRoute() ? undefined : within);
       this.#body.attach(req);

@@ -54,6 +54,9 @@ const COMPOSED_HANDLER = "__COMPOSED_HANDLER";
 /** How many routes each application had when it got its last route. */
 const routeCounts = new WeakMap<HonoApp, number>();
 
+/** {@link RunOptions.pattern}, until Hono asks its router, which gets nothing but an HTTP method and a path. */
+let nextPattern: string | undefined;
+
 /** Adds the last route to an application, once. */
 export function addLastRoute(app: HonoApp): void {
   if (routeCounts.has(app)) return;
@@ -81,6 +84,8 @@ export interface RunOptions {
   readonly log: Logger;
   /** What the door does for this request. */
   readonly dispatch: Dispatch;
+  /** The route of its method, for tracers such as Sentry, which name a request before the first middleware runs. */
+  readonly pattern: string | undefined;
   /** What the door does for a request that the application makes with `c.env`. */
   readonly inner: Enter;
 }
@@ -89,7 +94,7 @@ export interface RunOptions {
 export function runApp(
   app: HonoApp,
   request: Request,
-  { bindings, context, log, dispatch, inner }: RunOptions,
+  { bindings, context, log, dispatch, pattern, inner }: RunOptions,
 ): Response | Promise<Response> {
   checkLastRoute(app);
   // Nothing can use `c.env` before the first context has it.
@@ -98,7 +103,12 @@ export function runApp(
   const env = bindings as Record<symbol, unknown>;
   env[ENTER] = enter;
   env[LOG] = log;
-  return (app as Hono).fetch(request, env, context);
+  nextPattern = pattern;
+  try {
+    return (app as Hono).fetch(request, env, context);
+  } finally {
+    nextPattern = undefined;
+  }
 }
 
 /** Returns the pattern of the application's own route for a request; `/*` if only middleware matches. */
@@ -135,14 +145,14 @@ class DoorRouter {
     const found = [...shared];
     const matched: Matched = values === undefined ? [found] : [found, [...values]];
     if (found.length === 0) return matched;
+    const bindLastRoute = copyLastRoute(matched);
     const [[handler, route], parameters] = found[0]!;
     const entering = (context: Context, next: Next): unknown => {
       const dispatch = enterOf(context)?.(context.req.raw);
       if (dispatch === undefined) return handler(context, next);
       const run = (known: Dispatch): unknown => {
-        bindLastRoute(matched, known.begin(context, () => shared.some(isOwnRoute)), known.respond);
-        const first = route.handler === lastRoute ? known.respond : handler;
-        const rest = (): ReturnType<MiddlewareHandler> => first(context, next);
+        bindLastRoute?.(known.begin(context, () => shared.some(isOwnRoute)), known.respond);
+        const rest = (): ReturnType<MiddlewareHandler> => handler(context, next);
         return known.finish === undefined
           ? rest()
           : finished(context, known.finish(responseOf(context, rest)));
@@ -165,7 +175,7 @@ function enterOf(context: Context): Enter | undefined {
   return context.env?.[ENTER];
 }
 
-/** Runs only for a request that {@link bindLastRoute} has not seen. */
+/** Runs only for a request whose copy of the last route is not bound. */
 async function lastRoute(context: Context): Promise<Response> {
   // An application from `basePath` shares its routes with its origin, whose router is no `DoorRouter`.
   const dispatch = await enterOf(context)?.(context.req.raw);
@@ -174,24 +184,31 @@ async function lastRoute(context: Context): Promise<Response> {
 }
 
 /**
- * Gives a request its own last route, which leads to its door. Without a method, that route takes the pattern of the
- * application's own route, which `routePath(c, -1)` is meant to find.
+ * Gives a request its own last route, and returns the function that binds this route to the request's method. Without a method,
+ * the route takes the pattern of the application's own route, which `routePath(c, -1)` is meant to find.
  */
-function bindLastRoute(
+function copyLastRoute(
   [found, values]: Matched,
-  ofMethod: MatchedRoute | undefined,
-  respond: Dispatch["respond"],
-): void {
+): ((ofMethod: MatchedRoute | undefined, respond: Dispatch["respond"]) => void) | undefined {
+  const route: Route = { basePath: "/", path: nextPattern ?? "/*", method: "ALL", handler: lastRoute };
+  nextPattern = undefined;
   const at = found.findIndex((one) => one[0][1].handler === lastRoute);
-  if (at < 0) return;
-  const [[, route], matchedParameters] = found[at]!;
-  const named = ofMethod ?? found.findLast((one, index) => index < at && !isMiddleware(one[0][1]))?.[0][1];
-  const parameters: Record<string, string | number> = named === undefined ? matchedParameters : {};
-  for (const name in ofMethod?.parameters) {
-    const encoded = encodeURIComponent(ofMethod.parameters[name]!);
-    parameters[name] = values === undefined ? encoded : values.push(encoded) - 1;
-  }
-  found[at] = [[respond, named === undefined ? route : { ...route, path: named.path }], parameters];
+  if (at < 0) return undefined;
+  const parameters: Record<string, string | number> = Object.create(null);
+  let handler = lastRoute;
+  // A tracer may wrap this entry, or add others before it, so binding must not replace it.
+  found[at] = [[(context) => handler(context), route], parameters];
+  return (ofMethod, respond) => {
+    handler = respond;
+    const position = found.findIndex((one) => one[0][1] === route);
+    const named = ofMethod ??
+      found.findLast((one, index) => index < position && !isMiddleware(one[0][1]))?.[0][1];
+    route.path = named?.path ?? "/*";
+    for (const name in ofMethod?.parameters) {
+      const encoded = encodeURIComponent(ofMethod.parameters[name]!);
+      parameters[name] = values === undefined ? encoded : values.push(encoded) - 1;
+    }
+  };
 }
 
 /** Returns the response that Hono would take from the first handler of a request. */

@@ -124,6 +124,7 @@ export class Middleware {
     request = passage?.shown ?? request;
     const call: CallProgress | undefined = tagged ? { stage: "in middleware" } : undefined;
     const handler = new LastHandler(this.#options, { request, passage, arrival, routeAt, call });
+    if (arrival.isUpgrade) handler.finish = arrival.connection?.afterUpgrade;
     const execution = executionContextOf(arrival.waitUntil ?? this.#waitUntil, arrival.context);
     const forRoutes: RouteRequest = { site: this.#options, handler, execution, hasResponded: false };
     let response: Response | undefined;
@@ -134,6 +135,7 @@ export class Middleware {
           context: execution,
           log,
           dispatch: handler,
+          pattern: handler.routeOf(request)?.path,
           inner: (inner) => this.#innerDispatch(inner, handler),
         }),
       );
@@ -223,7 +225,7 @@ export class Middleware {
       routeAt: router.routeFinder(),
       call: isHandedOn ? call : undefined,
     });
-    const finish = async (pending: Promise<Response | undefined>): Promise<Response | undefined> => {
+    handler.finish = async (pending): Promise<Response | undefined> => {
       let response: Response | undefined;
       try {
         response = await pending;
@@ -234,7 +236,7 @@ export class Middleware {
         outer.streams.endIfUnread(handler.streams, response);
       }
     };
-    return Object.assign(handler, { finish });
+    return handler;
   }
 
   /** Whether the door takes a request for the typed client's, and not for plain REST with copied headers. */

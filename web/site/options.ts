@@ -7,6 +7,7 @@
 import type { Context } from "hono";
 import { valueText } from "../../runtime/model/errors.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import type { Status } from "../../runtime/model/status.ts";
 import type { AppRoute } from "../../runtime/rest/hono_app.ts";
 import { parseOrigin } from "../../runtime/system/cors.ts";
@@ -71,6 +72,13 @@ export interface WebOptions<C = Context> {
   readonly server?: "native" | undefined;
   /** The option `websocket` of `Bun.serve`, for the WebSockets of `app`. It needs `server: "native"`. @default {none} */
   readonly websocket?: object | undefined;
+  /**
+   * Further settings of `Bun.serve`, such as `maxRequestBodySize` and `routes`. Those routes pass no middleware, and none of
+   * muon's checks. The option needs `server: "native"`, and has no effect on other runtimes.
+   *
+   * @default {none, so bodies at the routes of `app` have no limit}
+   */
+  readonly bun?: object | undefined;
 }
 
 /** A Hono application with any bindings, variables and routes. */
@@ -147,6 +155,7 @@ const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown
   trustedProxies: ["a whole number", (value) => Number.isInteger(value) && value as number >= 0],
   forwardedProto: ["true or false", (value) => typeof value === "boolean"],
   server: ['"native"', (value) => value === "native"],
+  bun: ["an object", isObject],
   websocket: [
     "Bun's handler, with a function message",
     (value) => typeof Object(value).message === "function",
@@ -178,8 +187,10 @@ export function checkWebOptions(options: WebOptions): void {
   if (metadata !== undefined && app === undefined) {
     throw new TypeError('Option "metadata" of defineWeb needs "app"');
   }
-  if (options.websocket !== undefined && options.server === undefined) {
-    throw new TypeError('Option "websocket" of defineWeb needs server: "native"');
+  for (const name of ["websocket", "bun"] as const) {
+    if (options[name] !== undefined && options.server === undefined) {
+      throw new TypeError(`Option "${name}" of defineWeb needs server: "native"`);
+    }
   }
   for (const key of Object.keys(metadata ?? {})) Metadata.from({ [key]: "" });
 }

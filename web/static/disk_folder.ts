@@ -10,6 +10,8 @@ import type { Stats } from "node:fs";
 import { withConditions } from "../../runtime/rest/conditional.ts";
 import { type ByteRange, withRange } from "../../runtime/rest/ranges.ts";
 import { UNDER_DEV } from "../../runtime/system/under_dev.ts";
+import { concat } from "../../runtime/util/bytes.ts";
+import { SENT_WHOLE } from "../routing/handler.ts";
 import { type Folder, FORBIDDEN_NAME } from "./folder.ts";
 import { needsOneSpelling, redirectTo, spellingOf } from "./spelling.ts";
 
@@ -23,6 +25,11 @@ interface Entry {
 
 /** Bytes that are read at once. */
 const CHUNK = 262_144;
+/**
+ * The largest body that is sent as bytes on Bun, whose server drops the `Content-Length` of a stream. `Bun.file` would keep that
+ * header, but would not fail if the file changes while it is sent.
+ */
+const LARGEST_WHOLE = 1_048_576;
 /** The largest file whose ETag is made from all its bytes. */
 const LARGEST_HASHED = 16_777_216;
 /** Most ETags that a folder remembers. */
@@ -173,7 +180,7 @@ async function etagOf(file: Entry): Promise<string> {
 
 function contentOf(file: Entry, { start, end }: ByteRange): ReadableStream<Uint8Array> {
   let position = start;
-  return new ReadableStream({
+  const content = new ReadableStream<Uint8Array>({
     async pull(controller) {
       if (position === end) return controller.close();
       const chunk = await read(file, { start: position, end: Math.min(position + CHUNK, end) });
@@ -181,6 +188,10 @@ function contentOf(file: Entry, { start, end }: ByteRange): ReadableStream<Uint8
       controller.enqueue(chunk);
     },
   }, { highWaterMark: 0 });
+  if (bun !== undefined && end - start <= LARGEST_WHOLE) {
+    SENT_WHOLE.set(content, async () => concat(await Array.fromAsync(content)));
+  }
+  return content;
 }
 
 /** Opens the file for each chunk, so that a client that stops reading holds no descriptor. */

@@ -11,7 +11,13 @@ interface Correction {
   readonly lines: RegExp;
 }
 
-const CORRECTIONS: readonly Correction[] = [];
+const CORRECTIONS: readonly Correction[] = [
+  // Bun's server dropped the length of a static file.
+  {
+    sent: /GET \S*\/images\//,
+    lines: /^- transfer-encoding: chunked\n(?<between>(?:.*\n)*?)\+ content-length: \d+\n/m,
+  },
+];
 
 /** Returns the differences of a conversation without those of a correction. */
 export function withoutCorrections(differences: readonly string[], steps: readonly string[]): string[] {
