@@ -16,6 +16,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { copyFile, readdir, readFile, rm, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import process from "node:process";
+import { joinChunkImports } from "./chunk_imports.ts";
 import { bundlePage } from "./page.ts";
 import { EDGE_CHUNKS, EDGE_EXPORTS, EDGE_FOLDER, EDGE_STARTS, forEdge } from "./edge.ts";
 import { mergeChunks } from "./merge_chunks.ts";
@@ -67,7 +68,8 @@ const BUNDLED: Record<string, string> = {
 
 /** The doc comments of members, which the declarations have, too, and the names of merged chunks. */
 const COMMENTS = /^ *\/\*\*(?:[^*]|\*(?!\/))*\*\/\n|^\/\/ (?:renamed:)?chunks\/.*\n/gm;
-const INDENTATION = /^ +/gm;
+/** With the character after it. */
+const INDENTATION = /^ +.?/gm;
 const WRAPPED_IMPORT = /import\(__rewriteRelativeImportExtension\((?=\s*\/\* webpackIgnore)/g;
 
 const SHARED: BuildOptions = {
@@ -139,7 +141,7 @@ async function putTogether(): Promise<void> {
       .filter((file) => file.endsWith(".js") && !file.startsWith(EDGE_FOLDER)).map((file) => join(out, file));
     // All at once, so that esbuild never waits for the next file. Synchronous calls keep only one file open.
     await Promise.all(bundles.map(async (path) => {
-      writeFileSync(path, markForBun(await shorten(readFileSync(path, "utf8"))));
+      writeFileSync(path, markForBun(await shorten(joinChunkImports(readFileSync(path, "utf8")))));
     }));
     await writeUnbuiltFiles(metafile);
   } finally {
@@ -165,8 +167,12 @@ async function unwrapImports(): Promise<void> {
 async function shorten(code: string): Promise<string> {
   const minified = async (code: string) => (await transform(code, { minifyWhitespace: true })).code;
   const meaning = await minified(code);
-  for (const needless of [[COMMENTS, INDENTATION], [COMMENTS], [INDENTATION]]) {
-    const shorter = needless.reduce((text, pattern) => text.replaceAll(pattern, ""), code);
+  // Only the lines of templates are still indented there.
+  const ofTemplates = new Set(meaning.match(INDENTATION));
+  const unindented = (text: string): string =>
+    text.replaceAll(INDENTATION, (start) => ofTemplates.has(start) ? start : start.trimStart());
+  const withoutComments = code.replaceAll(COMMENTS, "");
+  for (const shorter of [unindented(withoutComments), withoutComments, unindented(code)]) {
     // What matches may be a part of a template.
     if (shorter === code || await minified(shorter) === meaning) return shorter;
   }
