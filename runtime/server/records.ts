@@ -15,7 +15,7 @@ import { EDITION, namesEdition } from "../model/edition.ts";
 import { GUARDS } from "../model/guard_description.ts";
 import type { EndpointRecord, ServiceRecord, ValueRecord } from "../model/record/record.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../model/record/value_record.ts";
-import { describeEndpoint, jsonHash, schemaHash } from "../model/schema/description.ts";
+import { describeSchemas, jsonHash, schemaHash } from "../model/schema/description.ts";
 import { describeGuards, ignoresToken } from "./guards.ts";
 import type { Intercepted } from "./interceptor_needs.ts";
 
@@ -73,10 +73,10 @@ function protocolOf(muon: string | undefined): Readonly<Record<string, string>> 
 function endpointRecords(service: ServiceDefinition, process: Intercepted): readonly EndpointRecord[] {
   const described = service.endpoints.map((endpoint) => ({
     endpoint,
-    description: describeEndpoint(endpoint),
+    description: describeSchemas(endpoint),
   }));
   const valuesOf = (levels: number) =>
-    described.map(({ description: { name, input, output } }) => {
+    described.map(({ endpoint: { name }, description: { input, output } }) => {
       const method = name.slice(name.indexOf(".") + 1);
       return {
         request: valueRecordOf(`${method}Request`, input ?? {}, levels),

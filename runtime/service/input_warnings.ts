@@ -5,8 +5,9 @@
  */
 
 import type { ServiceDefinition } from "../model/definition.ts";
+import { hasKey, sharedInputSchema } from "../model/schema/description.ts";
 import { Shape } from "../model/schema/json_shape.ts";
-import { type AnySchema, jsonSchema } from "../model/schema/schema.ts";
+import type { AnySchema } from "../model/schema/schema.ts";
 import type { Logger } from "../system/log.ts";
 
 const NO_FILE = "no call can carry a File, so z.file() refuses every upload; use " +
@@ -21,9 +22,12 @@ const NO_FIELDS =
 export function warnAboutInputs({ name: service, endpoints }: ServiceDefinition, log: Logger): void {
   for (const { member: method, input, http } of endpoints) {
     if (input === undefined) continue;
-    const { schema, note } = jsonSchema(input, "input");
+    const { schema, note } = sharedInputSchema(input);
     const shape = Shape.of(schema);
-    if (shape.contains(isFileClass)) log.warn(NO_FILE, { service, method });
+    // Looking for the key is much faster than creating the shape of each field.
+    if (hasKey(schema, "contentEncoding") && shape.contains(isFileClass)) {
+      log.warn(NO_FILE, { service, method });
+    }
     if (http?.startsWith("GET ") && isOnlyValue(shape)) log.warn(NO_FIELDS, { service, method, http });
     const isUntyped = note !== undefined && Object.keys(schema).length === 0;
     if (http !== undefined && isUntyped && !takesNothing(input, note)) {

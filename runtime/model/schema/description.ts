@@ -12,7 +12,7 @@ import { isEndless } from "../endless.ts";
 import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD } from "../http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../idempotency.ts";
 import { MESH_ONLY } from "../workflow.ts";
-import { accepts, type AnySchema, jsonSchema, validate } from "./schema.ts";
+import { accepts, type AnySchema, type JsonSchema, jsonSchema, validate } from "./schema.ts";
 
 /** Description of an endpoint, as `Debug.Describe` returns it. */
 export interface EndpointDescription {
@@ -106,9 +106,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
   const output = jsonSchema(endpoint.output, "output");
   const { [HTTP_BODY]: body, [HTTP_DOWNLOAD]: download } = endpoint.metadata ?? {};
   const httpStatus = declaredStatuses(endpoint.metadata);
-  const errors = Object.entries(endpoint.errors ?? {}).map(([name, { data, ...rest }]) =>
-    [name, { ...rest, data: data === undefined ? null : jsonSchema(data, "output").schema }] as const
-  );
+  const { errors, ...schemas } = schemasOf(endpoint, { input, output });
   const notes = [
     ...(input.note === undefined ? [] : [`input: ${input.note}`]),
     ...(output.note === undefined ? [] : [`output: ${output.note}`]),
@@ -123,13 +121,66 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(httpStatus.length === 0 ? {} : { httpStatus }),
     ...(endpoint.metadata?.[HTTP_CROSS_SITE] === "true" ? { crossSite: true } : {}),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
+    ...schemas,
+    ...(mayReturnNothing(endpoint.output, output.schema) ? { outputOptional: true } : {}),
+    ...(errors === undefined ? {} : { errors }),
+    ...(notes.length === 0 ? {} : { notes }),
+  };
+}
+
+/** The part of an endpoint's description that {@link schemaHash} reads. */
+export type EndpointSchemas = Pick<EndpointDescription, "input" | "inputOptional" | "output" | "errors">;
+
+/** Describes only what the record of an endpoint needs. The caller must not change the result. */
+export function describeSchemas(endpoint: EndpointDefinition): EndpointSchemas {
+  return schemasOf(endpoint, {
+    input: sharedInputSchema(endpoint.input),
+    output: jsonSchema(endpoint.output, "output"),
+  });
+}
+
+function schemasOf(
+  endpoint: EndpointDefinition,
+  { input, output }: Readonly<Record<"input" | "output", JsonSchema>>,
+): EndpointSchemas {
+  const errors = Object.entries(endpoint.errors ?? {}).map(([name, { data, ...rest }]) =>
+    [name, { ...rest, data: data === undefined ? null : jsonSchema(data, "output").schema }] as const
+  );
+  return {
     input: endpoint.input === undefined ? null : input.schema,
     ...(endpoint.input !== undefined && accepts(endpoint.input, undefined) ? { inputOptional: true } : {}),
     output: endpoint.output === undefined ? null : output.schema,
-    ...(mayReturnNothing(endpoint.output, output.schema) ? { outputOptional: true } : {}),
     ...(errors.length === 0 ? {} : { errors: Object.fromEntries(errors) }),
-    ...(notes.length === 0 ? {} : { notes }),
   };
+}
+
+const sharedInputs = new WeakMap<AnySchema, JsonSchema>();
+
+/**
+ * Converts an input to JSON Schema, if possible only once: the warnings of a start and the record both need it. The
+ * caller must not change the result.
+ */
+export function sharedInputSchema(input: AnySchema | undefined): JsonSchema {
+  const known = input && sharedInputs.get(input);
+  if (known !== undefined) return known;
+  const converted = jsonSchema(input, "input");
+  // zod's schemas are immutable, but the function of a default may fail or differ until the hooks of the start have run.
+  const isConstant = input?.["~standard"].vendor === "zod" && converted.note === undefined &&
+    !hasKey(converted.schema, "default");
+  if (isConstant) sharedInputs.set(input, converted);
+  return converted;
+}
+
+/** Whether any object within a JSON Schema has a key. */
+export function hasKey(schema: object, key: string): boolean {
+  const objects = new Set([schema]);
+  for (const object of objects) {
+    if (key in object) return true;
+    for (const value of Object.values(object)) {
+      if (typeof value === "object" && value !== null) objects.add(value);
+    }
+  }
+  return false;
 }
 
 function mayReturnNothing(schema: AnySchema | undefined, converted: Record<string, unknown>): boolean {
