@@ -110,7 +110,7 @@ export type {
   EventSetQuery,
   NewEvent,
 } from "./event/event.ts";
-export { eventHistory } from "./event/service.ts";
+export { eventHistory } from "./event/history.ts";
 export { type ServiceChange, serviceChanged } from "./event/service_changes.ts";
 export type { LogBatch, LogEntry, LogQuery, Logs } from "./log/log.ts";
 export { logs } from "./log/service.ts";

@@ -1,89 +1,22 @@
 /**
- * The service `muon.event`, and the resource `eventHistory`, which uses the broker itself or calls that service.
+ * The service `muon.event`.
  *
  * @module
  */
 
-import { counted } from "../../runtime/client/detachment.ts";
-import type { OsBroker } from "../../runtime/edge/os_link.ts";
-import type { Published } from "../../runtime/edge/system_broker.ts";
-import type { Client, Receipt } from "../../runtime/model/call.ts";
-import type { Context } from "../../runtime/model/context.ts";
 import type { ServiceDefinition } from "../../runtime/model/definition.ts";
-import type { Resource } from "../../runtime/model/resource.ts";
-import type { Clock } from "../../runtime/system/clock.ts";
-import { osCredentials } from "../auth/credentials.ts";
 import { checkNotReserved } from "../auth/reserved_keys.ts";
-import { ANY_TEXT, fields, listOf, TEXT } from "../service/fields.ts";
-import { clientOf, defineService, untilCanceled, untilStopped, usesService } from "../service/service.ts";
-import { BrokerHistory, EVENT_FILTER, EVENT_KEY, EVENT_QUERY, NEW_EVENT } from "./broker_history.ts";
+import { untilStopped } from "../service/service.ts";
 import { edgePushes } from "./edge_pushes.ts";
-import type {
-  EventFilter,
-  EventHistory,
-  EventKey,
-  EventQuery,
-  EventRecord,
-  EventSetFilter,
-  EventSetQuery,
-  NewEvent,
-} from "./event.ts";
-import {
-  cancelRaw,
-  describeBroker,
-  MESSAGE_NAME,
-  type MessageName,
-  publishRaw,
-  RAW_MESSAGE,
-  type RawMessage,
-} from "./raw_messages.ts";
+import { eventContract, type EventMethods, historyOf } from "./history.ts";
+import { cancelRaw, describeBroker, publishRaw } from "./raw_messages.ts";
 import { serviceChanges } from "./service_changes.ts";
 
-type EdgeSubscriptions = { readonly service: string; readonly subscriptions: readonly string[] };
-
-/** The methods of the service `muon.event`. */
-export interface EventMethods {
-  /** As {@link EventHistory.create}. The event belongs to the trace of the call. */
-  create(event: NewEvent, ctx: Context): Promise<Receipt>;
-  /** As {@link EventHistory.read}. */
-  read(key: EventKey, ctx: Context): Promise<{ readonly record?: EventRecord | undefined }>;
-  /** As {@link EventHistory.search}. */
-  search(query: EventQuery | EventSetQuery, ctx: Context): AsyncIterable<EventRecord>;
-  /** As {@link EventHistory.stream}. */
-  stream(filter: EventFilter | EventSetFilter, ctx: Context): AsyncIterable<EventRecord>;
-  /** Describes the broker. */
-  abilities(input: void, ctx: Context): OsBroker;
-  /** Waits until the queues of a service on the edge are joined, or says why they are not. */
-  joined(input: EdgeSubscriptions, ctx: Context): Promise<{ readonly problem: string | undefined }>;
-  /** Publishes an encoded event as it is. */
-  publish(message: RawMessage, ctx: Context): Promise<Published>;
-  /** Deletes an event that is not due yet. */
-  cancel(name: MessageName, ctx: Context): Promise<{ readonly canceled: boolean }>;
-}
-
 /** Definition of the service `muon.event`. */
-export const eventDefinition: ServiceDefinition<EventMethods> = defineService<EventMethods>("muon.event", {
+export const eventDefinition: ServiceDefinition<EventMethods> = {
+  ...eventContract,
   uses: [serviceChanges, edgePushes],
-  endpoints: {
-    create: { input: NEW_EVENT, readOnly: false },
-    read: { input: EVENT_KEY, timeout: 30_000 },
-    search: { kind: "server", input: EVENT_QUERY, timeout: 30_000 },
-    stream: { kind: "server", input: EVENT_FILTER, timeout: Infinity },
-    abilities: {},
-    joined: { input: fields<EdgeSubscriptions>({ service: TEXT, subscriptions: listOf(ANY_TEXT, 1_000) }) },
-    publish: { input: RAW_MESSAGE, readOnly: false },
-    cancel: { input: MESSAGE_NAME, readOnly: false },
-  },
-});
-
-const wallClock: Resource<Pick<Clock, "wall">> = {
-  name: "clock",
-  open: ({ system: { clock } }) => ({ wall: () => clock.wall() }),
 };
-
-function historyOf(ctx: Context): BrokerHistory {
-  return new BrokerHistory(ctx, ctx.use(wallClock));
-}
 
 /** Implements the service `muon.event` with the broker of its process. */
 export const eventService: EventMethods = {
@@ -103,34 +36,4 @@ export const eventService: EventMethods = {
     checkNotReserved(ctx, name.topic);
     return { canceled: await cancelRaw(name, ctx) };
   },
-};
-
-function remote(client: Client<EventMethods>): EventHistory {
-  return {
-    create: (event) => client.create(event),
-    read: async (key, { signal } = {}) => (await client.read(key, { signal })).record ?? undefined,
-    search: (query, { signal } = {}) => untilCanceled(signal, (options) => client.search(query, options)),
-    stream: (filter, { signal } = {}) => untilCanceled(signal, (options) => client.stream(filter, options)),
-  };
-}
-
-/**
- * The events that the broker keeps. With `MUON_OS_SERVICES=event`, those of the service `muon.event` and its broker.
- *
- * @example
- * ```ts
- * for await (const { event } of ctx.use(eventHistory).search({ topic: "order.placed", root: traceId })) console.log(event);
- * ```
- */
-export const eventHistory: Resource<EventHistory> = {
-  name: "event history",
-  open: (context) =>
-    usesService(context, "event")
-      ? remote(clientOf(context, eventDefinition))
-      : new BrokerHistory(context.caller, context.system.clock),
-  // A handler's events belong to its trace.
-  bind: (opened, ctx) =>
-    opened instanceof BrokerHistory
-      ? counted(historyOf(ctx), ctx)
-      : counted(remote(ctx.client(eventDefinition, { credentials: ctx.use(osCredentials) })), ctx),
 };

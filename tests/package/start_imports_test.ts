@@ -71,6 +71,12 @@ test("importing the OS loads only the decorator and the client of workflows, and
   );
 });
 
+test("importing the OS does not load the delivery of events to the edge, which only muon.event runs", async () => {
+  const loaded = [...await loadedWith(["os/mod.ts"])];
+  assert.ok(loaded.includes("os/event/history.ts"));
+  assert.deepEqual(loaded.filter((file) => file.startsWith("os/event/edge_")), []);
+});
+
 test("a bundle imports only those of Node's modules that load quickly on Bun", async () => {
   // A bundler moves each declaration to the top, also from a module that is never loaded.
   const bundled = await loadedWith(["mod.ts"], undefined, ALL_IMPORTS);

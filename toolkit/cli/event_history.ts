@@ -7,7 +7,7 @@
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { eventHistory } from "../../os/event/service.ts";
+import { eventHistory } from "../../os/event/history.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";

@@ -1,0 +1,106 @@
+/**
+ * The resource `eventHistory`, which uses the broker itself or calls the service `muon.event`. It is apart from that
+ * service, so that programs do not load the delivery of events to the edge.
+ *
+ * @module
+ */
+
+import { counted } from "../../runtime/client/detachment.ts";
+import type { OsBroker } from "../../runtime/edge/os_link.ts";
+import type { Published } from "../../runtime/edge/system_broker.ts";
+import type { Client, Receipt } from "../../runtime/model/call.ts";
+import type { Context } from "../../runtime/model/context.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
+import type { Resource } from "../../runtime/model/resource.ts";
+import type { Clock } from "../../runtime/system/clock.ts";
+import { osCredentials } from "../auth/credentials.ts";
+import { ANY_TEXT, fields, listOf, TEXT } from "../service/fields.ts";
+import { clientOf, defineService, untilCanceled, usesService } from "../service/service.ts";
+import { BrokerHistory, EVENT_FILTER, EVENT_KEY, EVENT_QUERY, NEW_EVENT } from "./broker_history.ts";
+import type {
+  EventFilter,
+  EventHistory,
+  EventKey,
+  EventQuery,
+  EventRecord,
+  EventSetFilter,
+  EventSetQuery,
+  NewEvent,
+} from "./event.ts";
+import { MESSAGE_NAME, type MessageName, RAW_MESSAGE, type RawMessage } from "./raw_messages.ts";
+
+type EdgeSubscriptions = { readonly service: string; readonly subscriptions: readonly string[] };
+
+/** The methods of the service `muon.event`. */
+export interface EventMethods {
+  /** As {@link EventHistory.create}. The event belongs to the trace of the call. */
+  create(event: NewEvent, ctx: Context): Promise<Receipt>;
+  /** As {@link EventHistory.read}. */
+  read(key: EventKey, ctx: Context): Promise<{ readonly record?: EventRecord | undefined }>;
+  /** As {@link EventHistory.search}. */
+  search(query: EventQuery | EventSetQuery, ctx: Context): AsyncIterable<EventRecord>;
+  /** As {@link EventHistory.stream}. */
+  stream(filter: EventFilter | EventSetFilter, ctx: Context): AsyncIterable<EventRecord>;
+  /** Describes the broker. */
+  abilities(input: void, ctx: Context): OsBroker;
+  /** Waits until the queues of a service on the edge are joined, or says why they are not. */
+  joined(input: EdgeSubscriptions, ctx: Context): Promise<{ readonly problem: string | undefined }>;
+  /** Publishes an encoded event as it is. */
+  publish(message: RawMessage, ctx: Context): Promise<Published>;
+  /** Deletes an event that is not due yet. */
+  cancel(name: MessageName, ctx: Context): Promise<{ readonly canceled: boolean }>;
+}
+
+/** What a client knows of the service `muon.event`. */
+export const eventContract: ServiceDefinition<EventMethods> = defineService<EventMethods>("muon.event", {
+  endpoints: {
+    create: { input: NEW_EVENT, readOnly: false },
+    read: { input: EVENT_KEY, timeout: 30_000 },
+    search: { kind: "server", input: EVENT_QUERY, timeout: 30_000 },
+    stream: { kind: "server", input: EVENT_FILTER, timeout: Infinity },
+    abilities: {},
+    joined: { input: fields<EdgeSubscriptions>({ service: TEXT, subscriptions: listOf(ANY_TEXT, 1_000) }) },
+    publish: { input: RAW_MESSAGE, readOnly: false },
+    cancel: { input: MESSAGE_NAME, readOnly: false },
+  },
+});
+
+const wallClock: Resource<Pick<Clock, "wall">> = {
+  name: "clock",
+  open: ({ system: { clock } }) => ({ wall: () => clock.wall() }),
+};
+
+/** Returns the history of the broker of a call's process. */
+export function historyOf(ctx: Context): BrokerHistory {
+  return new BrokerHistory(ctx, ctx.use(wallClock));
+}
+
+function remote(client: Client<EventMethods>): EventHistory {
+  return {
+    create: (event) => client.create(event),
+    read: async (key, { signal } = {}) => (await client.read(key, { signal })).record ?? undefined,
+    search: (query, { signal } = {}) => untilCanceled(signal, (options) => client.search(query, options)),
+    stream: (filter, { signal } = {}) => untilCanceled(signal, (options) => client.stream(filter, options)),
+  };
+}
+
+/**
+ * The events that the broker keeps. With `MUON_OS_SERVICES=event`, those of the service `muon.event` and its broker.
+ *
+ * @example
+ * ```ts
+ * for await (const { event } of ctx.use(eventHistory).search({ topic: "order.placed", root: traceId })) console.log(event);
+ * ```
+ */
+export const eventHistory: Resource<EventHistory> = {
+  name: "event history",
+  open: (context) =>
+    usesService(context, "event")
+      ? remote(clientOf(context, eventContract))
+      : new BrokerHistory(context.caller, context.system.clock),
+  // A handler's events belong to its trace.
+  bind: (opened, ctx) =>
+    opened instanceof BrokerHistory
+      ? counted(historyOf(ctx), ctx)
+      : counted(remote(ctx.client(eventContract, { credentials: ctx.use(osCredentials) })), ctx),
+};
