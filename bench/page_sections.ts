@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { METHOD_COUNTS, withMethods } from "./app_start/question.ts";
 import { LIST_STORES, SIZES, SQL_STORES } from "./lists/question.ts";
 import type { Page, Row, Section, Table } from "./page.ts";
 import type { Who } from "./question.ts";
@@ -230,6 +231,15 @@ a TCP microservice. Most of muon's extra time is the compilation of its code for
       "Hono, a binary with bytecode": ["Hono, a binary"],
       "muon, a binary with bytecode": ["muon, a binary", "Hono, a binary"],
       "muon, a binary without bytecode": ["muon, a binary without bytecode"],
+    }),
+  }, {
+    text:
+      `An application with a site on \`server: "native"\` and a table in SQLite. Each method has its own route and zod schemas.
+Each ratio is to Hono with the same routes and \`node:sqlite\`. muon also converts each schema to JSON Schema, and registers a service for every 20 methods.`,
+    head: "CPU until the first response, ms",
+    rows: METHOD_COUNTS.flatMap((count) => {
+      const [hono, muon] = [withMethods("Hono", count), withMethods("muon", count)];
+      return beside("app_start", "cpu", { [hono]: hono, [muon]: muon });
     }),
   }],
 };

@@ -42,15 +42,17 @@ const PACKAGES: Readonly<Record<string, readonly string[]>> = {
  * Makes an app, muon as `tools/build/main.ts` makes it for npm.
  *
  * @param name A file of `apps/`, without its ending.
- * @param options `form`; `directory`: where, an empty folder; `runtime`: what it is for.
+ * @param options `form`; `directory`: where, an empty folder; `runtime`: what it is for; `source`: generated
+ * TypeScript in place of that file.
  * @returns The file to start. It is JavaScript, or compiled already, so that no runtime compiles TypeScript.
  */
 export async function makeApp(
   name: string,
-  { form, directory, runtime }: {
+  { form, directory, runtime, source }: {
     readonly form: Form;
     readonly directory: string;
     readonly runtime: Runtime;
+    readonly source?: string | undefined;
   },
 ): Promise<string> {
   const modules = join(directory, "node_modules");
@@ -63,9 +65,8 @@ export async function makeApp(
   if (name === "muon") await installMuon(modules);
   await writeFile(join(directory, "package.json"), `{ "type": "module" }`);
 
-  const source = join(ROOT, "bench", "cold_start", "apps", `${name}.ts`);
   const file = join(directory, "main.js");
-  const text = await readFile(source, "utf8");
+  const text = source ?? await readFile(join(ROOT, "bench", "cold_start", "apps", `${name}.ts`), "utf8");
   try {
     if (form === "package") {
       const { code } = await transform(text, { loader: "ts", format: "esm", target: "node22" });

@@ -1,7 +1,9 @@
 /**
  * Starts an app, asks it as soon as its port accepts connections, ends it: so often as the settings say.
  *
- *   start.ts <app> package|bundle|binary|plain
+ *   start.ts <app> package|bundle|binary|plain [methods]
+ *
+ * With a number of methods, the app is a generated site instead of the greeter.
  */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -16,6 +18,7 @@ import { measure, settings } from "../load.ts";
 import { freePort } from "../peers/peer.ts";
 import { median } from "../report.ts";
 import { type Form, makeApp } from "./app.ts";
+import { FIRST_ROUTE, siteSource } from "./sites.ts";
 
 /** How long to wait until the port is tried again, in ms. */
 const AGAIN = 1;
@@ -24,13 +27,16 @@ const PATIENCE = 30_000;
 /** The beginning of a response over HTTP, or of a message of NestJS. */
 const SUCCESS = /^(HTTP\/1\.1 200 |\d+#)/;
 
-const [app = "", form] = process.argv.slice(2);
+const [app = "", form, methods] = process.argv.slice(2);
+const isSite = methods !== undefined;
 const { calls, directory } = settings();
 const home = join(directory, "app");
 await mkdir(home);
 const runtime = currentRuntime();
-const file = await makeApp(app, { form: form as Form, directory: home, runtime });
+const source = isSite ? siteSource(app, Number(methods)) : undefined;
+const file = await makeApp(app, { form: form as Form, directory: home, runtime, source });
 const path = app === "muon" ? "/greeter.Greeter/Hello" : "/hello";
+const expected = isSite ? FIRST_ROUTE.response : `{"greeting":"Hello John"}`;
 
 // What a runtime keeps of what it has compiled is there from the first start on.
 for (let n = 0; n < Math.min(2, calls - 1); n++) await start(-1 - n);
@@ -45,7 +51,7 @@ type Start = Readonly<Record<"time" | "used", number>>;
 
 async function start(n: number): Promise<Start> {
   const port = await freePort();
-  const options = app === "muon" ? ["--server_address", `127.0.0.1:${port}`] : [String(port)];
+  const options = app === "muon" && !isSite ? ["--server_address", `127.0.0.1:${port}`] : [String(port)];
   const run = form === "binary" || form === "plain"
     ? []
     : runtime === "deno"
@@ -57,16 +63,23 @@ async function start(n: number): Promise<Start> {
   const { BENCH_DIRECTORY: _, ...env } = process.env;
   const started = performance.now();
   const child = spawn(command!, args, {
-    env: { ...env, MICRO_REGISTRY_ADDRESS: join(directory, `registry${n}`) },
-    stdio: ["ignore", "ignore", "pipe"],
+    env: {
+      ...env,
+      MICRO_REGISTRY_ADDRESS: join(directory, `registry${n}`),
+      ...isSite && { XDG_STATE_HOME: home },
+    },
+    stdio: ["ignore", "pipe", "pipe"],
   });
   let said = "";
   let exited = false;
+  // A site listens before it has registered its services, and that work belongs to its start.
+  let mayAsk = !isSite;
+  child.stdout.on("data", () => mayAsk = true);
   child.stderr.setEncoding("utf8").on("data", (text: string) => said += text);
   const exit = once(child, "exit").then(() => exited = true);
   try {
     for (;;) {
-      const answered = await ask(port);
+      const answered = mayAsk && await ask(port);
       if (answered) {
         return { time: performance.now() - started, used: usageOf({ pid: child.pid }).cpu / 1_000 };
       }
@@ -81,6 +94,7 @@ async function start(n: number): Promise<Start> {
 }
 
 function requestTo(port: number): string {
+  if (isSite) return `GET ${FIRST_ROUTE.path} HTTP/1.1\r\nHost: 127.0.0.1:${port}\r\n\r\n`;
   const body = `{"name":"John"}`;
   if (app === "nest") {
     const message = `{"pattern":"hello","id":"1","data":${body}}`;
@@ -105,7 +119,7 @@ function ask(port: number): Promise<boolean> {
       answer += text;
       if (!answer.includes("}")) return;
       socket.destroy();
-      if (SUCCESS.test(answer) && answer.includes(`{"greeting":"Hello John"}`)) resolve(true);
+      if (SUCCESS.test(answer) && answer.includes(expected)) resolve(true);
       else reject(new Error(`wrong answer: ${answer}`));
     });
     socket.once("end", () => reject(new Error(`half an answer: ${answer}`)));
