@@ -68,11 +68,6 @@ export class RouteTable<T> {
   }
 }
 
-/** Whether two routes match the same requests. */
-export function sameRequests(a: HttpRoute, b: HttpRoute): boolean {
-  return routeKey(a) === routeKey(b);
-}
-
 /** Returns a text that is equal for routes that match the same requests: `GET /users/:`. */
 export function routeKey({ method, path }: HttpRoute): string {
   return `${method} ${path.replaceAll(/:\w+/g, ":")}`;

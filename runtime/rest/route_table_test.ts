@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { parseHttpRoute } from "../model/http_route.ts";
-import { RouteTable, sameRequests } from "./route_table.ts";
+import { routeKey, RouteTable } from "./route_table.ts";
 
 const table = (...routes: readonly string[]) =>
   new RouteTable(routes.map((route) => ({ route: parseHttpRoute(route), target: route })));
@@ -26,7 +26,7 @@ test("parameters are decoded, and a path with an invalid encoding matches nothin
 });
 
 test("two routes match the same requests if only the names of parameters differ", () => {
-  const same = (a: string, b: string) => sameRequests(parseHttpRoute(a), parseHttpRoute(b));
+  const same = (a: string, b: string) => routeKey(parseHttpRoute(a)) === routeKey(parseHttpRoute(b));
   assert.ok(same("GET /users/:id", "GET /users/:user"));
   assert.ok(same("GET /users/:id/files/:name", "GET /users/:user/files/:file"));
   assert.ok(!same("GET /users/:id", "PUT /users/:id"));
