@@ -1,12 +1,26 @@
 /**
  * oRPC in Hono with the site, on the runtime's own server. It checks input and output.
  */
-import { OpenAPIHandler } from "@orpc/openapi/fetch";
-import { os } from "@orpc/server";
 import type { Hono } from "hono";
+import type * as z from "zod";
 import { serve } from "../load.ts";
 import { applicationWithMiddleware, findOrder, Order, OrderId, placeOrder, Search } from "../rest/site.ts";
 import { start } from "./hono_app.ts";
+import { peer } from "./peer.ts";
+
+/** oRPC's builder of procedures, as far as it is used here. */
+interface Builder<I = unknown> {
+  route(route: { readonly method: string; readonly path: string }): Builder<I>;
+  input<T>(schema: z.ZodType<T>): Builder<T>;
+  output(schema: z.ZodType): Builder<I>;
+  handler(handle: (call: { readonly input: I }) => unknown): object;
+}
+type Handler = new (
+  router: object,
+) => { handle(request: Request): Promise<{ readonly response?: Response }> };
+
+const { os } = await peer<{ os: Builder }>("@orpc/server");
+const { OpenAPIHandler } = await peer<{ OpenAPIHandler: Handler }>("@orpc/openapi/fetch");
 
 const handler = new OpenAPIHandler({
   find: os.route({ method: "GET", path: "/orders/{id}" }).input(OrderId).output(Order)

@@ -18,10 +18,17 @@ import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { joinVary } from "../../runtime/transport/http/vary.ts";
 import { notAvailable } from "../routing/absences.ts";
 import { calledByName, isTagged } from "../routing/by_name.ts";
-import type { MethodRouter } from "./router.ts";
+import type { Backend } from "./backend.ts";
 import { ErrorWithFacts } from "./typed_client.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { type ReadNote, typedInput } from "./typed_input.ts";
+
+/** A backend, and where its methods are served. */
+export interface MountedBackend {
+  readonly backend: Backend;
+  /** The path below which its methods are served, or `""`. */
+  readonly prefix: string;
+}
 
 /** What the response to a typed `GET` has at the end of an `ETag`. */
 const VARIANT = new RegExp(`-${TAGGED_OUTPUT}(?="?\\s*(?:,|$))`, "g");
@@ -130,7 +137,7 @@ function typedHeaders(headers: Visit["headers"], mark: string = TAGGED_OUTPUT): 
 }
 
 /** Whether a request is a typed call that was written for a path which its method does not have, in any version. */
-export function isStale(request: BareRequest, { backend: { routes }, prefix }: MethodRouter): boolean {
+export function isStale(request: BareRequest, { backend: { routes }, prefix }: MountedBackend): boolean {
   const note = noteOf(request, prefix);
   const meant = note && routes.find(note.service, note.method);
   if (meant === undefined || meant.away) return false;
@@ -142,9 +149,8 @@ export function isStale(request: BareRequest, { backend: { routes }, prefix }: M
 /** Refuses a typed call whose request does not lead to its method. If its route is stale, the client asks for the new one. */
 export function refuseAstray(
   { request, path, headers }: Pick<Visit, "request" | "path" | "headers">,
-  router: MethodRouter,
+  { backend, prefix }: MountedBackend,
 ): BareAnswer {
-  const { backend, prefix } = router;
   const { service, method: member } = noteOf(request, prefix)!;
   const meant = backend.routes.find(service, member);
   if (meant?.away || backend.absences?.awaited.has(service)) {
@@ -161,7 +167,7 @@ export function refuseAstray(
       options,
     );
   // A gateway that has just started may not have seen the service yet.
-  const repeat = meant === undefined ? "later" : isStale(request, router) ? "route" : undefined;
+  const repeat = meant === undefined ? "later" : isStale(request, { backend, prefix }) ? "route" : undefined;
   return refuse(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
     headers: typedHeaders(headers, repeat === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
   });

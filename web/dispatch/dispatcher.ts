@@ -5,78 +5,35 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { Limits } from "../../runtime/model/policy.ts";
 import { readRequestBody } from "../../runtime/rest/body.ts";
 import { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
 import { textOf } from "../../runtime/rest/field_value.ts";
 import { readFields } from "../../runtime/rest/fields.ts";
-import { checkHostAndOrigin } from "../../runtime/rest/front_door.ts";
-import type { Answer, Arrival, DoorPolicy, Visit } from "../../runtime/rest/front_door.ts";
+import { type Answer, checkHostAndOrigin, type Visit } from "../../runtime/rest/front_door.ts";
 import { isEventSource, withRetryForEventSource } from "../../runtime/rest/reconnect.ts";
 import { refuse, RestServer, ROUTES_ONLY, withoutInternal } from "../../runtime/rest/rest_server.ts";
-import type { RestServerOptions } from "../../runtime/rest/rest_server.ts";
 import type { RouteMatch } from "../../runtime/rest/route_table.ts";
 import { pageHeaders } from "../../runtime/system/cors.ts";
 import type { BareAnswer, BareRequest, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
-import type { Logger } from "../../runtime/system/log.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
-import type { RequestRecorder } from "../../runtime/tracing/requests.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
 import { andThen, isPromise } from "../../runtime/util/async.ts";
-import type { Admission } from "../access/admission.ts";
 import type { Called } from "../access/authorize.ts";
 import { checkedSocket } from "../access/checked_socket.ts";
 import { headOf, headWithToken, requestWithToken } from "../access/query_token.ts";
-import type { Backend } from "../calls/backend.ts";
-import { MethodRouter, type RouteFinder } from "../calls/router.ts";
+import { MethodRouter } from "../calls/router.ts";
 import { serveSocket, wantsSocket } from "../calls/sockets.ts";
 import { callStyleOf, queryOf } from "../calls/typed_call.ts";
 import { withRoomForBase64 } from "../calls/typed_client.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
-import { type GatewayHandler, type Passed, pathsOfHandler, type Unrouted } from "../routing/handler.ts";
+import { type Passed, pathsOfHandler, type Unrouted } from "../routing/handler.ts";
 import { withDownloadPolicy } from "../routing/page_policy.ts";
 import { withPrefix } from "../routing/prefix.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { recordedAdmission } from "./recorded_requests.ts";
+import type { ApiArrival, DispatcherOptions, DispatchSettings } from "./settings.ts";
 import { serveUnrouted } from "./unrouted.ts";
-
-/** Options of {@link Dispatcher}. */
-export interface DispatcherOptions
-  extends Omit<RestServerOptions<never>, "accept">, Omit<DoorPolicy, "id">, Pick<Unrouted, "apiAuth"> {
-  readonly backend: Backend;
-  readonly admission: Pick<Admission, "admit">;
-  readonly limits: Required<Limits>;
-  /** Whether a stream or a WebSocket may have its token in `?access_token=`. */
-  readonly readsQueryToken: boolean;
-  /** Serve the requests that no route matches, tried in order. */
-  readonly handlers: readonly GatewayHandler[];
-  /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
-  readonly isWeb?: boolean;
-  /** Learns who calls what, under `muon dev`. @default {nothing is recorded} */
-  readonly requests?: RequestRecorder | undefined;
-  /** Gets the errors of handlers whose text the client does not get. @default {none} */
-  readonly log?: Logger;
-  /** Gives the response for an error another form. @default {it has muon's form} */
-  readonly errorAnswer?: ((answer: BareAnswer, request: BareRequest) => BareAnswer) | undefined;
-}
-
-/** The options of a dispatcher, with its router and the id of its errors. */
-export type DispatchSettings = DispatcherOptions & DoorPolicy & { readonly router: MethodRouter };
-
-/** What the code in front of a {@link Dispatcher} knows about a request. */
-export interface ApiArrival extends Arrival, Pick<Unrouted, "environment" | "anySpelling"> {
-  /** Metadata from the site's middleware. The client's headers of these names are dropped. @default {none} */
-  readonly metadata?: Readonly<Record<string, string | undefined>> | undefined;
-  /** Whether it asks for a WebSocket, and its host can open one. @default {false} */
-  readonly isUpgrade?: boolean;
-  /** Whether the request has passed the middleware of a method. @default {there is no middleware} */
-  readonly hasPassed?: (method: ExposedMethod) => boolean;
-  /** From {@link MethodRouter.routeFinder}, if the request's route was needed before. @default {it was not} */
-  readonly routeAt?: RouteFinder;
-  /** Called if neither a route nor a handler serves the request. */
-  readonly unserved?: () => void;
-}
 
 /** The method that a handler has chosen for a request without a route. */
 interface HandlerChoice extends RouteMatch<ExposedMethod> {
@@ -192,7 +149,7 @@ export class Dispatcher {
     return requestWithCookieToken(readsQuery ? requestWithToken(request, method) : request, page);
   }
 
-  /** As {@link Admission.admit}, with the metadata of the site's middleware. */
+  /** As `Admission.admit`, with the metadata of the site's middleware. */
   #admit(
     request: Pick<BareRequest, "headers">,
     { peer, metadata }: ApiArrival,

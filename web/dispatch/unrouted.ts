@@ -18,7 +18,7 @@ import { isFromTypedClient, isTagged } from "../routing/by_name.ts";
 import { type GatewayHandler, SENT_WHOLE, type Unrouted } from "../routing/handler.ts";
 import { collectingLastResorts, type LastResort, lastResortFor } from "../routing/last_resort.ts";
 import { withoutPrefix } from "../routing/prefix.ts";
-import type { ApiArrival, DispatchSettings } from "./dispatcher.ts";
+import type { ApiArrival, DispatchSettings } from "./settings.ts";
 
 /** Responds to a request without a route, which the handlers get as `unrouted`. It never rejects. */
 export async function serveUnrouted(

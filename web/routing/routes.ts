@@ -10,7 +10,6 @@ import { HTTP_DOWNLOAD, type HttpRoute, parseHttpRoute } from "../../runtime/mod
 import type { Schema } from "../../runtime/rest/input.ts";
 import { type RestTarget, routeOptions } from "../../runtime/rest/rest_server.ts";
 import { routeKey, type RouteMatch, RouteTable } from "../../runtime/rest/route_table.ts";
-import type { GatewayCatalog as Catalog } from "./handler.ts";
 import type { Exposure } from "./exposure.ts";
 import { schemaOf } from "./value_schema.ts";
 
@@ -69,7 +68,7 @@ export class Routes {
    * `away`: the last records of services that have left. Their methods are still found, unless another has the route.
    */
   constructor(
-    catalog: Pick<Catalog, "records">,
+    catalog: { readonly records: readonly ServiceRecord[] },
     { exposure, before, away = [] }: {
       readonly exposure: Exposure;
       readonly before?: Routes | undefined;

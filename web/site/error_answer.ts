@@ -14,7 +14,7 @@ import { pathOf } from "../../runtime/rest/front_door.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { isPromise } from "../../runtime/util/async.ts";
-import type { DispatcherOptions } from "../dispatch/dispatcher.ts";
+import type { DispatcherOptions } from "../dispatch/settings.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import type { ErrorResponse, WebOptions } from "./options.ts";
 

@@ -13,10 +13,12 @@ import { pathOf } from "../../runtime/rest/front_door.ts";
 import { type DownloadCheck, POLICY } from "../../runtime/rest/page_warning.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
+import type { NativeConnection } from "../../runtime/system/native_server.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { withRoomForBase64 } from "../calls/typed_client.ts";
 import type { RouteFinder } from "../calls/router.ts";
-import type { ApiArrival, Dispatcher, DispatchSettings } from "../dispatch/dispatcher.ts";
+import type { Dispatcher } from "../dispatch/dispatcher.ts";
+import type { ApiArrival, DispatchSettings } from "../dispatch/settings.ts";
 import { isTagged } from "../routing/by_name.ts";
 import { isDefault } from "../routing/default_headers.ts";
 import { withPrefix } from "../routing/prefix.ts";
@@ -24,7 +26,6 @@ import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 import { corsOf, ownNotFound, respondWith } from "./hono.ts";
 import type { Dispatch, MatchedRoute } from "./last_route.ts";
 import { MethodRequest } from "./method_request.ts";
-import type { SiteArrival } from "./middleware.ts";
 import { OpenStreams } from "./open_streams.ts";
 import type { WebOptions } from "./options.ts";
 import { type Passage, rebuilt, withoutBodyHeaders } from "../routing/passage.ts";
@@ -35,6 +36,16 @@ import type { CallProgress } from "./typed_refusal.ts";
 export interface HandlerSettings extends Omit<DispatchSettings, "hosts">, Pick<WebOptions, "metadata"> {
   readonly dispatcher: Dispatcher;
   readonly checkDownload: DownloadCheck;
+}
+
+/** What the code in front of a site knows about a request. */
+export interface SiteArrival extends ApiArrival {
+  /** Keeps the isolate alive until a promise is settled. @default {that of the process} */
+  readonly waitUntil?: (promise: Promise<unknown>) => void;
+  /** workerd's `ctx`. @default {the platform has none} */
+  readonly context?: object | undefined;
+  /** Set if the site has `server: "native"`, and the runtime's server has received the request. */
+  readonly connection?: NativeConnection | undefined;
 }
 
 /** One request to the application. */

@@ -19,7 +19,6 @@ import { responseOf } from "../../runtime/system/response.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import { wantsSocket } from "../calls/sockets.ts";
-import type { ApiArrival } from "../dispatch/dispatcher.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import { forwardedAddress } from "../access/client_address.ts";
 import { spellingOf } from "../static/spelling.ts";
@@ -29,7 +28,7 @@ import { executionContextOf } from "./execution_context.ts";
 import { TYPED_CALL } from "../deprecated/as_route.ts";
 import { browserCalls } from "../deprecated/browser_calls.ts";
 import { imitation } from "../deprecated/imitation.ts";
-import { type HandlerSettings, LastHandler } from "./last_handler.ts";
+import { type HandlerSettings, LastHandler, type SiteArrival } from "./last_handler.ts";
 import { type Dispatch, runApp } from "./last_route.ts";
 import type { HonoApp, WebOptions } from "./options.ts";
 import { type Passage, socketPassage } from "../routing/passage.ts";
@@ -51,16 +50,6 @@ export interface MiddlewareOptions
   readonly stopping?: AbortSignal | undefined;
   /** Lets the stop of the process wait for work, which never rejects. On the edge, each request brings such a function. */
   readonly waitUntil: ((work: Promise<unknown>) => void) | undefined;
-}
-
-/** What the code in front of a site knows about a request. */
-export interface SiteArrival extends ApiArrival {
-  /** Keeps the isolate alive until a promise is settled. @default {that of the process} */
-  readonly waitUntil?: (promise: Promise<unknown>) => void;
-  /** workerd's `ctx`. @default {the platform has none} */
-  readonly context?: object | undefined;
-  /** Set if the site has `server: "native"`, and the runtime's server has received the request. */
-  readonly connection?: NativeConnection | undefined;
 }
 
 /** The response of a site, and the upgrade that its middleware has let through. */
