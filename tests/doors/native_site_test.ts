@@ -362,6 +362,9 @@ bunTest("a setting of the option bun that is undefined keeps muon's value", asyn
 test("on every runtime, the option bun takes no setting that muon makes itself", async () => {
   assert.throws(() => defineWeb({ bun: {} }), /"bun" of defineWeb needs server: "native"/);
   assert.throws(() => nativeWeb({ bun: true }), /"bun" of defineWeb must be an object/);
+  for (const maxRequestBodySize of ["1000", NaN, -1]) {
+    assert.throws(() => nativeWeb({ bun: { maxRequestBodySize } }), /maxRequestBodySize/);
+  }
   for (const name of ["fetch", "websocket", "hostname", "port", "unix", "reusePort", "tls"]) {
     await assert.rejects(
       publicDoor([Shop], { web: nativeWeb({ bun: { [name]: 0 } }) }),
@@ -431,4 +434,14 @@ test("a static file or a range of up to 1 MiB has its length", async () => {
     assert.deepEqual(await ask("GET /large", { range: "bytes=1500000-" }), [206, "500000", 500_000]);
     assert.deepEqual(await ask("HEAD /large"), [200, "2000000", 0]);
   }
+});
+
+test("muon's response does not come from c.newResponse, which merges headers otherwise before Hono 4.8", async () => {
+  const app = new Hono().use((c, next) => {
+    const newResponse = () => assert.fail("c.newResponse was called");
+    Object.defineProperty(c, "newResponse", { value: newResponse });
+    return next();
+  });
+  await using door = await publicDoor([Shop], { web: nativeWeb({ app }) });
+  assert.equal((await door.send("GET /unknown")).status, 404);
 });

@@ -5,7 +5,6 @@
  */
 
 import type { Context } from "hono";
-import type { StatusCode } from "hono/utils/http-status";
 import { headerList } from "../../runtime/system/response.ts";
 import { Cors } from "../../runtime/system/cors.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
@@ -16,8 +15,6 @@ import { isDefault } from "../routing/default_headers.ts";
 export interface RespondOptions {
   /** Whether the body may be a page that a user has uploaded. */
   readonly isDownload: boolean;
-  /** Whether the runtime's own server gets the response. */
-  readonly isNative: boolean;
 }
 
 /**
@@ -27,14 +24,12 @@ export interface RespondOptions {
 export function respondWith(
   context: Context,
   answer: BareAnswer,
-  { isDownload, isNative }: RespondOptions,
+  { isDownload }: RespondOptions,
 ): Response {
-  const body = answer.body as Uint8Array<ArrayBuffer> | null;
-  // Reading `context.res` would create a second `Response`.
-  const native = isNative ? context.newResponse(body, answer.status as StatusCode) : undefined;
+  // `context.newResponse` would save a `Response`, but before Hono 4.8 it has other headers than `context.res`.
   // The `Response` of @hono/node-server would share its headers with Hono's own. In version 1, it also forgets later changes
   // unless it is given a `Headers`, which costs more than a record.
-  const headers = native?.headers ?? new Headers(context.res.headers);
+  const headers = new Headers(context.res.headers);
   for (const [name, value] of headerList(answer)) {
     if (name === "set-cookie" || name === "access-control-expose-headers") headers.append(name, value);
     else if (name === "vary") headers.set(name, joinVary(headers.get(name) ?? undefined, value));
@@ -44,7 +39,7 @@ export function respondWith(
   }
   // Hono would merge the two responses by replacing the cookies and `Vary` of the later response.
   context.res = undefined;
-  return context.res = native ?? new Response(body, { status: answer.status, headers });
+  return context.res = new Response(answer.body as BodyInit | null, { status: answer.status, headers });
 }
 
 function yields(answer: BareAnswer, name: string): boolean {

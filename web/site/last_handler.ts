@@ -138,10 +138,7 @@ export class LastHandler implements Dispatch {
     if (own !== undefined) return own;
     // A `Response` cannot have the status 101.
     const shown = answer.status === 101 ? { ...answer, status: 204, body: null } : answer;
-    const response = respondWith(context, shown, {
-      isDownload: called?.download !== undefined,
-      isNative: arrival.connection !== undefined,
-    });
+    const response = respondWith(context, shown, { isDownload: called?.download !== undefined });
     this.#made = { response, body: shown.body };
     if (called?.download !== undefined && answer.error === undefined) this.#download = called;
     return response;

@@ -192,6 +192,13 @@ export function checkWebOptions(options: WebOptions): void {
       throw new TypeError(`Option "${name}" of defineWeb needs server: "native"`);
     }
   }
+  // Bun ignores any other value, such as the text of a variable, and then has no limit.
+  const { maxRequestBodySize: limit = 0 } = Object(options.bun);
+  if (!(typeof limit === "number" && limit >= 0)) {
+    throw new TypeError(
+      `bun.maxRequestBodySize of defineWeb must be a number of bytes: current value is ${valueText(limit)}`,
+    );
+  }
   for (const key of Object.keys(metadata ?? {})) Metadata.from({ [key]: "" });
 }
 
