@@ -17,6 +17,7 @@ type Report = ContainedTurn["report"];
 const OWN_LISTENER = Symbol.for("muon.rejectionListener");
 
 const ignoredErrors = new WeakSet<object>();
+let ignoredCount = 0;
 let reports: AsyncLocalStorage<Report> | undefined;
 let latestReport: Report | undefined;
 let openTurns = 0;
@@ -36,7 +37,8 @@ export async function containRejections(
     reports.run(report, work);
     await endOfTurn();
   } finally {
-    if (--openTurns === 0) listen(ignoresCutStreams);
+    openTurns--;
+    listen(needsListener());
   }
 }
 
@@ -46,10 +48,20 @@ export function ignoreCutStreams(): void {
   listen(true);
 }
 
-/** From now on, an unhandled rejection with this error does not end the process. */
-export function ignoreRejection(error: unknown): void {
+/** Keeps unhandled rejections with an error from ending the process, until the returned function is called once. */
+export function ignoreRejection(error: unknown): () => void {
   ignoredErrors.add(Object(error));
-  ignoreCutStreams();
+  ignoredCount++;
+  listen(true);
+  return () => {
+    ignoredErrors.delete(Object(error));
+    ignoredCount--;
+    listen(needsListener());
+  };
+}
+
+function needsListener(): boolean {
+  return ignoresCutStreams || openTurns > 0 || ignoredCount > 0;
 }
 
 function listen(wanted: boolean): void {
@@ -69,7 +81,7 @@ function onUnhandled(reason: unknown): void {
   listen(false);
   void Promise.reject(reason);
   // The process may survive that.
-  if (ignoresCutStreams) setImmediate(() => listen(true));
+  if (ignoresCutStreams || ignoredCount > 0) setImmediate(() => listen(needsListener()));
 }
 
 /** Without a listener, Node warns when a reported promise is awaited after all. */

@@ -130,6 +130,8 @@ class TransactionAttempt implements OpenTransaction {
   hasEnded = false;
   readonly #shared: SharedByAttempts;
   readonly #buckets = new Map<unknown, BucketCore>();
+  /** The errors of operations that have failed while the function ran, each with the function that stops ignoring it. */
+  readonly #ignored = new Map<unknown, (() => void) | undefined>();
   #running = 0;
   #failure: { readonly error: unknown } | undefined;
   #hasFailed = false;
@@ -145,7 +147,12 @@ class TransactionAttempt implements OpenTransaction {
       const result = await withinTransaction(this, () => work(tx));
       this.hasEnded = true;
       // The program may not have seen this error, and the other writes must not be committed alone.
-      if (this.#failure !== undefined) throw this.#failure.error;
+      if (this.#failure !== undefined) {
+        this.#hasFailed = true;
+        // The runtime reports an unhandled rejection before the end of its turn. The transaction's own must come later.
+        await this.#endOfTurn();
+        throw this.#failure.error;
+      }
       if (this.#running > 0) throw notAwaited("Nothing was written");
       if (this.draft === undefined) return result;
       // Otherwise new transactions would overtake those that have had a conflict, again and again.
@@ -155,6 +162,10 @@ class TransactionAttempt implements OpenTransaction {
       return await committing ? result : CONFLICT;
     } catch (error) {
       this.hasEnded = this.#hasFailed = true;
+      for (const [ignored, stop] of this.#ignored) {
+        if (ignored === error) stop?.();
+        else void this.#endOfTurn().then(stop);
+      }
       if (this.draft === undefined || this.draft.isSent || await this.draft.isConsistent()) throw error;
       return CONFLICT;
     }
@@ -187,9 +198,15 @@ class TransactionAttempt implements OpenTransaction {
     this.#running++;
     result.then(() => this.#running--, (error) => {
       if (this.#hasFailed && error !== this.#failure?.error) ignoreAfterFailure(error);
+      if (!this.hasEnded && !this.#ignored.has(error)) this.#ignored.set(error, ignoreAfterFailure(error));
       this.#failure ??= { error };
     });
     return result;
+  }
+
+  #endOfTurn(): Promise<void> {
+    const platform = this.draft?.store.system.platform;
+    return new Promise((resolve) => platform === undefined ? resolve() : platform.endOfTurn(resolve));
   }
 
   #join(resource: Resource<unknown>): BucketCore {

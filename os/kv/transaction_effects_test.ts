@@ -140,7 +140,7 @@ test("a slow transaction names the bucket when its call ends, but not for an err
 test("the leftovers of a failed transaction do not end the process, and those of a committed one do", async () => {
   await using program = spawnOn(currentRuntime(), "tests/fixtures/failed_transactions.ts");
   assert.equal(await program.exited, 1);
-  assert.equal(program.stdout, "Error\nTypeError\nTypeError\nalive\n");
+  assert.equal(program.stdout, "Error\nTypeError\nTypeError\nMuonError\nMuonError\nRangeError\nalive\n");
   assert.equal(program.stderr.match(/operation\. This operation has no effect/g).length, 1, program.stderr);
   assert.doesNotMatch(program.stderr, /does not fit/);
 });
@@ -157,9 +157,10 @@ test("each place of one function gets its warning", async () => {
 });
 
 test("the failure of a transaction that nobody awaits is not swallowed", async () => {
-  await using program = spawnOn(currentRuntime(), "tests/fixtures/failed_transactions.ts", {
-    args: ["unawaited"],
-  });
-  assert.equal(await program.exited, 1);
-  assert.match(program.stderr, /does not fit/);
+  for (const how of ["unawaited", "caught"]) {
+    await using program = spawnOn(currentRuntime(), "tests/fixtures/failed_transactions.ts", { args: [how] });
+    assert.equal(await program.exited, 1);
+    assert.match(program.stdout, /alive/);
+    assert.match(program.stderr, /does not fit/);
+  }
 });

@@ -19,8 +19,12 @@ export interface AsyncVariable {
 export interface TransactionSupport {
   /** Returns `undefined` if the runtime has no async contexts. */
   readonly createVariable: () => AsyncVariable | undefined;
-  /** Keeps unhandled rejections with an error from ending the process. @default {they have their usual effect} */
-  readonly ignoreRejection?: (error: unknown) => void;
+  /**
+   * Keeps unhandled rejections with an error from ending the process, until the returned function is called.
+   *
+   * @default {they have their usual effect}
+   */
+  readonly ignoreRejection?: (error: unknown) => () => void;
 }
 
 /** A transaction, as the code of its function sees it. */
@@ -53,11 +57,13 @@ export function supportTransactions(given: TransactionSupport): void {
 }
 
 /**
- * Takes the error of an operation that has outlasted a failed transaction, whose caller has its own error. Nobody awaits the
- * async callback of a `forEach`, so that error would end the process.
+ * Takes the error of an operation whose transaction fails anyway, and so tells its caller. Nobody awaits the async callback
+ * of a `forEach`, so that error would end the process.
+ *
+ * @returns A function after which the error has its usual effect again.
  */
-export function ignoreAfterFailure(error: unknown): void {
-  support?.ignoreRejection?.(error);
+export function ignoreAfterFailure(error: unknown): (() => void) | undefined {
+  return support?.ignoreRejection?.(error);
 }
 
 /** Runs the function of a transaction. A Worker without `nodejs_compat` has no async contexts, and notices nothing. */
