@@ -50,12 +50,8 @@ export async function currentForm(schema: StandardSchemaV1, json: string, key: s
   };
   await take(() => true);
   if (isSame(best.stored, read)) return { ...best, isInput: false };
-  // Random defaults read the same only if all are stored together. The default of a date has no form but its text.
-  const { hasDates } = forms;
-  forms.hasDates = true;
+  // Random defaults read the same only if all are stored together.
   await take(({ kind }) => kind === "added");
-  forms.hasDates = hasDates;
-  if (best.json !== json && !await readsTheSame(best.json)) forms.hasDates = true;
   for (const path of changedPaths(best)) await take((part) => part.path === path);
   const [path] = changedPaths(best);
   if (path === undefined || !isStorable(read) || !await readsTheSame(JSON.stringify(read))) return best;

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { connect, SILENT } from "../../mod.ts";
+import { connect, jsonLogger, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { kv, rewrite, table, transaction } from "../mod.ts";
 
@@ -89,9 +89,27 @@ test("a value that needs no conversion keeps a form that needs none, so earlier 
   assert.deepEqual([(await stored()).at, (await stored()).due], [5, undefined]);
   await rewrite(mesh.use(table("lines", z.object({ at, note: z.string().default("") }))));
   assert.deepEqual([(await stored()).at, (await stored()).note], [5, ""]);
-  const rows = mesh.use(table("lines", z.object({ at: z.coerce.string(), due: z.date().default(day(1)) })));
-  await rewrite(rows);
-  assert.equal(await rows.count({ where: { at: "5", due: day(1) } }), 1);
+  await rewrite(mesh.use(table("lines", z.object({ at: z.coerce.string(), due: z.date().default(day(1)) }))));
+  assert.deepEqual([(await stored()).at, (await stored()).due], ["5", undefined]);
+});
+
+test("a default date that is not stored gets one warning, which names the cure", async () => {
+  const lines = [];
+  const log = jsonLogger((line) => lines.push(line), { level: "warn" });
+  await using mesh = await connect({ ...inMemory({ isolated: true }), log });
+  const rowsWith = (name, at) => mesh.use(table(name, z.object({ n: z.int(), at })));
+  const [now, computed] = [() => new Date(), z.int().optional().transform(() => day(1))];
+  for (const key of ["1", "2"]) {
+    await rowsWith("written", z.date().default(now)).set(key, { n: 1 });
+    await rowsWith("rewritten", z.any().optional()).set(key, { n: 1 });
+    await rowsWith("cured", z.coerce.date().default(now)).set(key, { n: 1 });
+    await rowsWith("given", z.date().default(now)).set(key, { n: 1, at: day(1) });
+    await rowsWith("computed", computed).set(key, { n: 1 });
+  }
+  await rewrite(rowsWith("rewritten", z.date().default(now)), undefined, { dryRun: true });
+  assert.deepEqual(lines.map((line) => JSON.parse(line).bucket), ["written", "rewritten"]);
+  assert.match(lines[0], /z\.coerce\.date\(\).*"field":"at"/);
+  assert.equal(await rowsWith("cured", z.coerce.date()).count({ where: { at: { from: new Date(0) } } }), 2);
 });
 
 test("a schema that changes its input does so once, and a date may stand beside listed texts", async () => {

@@ -29,6 +29,7 @@ import { LOCKS } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, keyIn } from "../store/names.ts";
 import { checkInvalidDates, invalidDates, jsonFor } from "./message_values.ts";
+import { warnOfUnstoredDates } from "./date_defaults.ts";
 import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
 import { type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
@@ -255,6 +256,7 @@ export class BucketCore implements Bucket<unknown> {
       checked = isPromise(checking) ? await checking : checking;
       checkInvalidDates(dates, checked.read, full);
       if (isUpdate) checkReadsBack(json, checked, full);
+      if (checked.isInput) warnOfUnstoredDates(checked, this.#options);
       row = checked.isInput ? await this.storedInput(key, checked) : checked;
       this.checkValue(key, row.stored);
     } catch (error) {

@@ -54,7 +54,7 @@ export function parseStored(schema: AnySchema, stored: Decoded): Result {
  */
 export class StoredForms {
   /** Whether further forms may need a conversion. The first value decides. */
-  hasDates: boolean | undefined;
+  #hasDates: boolean | undefined;
   readonly #schema: AnySchema;
   readonly #what: string;
 
@@ -66,10 +66,10 @@ export class StoredForms {
 
   /** Returns what a read would return, or throws as `validate` does. */
   validate(form: Decoded): unknown {
-    const replacements = this.hasDates === false ? [] : READ.replacements;
+    const replacements = this.#hasDates === false ? [] : READ.replacements;
     let runs = 0;
     const run = (schema: AnySchema, value: unknown): Result => {
-      this.hasDates ||= ++runs > 1;
+      this.#hasDates ||= ++runs > 1;
       return runBounded(schema, value);
     };
     return valueOfResult(resultOf(this.#schema, form, { replacements, run }), this.#what, "invalid_argument");
