@@ -67,6 +67,7 @@ for (const [name, source] of Object.entries({ "a process": PROCESS, "a Worker": 
     ) {
       assert.match(text, line);
     }
+    assert.doesNotMatch(text, /no longer declared/);
     assert.deepEqual([code, await read()], [1, first]);
   });
 }

@@ -128,9 +128,12 @@ async function pairsWithSaved(io: Io, line: Line, against: string | undefined): 
     const { name, version } = before;
     const versions = services.filter((service) => service.name === name);
     if (versions.length === 0) {
+      // A service describes the buckets of its whole process, which other services may still declare.
+      const buckets = services.flatMap((service) => service.buckets ?? [])
+        .filter((bucket) => before.buckets?.some((old) => old.name === bucket.name));
       return {
         before,
-        after: { name, version: "removed", endpoints: [], subscriptions: [], buckets: [] },
+        after: { name, version: "removed", endpoints: [], subscriptions: [], buckets },
         isRemoved: true,
       };
     }
