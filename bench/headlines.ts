@@ -3,6 +3,7 @@
  *
  * @module
  */
+import { withMethods } from "./app_start/question.ts";
 import { SERVERS } from "./rest/question.ts";
 import { type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { type Answer, answerTo, type Row, titleOf } from "./page.ts";
@@ -64,6 +65,11 @@ const USUAL: readonly Headline[] = [
     ...cpu("cold_start", "the same, as a binary with bytecode"),
     of: "muon, a binary",
     beside: { Hono: "Hono, a binary" },
+  },
+  {
+    ...cpu("app_start", "the start of an application with a site, a table and 200 methods"),
+    of: withMethods("muon", 200),
+    beside: { Hono: withMethods("Hono", 200) },
   },
   {
     title: "events stored in Redis and handled, on Node",
