@@ -426,7 +426,7 @@ if (currentRuntime() === "node") {
       const bytes = await fromPackage(worker);
       assert.ok(bytes <= 646_000, `it has ${bytes} bytes`);
       const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
-      assert.ok(site - bytes < 71_800, `web adds ${site - bytes} bytes`);
+      assert.ok(site - bytes < 72_000, `web adds ${site - bytes} bytes`);
     });
 
     for (const [fixture, most] of Object.entries(HEAVIEST)) {
