@@ -5,7 +5,7 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
-import type { AnyResource, Resource } from "../../runtime/model/resource.ts";
+import { type AnyResource, IGNORED_CHANGES, type Resource } from "../../runtime/model/resource.ts";
 import { schemaProblem, type StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { checkName } from "../store/names.ts";
@@ -67,6 +67,7 @@ export function config<S extends StandardSchemaV1>(
     open: (context) => new LiveConfig(context, { name, schema, secrets }),
     ready: (live: LiveConfig) => live.ready(),
     report: (live: LiveConfig) => live.report(),
+    ...{ [IGNORED_CHANGES]: (live: LiveConfig) => ({ config: name, count: live.ignoredChanges.length }) },
     bind: (live: LiveConfig, call): Config<unknown> =>
       counted({
         get: () => live.get(),

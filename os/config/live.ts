@@ -115,20 +115,24 @@ export class LiveConfig implements Disposable {
     }
   }
 
+  /** Why the last change of a source is not in use, for each such source. */
+  get ignoredChanges(): ResourceFact[] {
+    return this.#slots.flatMap(({ source, refused, unreadable = refused }) =>
+      unreadable === undefined ? [] : [{ name: IGNORED_FACT, value: unreadable, note: source.name }]
+    );
+  }
+
   /** Returns the changes that were ignored, then each setting with its source, then the store. */
   async report(): Promise<ResourceFact[]> {
     await this.get();
     const { value, sources } = this.#current!;
-    const ignored = this.#slots.flatMap(({ source, refused, unreadable = refused }) =>
-      unreadable === undefined ? [] : [{ name: IGNORED_FACT, value: unreadable, note: source.name }]
-    );
     const settings = [...leaves(value)].map(([path, one]) => ({
       name: path,
       value: shown(path, one, this.#options.secrets),
       note: sources[path]!,
     }));
     const store = { name: STORE_FACT, value: this.#context.use(stores).of(BUCKET).url };
-    return [...ignored, ...settings, store];
+    return [...this.ignoredChanges, ...settings, store];
   }
 
   async #load(): Promise<unknown> {

@@ -119,6 +119,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     const over = (result: EventResult, why?: SpanEnd): number => {
       const ms = host.clock.now() - began;
       stats.count(result, { attempt, ms });
+      if (result !== "postponed") stats.recent.add(began + ms, result === "ok" ? "ok" : "internal");
       if (span !== undefined) span.end(why);
       else if (recorder !== undefined && (why !== undefined || ms > recorder.slow)) {
         recorder.keep({ ...what, ...why, ms }, traceparent);

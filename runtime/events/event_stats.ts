@@ -6,6 +6,7 @@
 
 import type { DeadLetters } from "../broker/broker.ts";
 import type { CallStats } from "../model/call_stats.ts";
+import { RecentCounts } from "../model/recent_counts.ts";
 import type { Traffic } from "../server/debug.ts";
 import { Latency } from "../util/latency.ts";
 import { byStatus, counter, gauge, histogram } from "../util/metrics_text.ts";
@@ -21,6 +22,8 @@ export class SubscriptionStats {
   readonly results: Record<EventResult, number> = { ok: 0, error: 0, retry: 0, postponed: 0, dead_letter: 0 };
   /** Finished deliveries of events that had been delivered before. */
   redeliveries = 0;
+  /** The deliveries of the last minute. */
+  readonly recent: RecentCounts = new RecentCounts();
   /** How long the handler took. */
   readonly latency: Latency = new Latency();
 

@@ -16,7 +16,7 @@ import { memberOf } from "../server/table.ts";
 import type { RunInContext, System } from "../system/platform.ts";
 import { redact } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
-import { byStatus, counter } from "../util/metrics_text.ts";
+import { byStatus, counter, gauge } from "../util/metrics_text.ts";
 import type { MeshCore } from "./mesh_core.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import type { Handled } from "../server/served.ts";
@@ -47,6 +47,10 @@ export interface JobStats {
   readonly labels: Readonly<Record<"service" | "method", string>>;
   /** Its runs by status. */
   readonly runs: CallStats;
+  /** Its last run: when it ended, in ms since the epoch, and `ok` or the status of its error. @default {none} */
+  last?: { readonly time: number; readonly status: string };
+  /** When its last successful run ended, in ms since the epoch. @default {none has succeeded} */
+  lastSuccess?: number;
 }
 
 /** Returns the metrics of jobs. */
@@ -54,6 +58,13 @@ export function jobMetrics(jobs: readonly JobStats[]): string {
   return counter(
     { name: "muon_job_runs_total", help: "Runs of jobs on this node that are over, by status." },
     jobs.flatMap(({ labels, runs }) => byStatus(labels, runs)),
+  ) + gauge(
+    {
+      name: "muon_job_last_success_timestamp_seconds",
+      help:
+        "End of a job's last successful run on this node, in seconds since the epoch; 0 if there is none.",
+    },
+    jobs.map(({ labels, lastSuccess = 0 }) => ({ labels, value: lastSuccess / 1_000 })),
   );
 }
 
@@ -126,15 +137,13 @@ export function hostedJob(
     recorder,
     inScope,
   };
-  const runs = new CallStats();
-  if (workflow === undefined) {
-    options.stats.push({ labels: { service: definition.name, method: member }, runs });
-  }
+  const stats: JobStats = { labels: { service: definition.name, method: member }, runs: new CallStats() };
+  if (workflow === undefined) options.stats.push(stats);
   return {
     name: `${definition.name}/${storedNameOf(job)}`,
     stopping,
     host,
-    run: scoped(inScope, runner(host, member, runs)),
+    run: scoped(inScope, runner(host, member, stats)),
   };
 }
 
@@ -142,7 +151,7 @@ export function hostedJob(
 function runner(
   { service: definition, method, server, recorder }: JobHost,
   member: string,
-  runs: CallStats,
+  stats: JobStats,
 ): HostedJob["run"] {
   const { clock } = server;
   return async (input, { signal, deadline, ended }) => {
@@ -161,15 +170,17 @@ function runner(
     let end: SpanEnd = {};
     try {
       await untilAborted(span?.within?.(work) ?? work(), signal);
-      runs.ok++;
+      stats.runs.ok++;
+      stats.lastSuccess = clock.wall();
       call.log.debug("job done");
     } catch (error) {
       const { status, detail } = MuonError.from(error);
-      runs.fail(status);
+      stats.runs.fail(status);
       end = { status, detail };
       call.log.error("job failed", { error });
       if (span === undefined) recorder?.keep({ ...what, ...end, ms: clock.now() - began }, call.traceparent);
     }
+    stats.last = { time: clock.wall(), status: end.status ?? "ok" };
     span?.end(end);
     ended?.({ status: end.status ?? "ok", detail: end.detail && redact(end.detail), trace: call.traceId });
     return end.status ?? "ok";

@@ -14,7 +14,7 @@ import type {
   ResourceContext,
   ResourcePluginKind,
 } from "../model/resource.ts";
-import { isOnlyBound, REPLACES, resourceProblem } from "../model/resource.ts";
+import { IGNORED_CHANGES, isOnlyBound, REPLACES, resourceProblem } from "../model/resource.ts";
 import type { PluginLoader } from "../config/plugin_catalog.ts";
 import { captureContext } from "../system/async_context.ts";
 import { neverConnected } from "../system/fetch.ts";
@@ -165,6 +165,13 @@ export class Resources implements AsyncDisposable {
   /** The resources that are open. */
   get opened(): readonly AnyResource[] {
     return [...this.#opened.keys()];
+  }
+
+  /** The open configs, each with the number of its sources whose last change is ignored. */
+  get ignoredChanges(): readonly { readonly config: string; readonly count: number }[] {
+    return [...this.#opened].flatMap(([resource, opened]) =>
+      Object(resource)[IGNORED_CHANGES]?.(opened) ?? []
+    );
   }
 
   /** Resolves if a resource is open and ready. */

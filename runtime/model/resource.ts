@@ -39,6 +39,9 @@ export const REPLACES: unique symbol = Symbol.for("muon.resource.replaces");
 /** The key under which an SQL outbox has a function that publishes what is due. The function gets the opened outbox. */
 export const RELAY_DUE: unique symbol = Symbol.for("muon.resource.relayDue");
 
+/** The key under which a config has a function that counts its sources with an ignored change. It gets the opened config. */
+export const IGNORED_CHANGES: unique symbol = /* @__PURE__ */ Symbol.for("muon.resource.ignoredChanges");
+
 /** Whether a resource has the mark {@link ONLY_BOUND}. */
 export function isOnlyBound(resource: AnyResource): boolean {
   return ONLY_BOUND in Object(resource);

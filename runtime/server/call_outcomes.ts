@@ -87,8 +87,11 @@ export class CallOutcomes {
   succeeded({ stats, internal }: TableEntry, context: ServerCall, started: number, how?: Success): void {
     if (context.counted) return;
     context.counted = true;
-    const ms = this.#clock.now() - started;
+    const now = this.#clock.now();
+    const ms = now - started;
     stats.succeed(ms);
+    // A stream is not slow because it lasts.
+    stats.recent.add(now, "ok", how?.items === undefined ? ms : 0);
     const declared = how?.declared;
     if (declared !== undefined) stats.declared.set(declared, (stats.declared.get(declared) ?? 0) + 1);
     if (context.span !== undefined) {
@@ -118,6 +121,7 @@ export class CallOutcomes {
     if (context !== undefined) context.counted = true;
     if (!early) {
       entry.stats.fail(status, ms);
+      entry.stats.recent.add(started + ms, status);
       const end = { status, detail: withCauses(detail, error) };
       if (context?.span !== undefined) this.#endSpan(context, end);
       else if (!entry.internal) this.#record(context ?? callerOf(call), { ...end, ms });
@@ -156,6 +160,7 @@ export class CallOutcomes {
     const ms = now - arrived;
     if (status === "canceled" || status === "deadline_exceeded") stats.canceled++;
     stats.fail(status, ms);
+    stats.recent.add(now, status);
     // A tool that follows `Debug.Recent` always ends by canceling its call.
     if (internal && status === "canceled") return context.span?.end();
     if (context.span !== undefined) this.#endSpan(context, { status, detail });
@@ -175,6 +180,7 @@ export class CallOutcomes {
     const stats = endpoints.entry(service, endpoint)?.stats;
     if (stats !== undefined) stats.requests++;
     (stats ?? known?.unknown ?? this.unknown).fail(status);
+    stats?.recent.add(this.#clock.now(), status);
     const cut = { ...call, service: service.slice(0, MAX_NAME), endpoint: endpoint.slice(0, MAX_NAME) };
     this.#record(cut, { status, detail, ms: 0 });
     // Unknown names are counted together, as callers may send any number of them.

@@ -11,6 +11,7 @@ import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/defi
 import type { Context } from "../model/context.ts";
 import { ownError } from "../model/own_errors.ts";
 import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
+import type { RecentTotals } from "../model/recent_counts.ts";
 import type { ResourceReport } from "../model/resource.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
 import { findWorkflow, type RunsOnDemand, storedNameOf } from "../model/job.ts";
@@ -60,6 +61,8 @@ export interface DebugInfo {
   unregistered?(): boolean;
   /** Counts the calls and events of the process. @default {there are none} */
   traffic?(): Traffic;
+  /** Returns the field `recent` of a service's statistics. @default {it is not counted} */
+  recent?(service: ServiceEntry): RecentStats;
   /** Returns {@link Description.editionRows} of a service. @default {none} */
   editionRows?(service: string): readonly Concern[];
   /** The interceptors of the whole process. @default {none} */
@@ -199,6 +202,18 @@ export interface Stats {
   readonly buckets: readonly number[];
   /** What the process called and published, and the events that the service handled: up to {@link MOST_ROWS} of each. */
   readonly traffic: Traffic;
+}
+
+/** How a service does now, for `muon doctor` and the dashboard. Any caller may read this, so it has no texts of errors. */
+export interface RecentStats {
+  /** The calls of about the last minute. */
+  readonly calls: readonly (RecentTotals & { readonly endpoint: string })[];
+  /** The deliveries of about the last minute. */
+  readonly events: readonly (RecentTotals & { readonly topic: string })[];
+  /** The last run of each job on this node: its end in ms since the epoch, and `ok` or the status of its error. */
+  readonly jobs: readonly { readonly method: string; readonly time: number; readonly status: string }[];
+  /** The configs of the process that ignore a change. */
+  readonly ignoredConfigs: readonly string[];
 }
 
 /** Most rows of each kind in {@link Stats.traffic}: those with the most requests. */
@@ -362,7 +377,7 @@ function recentRequest(input: unknown): RecentRequest {
   return { what, trace, latest, follow: follow === true, interval, payloads: payloads === true };
 }
 
-function stats(service: ServiceEntry, info: DebugInfo): Stats {
+function stats(service: ServiceEntry, info: DebugInfo): Stats & { readonly recent?: RecentStats } {
   const endpoints: Record<string, Stats["endpoints"][string]> = {};
   const mistakes: Record<string, number> = {};
   const total: Counts = { requests: 0, errors: 0, canceled: 0, inflight: 0 };
@@ -394,6 +409,7 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats {
     ...Object.keys(mistakes).length > 0 && { mistakes },
     buckets: LATENCY_BUCKETS,
     traffic: trafficOf(service.definition.name, info),
+    ...info.recent && { recent: info.recent(service) },
   };
 }
 

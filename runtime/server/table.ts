@@ -13,6 +13,7 @@ import {
 } from "../model/interceptor.ts";
 import { typeOf } from "../codec/codec.ts";
 import { CallStats } from "../model/call_stats.ts";
+import { RecentCounts } from "../model/recent_counts.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../model/definition.ts";
 import { errorsProblem, passOnProblem } from "../model/error_options.ts";
 import { isPromise, isStream } from "../util/async.ts";
@@ -36,6 +37,8 @@ export class EndpointStats extends CallStats {
   inflight = 0;
   /** Calls that ended with a declared error, by its name. They count as successful. */
   readonly declared: Map<string, number> = new Map();
+  /** The calls of the last minute. */
+  readonly recent: RecentCounts = new RecentCounts();
   /** Whether the endpoint changes nothing. The queue of a node knows an endpoint only by this object. */
   readonly readOnly: boolean;
 

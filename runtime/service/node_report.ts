@@ -5,9 +5,10 @@
  */
 
 import { trafficWithGateways } from "../mesh/gateway_traffic.ts";
-import type { DebugInfo } from "../server/debug.ts";
+import type { DebugInfo, RecentStats } from "../server/debug.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
 import { type OpsOptions, unready } from "../server/ops.ts";
+import type { ServiceEntry } from "../server/table.ts";
 import { Records } from "./debug_records.ts";
 import { addressCheck } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
@@ -43,6 +44,7 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
       ...how.routes.length > 0 ? trafficWithGateways(mesh) : mesh.traffic,
       handled: parts.subscriptions.stats.map((stats) => stats.row),
     }),
+    recent: (service) => recentStatsOf(parts, service),
     ...(recorder === undefined ? {} : {
       records: new Records({
         system,
@@ -55,6 +57,26 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
         checkTimeout: options.checkTimeout,
       }),
     }),
+  };
+}
+
+function recentStatsOf(parts: ServiceParts, { definition: { name }, endpoints }: ServiceEntry): RecentStats {
+  const now = parts.how.system.clock.now();
+  return {
+    calls: [...endpoints].flatMap(([endpoint, { stats, internal }]) => {
+      const totals = internal ? undefined : stats.recent.totals(now);
+      return totals === undefined ? [] : [{ endpoint, ...totals }];
+    }),
+    events: parts.subscriptions.stats.flatMap(({ labels: { service, topic }, recent }) => {
+      const totals = service === name ? recent.totals(now) : undefined;
+      return totals === undefined ? [] : [{ topic, ...totals }];
+    }),
+    jobs: parts.jobStats.flatMap(({ labels: { service, method }, last }) =>
+      service === name && last !== undefined ? [{ method, ...last }] : []
+    ),
+    ignoredConfigs: parts.mesh.resources.ignoredChanges.flatMap(({ config, count }) =>
+      count > 0 ? [config] : []
+    ),
   };
 }
 

@@ -57,6 +57,14 @@ export function serviceMetrics(
         labels: stats.labels,
         value: subscriptions.countWarnings(stats),
       })),
+    ) +
+    gauge(
+      { name: "muon_config_ignored_changes", help: "Sources of a config whose last change is ignored." },
+      // Several parts of a program may declare the same config.
+      Array.from(
+        Map.groupBy(mesh.resources.ignoredChanges, ({ config }) => config),
+        ([config, all]) => ({ labels: { config }, value: Math.max(...all.map(({ count }) => count)) }),
+      ),
     ) + jobMetrics(jobs) + mesh.counted +
     (await Promise.all([ofSubscriptions(), backlog.metrics(), ofWorkflows()])).join("");
 }

@@ -5,6 +5,7 @@
  */
 
 import type { Components } from "../mesh/components.ts";
+import type { JobStats } from "../mesh/jobs.ts";
 import type { MeshCore } from "../mesh/mesh_core.ts";
 import type { Neighbour } from "../mesh/neighbours.ts";
 import type { AnyResource } from "../model/resource.ts";
@@ -50,6 +51,8 @@ export interface ServiceParts {
   readonly neighbour: Neighbour | undefined;
   /** Resolves when the last run of a job has ended, after the stop has begun. */
   readonly jobs: Promise<void>;
+  /** Count the runs of the jobs. */
+  readonly jobStats: readonly JobStats[];
   /** Aborts `ctx.stopping` of the handlers, and the signal at which the parts end their own work. */
   announceStop(): void;
 }

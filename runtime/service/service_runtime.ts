@@ -63,9 +63,9 @@ export class ServiceRuntime implements ServiceParts {
   readonly own: OwnRecords;
   neighbour: Neighbour | undefined;
   jobs: Promise<void> = Promise.resolve();
+  readonly jobStats: JobStats[] = [];
   readonly #closing: AsyncDisposable[] = [];
   readonly #storedQueues: StoredQueues;
-  readonly #jobStats: JobStats[] = [];
   readonly #metrics: OpsOptions["metrics"];
   readonly #stopping = new AbortController();
 
@@ -173,7 +173,7 @@ export class ServiceRuntime implements ServiceParts {
       mesh: this.mesh,
       subscriptions: this.subscriptions,
       backlog: this.backlog,
-      jobs: this.#jobStats,
+      jobs: this.jobStats,
     });
   }
 
@@ -255,7 +255,7 @@ export class ServiceRuntime implements ServiceParts {
       ...this.how,
       mesh: this.mesh,
       stopping: this.#stopping.signal,
-      stats: this.#jobStats,
+      stats: this.jobStats,
       isLeftToOthers: async (service, job) => {
         await this.readiness.refresh();
         return (await this.#leftToOthers([jobWork(service, job)])).size > 0;
