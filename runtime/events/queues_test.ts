@@ -169,6 +169,7 @@ test("metrics have the backlogs and failed jobs, and do not wait for a silent br
   assert.deepEqual(samples(await service.metrics()), [
     'muon_job_runs_total{service="shop",method="sweep",status="ok"} 0',
     'muon_job_runs_total{service="shop",method="sweep",status="internal"} 1',
+    'muon_job_last_success_timestamp_seconds{service="shop",method="sweep"} 0',
     'muon_queue_waiting_events{topic="t",queue="q"} 2',
     'muon_queue_oldest_event_age_seconds{topic="t",queue="q"} 4',
     'muon_queue_members{topic="t",queue="q"} 1',

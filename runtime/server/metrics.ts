@@ -5,7 +5,7 @@
  * @module
  */
 
-import { byStatus, counter, gauge, histogram } from "../util/metrics_text.ts";
+import { byStatus, counter, gauge, histogram, type Sample } from "../util/metrics_text.ts";
 import { isDebug } from "../model/definition.ts";
 import type { DebugInfo } from "./debug.ts";
 import type { Server } from "./server.ts";
@@ -38,7 +38,8 @@ export function serverMetrics({ services, unknown, debug, ready }: Scraped): str
   const strangers = [
     ...services.map(({ definition, unknown }) => ({ service: definition.name, unknown })),
     { service: UNKNOWN, unknown },
-  ].flatMap(({ service, unknown }) => byStatus({ service, endpoint: UNKNOWN }, unknown).slice(1));
+  ].flatMap(({ service, unknown }) => byStatus({ service, endpoint: UNKNOWN }, unknown))
+    .filter(({ value }) => value > 0);
   const declared = rows.flatMap(({ labels, stats }) =>
     Array.from(stats.declared, ([error, value]) => ({ labels: { ...labels, error }, value }))
   );
@@ -58,6 +59,15 @@ export function serverMetrics({ services, unknown, debug, ready }: Scraped): str
       name: "process_start_time_seconds",
       help: "Start of the service, in seconds since the epoch.",
     }, [{ labels: {}, value: debug.started / 1_000 }]),
+    // Not `process_…`, because prom-client has those names.
+    gauge(
+      { name: "muon_process_resident_memory_bytes", help: "Resident memory of the process." },
+      measured(() => debug.memory?.()),
+    ),
+    counter(
+      { name: "muon_process_cpu_seconds_total", help: "CPU time that the process has used." },
+      measured(() => debug.cpuTime?.()).map(({ labels, value }) => ({ labels, value: value / 1_000 })),
+    ),
     counter(
       { name: "muon_server_requests_total", help: "Calls that ended, by status." },
       [...rows.flatMap(({ labels, stats }) => byStatus(labels, stats)), ...strangers],
@@ -89,4 +99,15 @@ export function serverMetrics({ services, unknown, debug, ready }: Scraped): str
       rows.map(({ labels, stats: { latency } }) => ({ labels, latency })),
     ),
   ].join("");
+}
+
+/** Returns a figure of the process, or nothing if the runtime cannot tell it. */
+function measured(read: () => number | undefined): Sample[] {
+  try {
+    const value = read();
+    return value === undefined ? [] : [{ labels: {}, value }];
+  } catch {
+    // Node reads its memory from a file, which fails with too many open files. The other metrics matter most then.
+    return [];
+  }
 }

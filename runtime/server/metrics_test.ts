@@ -92,6 +92,27 @@ test("a scrape is Prometheus' text format, line by line", () => {
   ) assert.ok(text.split("\n").includes(sample), sample);
 });
 
+test("a method has a series for internal before its first failure, and none for the rarer statuses", () => {
+  assert.deepEqual(scrape().match(/^muon_server_requests_total.* 0$/gm), [
+    'muon_server_requests_total{service="acme.greeter",endpoint="Greeter.Hello",status="internal"} 0',
+  ]);
+});
+
+test("memory and CPU time are there if the runtime tells them", () => {
+  const ofProcess = (known) =>
+    serverMetrics({ services: [], unknown: new CallStats(), debug: { ...debug, ...known }, ready: true })
+      .match(/^muon_process_.*/gm);
+  assert.deepEqual(ofProcess({ memory: () => 50_000_000, cpuTime: () => 1_500 }), [
+    "muon_process_resident_memory_bytes 50000000",
+    "muon_process_cpu_seconds_total 1.5",
+  ]);
+  assert.equal(ofProcess({ memory: () => undefined }), null);
+  const memory = () => {
+    throw new Error("EMFILE: too many open files, uv_resident_set_memory");
+  };
+  assert.deepEqual(ofProcess({ memory, cpuTime: () => 0 }), ["muon_process_cpu_seconds_total 0"]);
+});
+
 test("metrics are empty if nothing is served", () => {
   const text = serverMetrics({ services: [], unknown: new CallStats(), debug, ready: true });
   assert.match(text, /^muon_service_ready 1$/m);

@@ -58,14 +58,13 @@ export function histogram(
 }
 
 /**
- * Returns the number of an endpoint's calls for each status. `ok` is always included, so that rates are correct from
- * the start.
+ * Returns the number of an endpoint's calls for each status. `ok` and `internal` are always included, because
+ * Prometheus' `rate` misses the call with which a series begins. All 17 statuses would be too many series, so
+ * `docs/alerts.yml` finds the first call of the others itself.
  */
 export function byStatus(labels: Labels, { ok, failed }: Pick<CallStats, "ok" | "failed">): Sample[] {
-  return [["ok", ok] as const, ...failed].map(([status, value]) => ({
-    labels: { ...labels, status },
-    value,
-  }));
+  const counts = new Map<string, number>([["ok", ok], ["internal", 0], ...failed]);
+  return Array.from(counts, ([status, value]) => ({ labels: { ...labels, status }, value }));
 }
 
 function family({ name, help }: Metric, type: string, lines: readonly string[]): string {

@@ -64,6 +64,7 @@ test("metrics have calls served and made by status, events and dead letters", as
     [`muon_${side}_requests_total{service="metered.shop",endpoint="Shop.Find",status="ok"}`]: 1,
     [`muon_${side}_requests_total{service="metered.shop",endpoint="Shop.Find",status="not_found"}`]: 1,
     [`muon_${side}_requests_total{service="metered.shop",endpoint="Shop.List",status="ok"}`]: 1,
+    [`muon_${side}_requests_total{service="metered.shop",endpoint="Shop.List",status="internal"}`]: 0,
     [`muon_${side}_request_duration_seconds_count{service="metered.shop",endpoint="Shop.Find"}`]: 2,
   });
   const events = 'service="metered.shop",topic="metered.sold",queue="stock"';
@@ -72,6 +73,7 @@ test("metrics have calls served and made by status, events and dead letters", as
       ...expected("server"),
       'muon_server_requests_total{service="metered.shop",endpoint="unknown",status="unimplemented"}': 1,
       'muon_events_published_total{topic="metered.sold",status="ok"}': 2,
+      'muon_events_published_total{topic="metered.sold",status="internal"}': 0,
       [`muon_events_handled_total{${events},result="ok"}`]: 1,
       [`muon_events_handled_total{${events},result="dead_letter"}`]: 1,
       [`muon_event_redeliveries_total{${events}}`]: 0,
