@@ -25,6 +25,11 @@ export const STORE_FACT = "config store";
 /** In a report, the name of the facts that say why a change was ignored. */
 export const IGNORED_FACT = "ignored change";
 
+/** Names a stored config and the version that a node has read. The note of {@link STORE_FACT} lists these. */
+export function versionNote(layer: string, version: number | ""): string {
+  return `${layer} version ${version}`;
+}
+
 interface Options {
   readonly name: string;
   readonly schema: StandardSchemaV1;
@@ -38,6 +43,8 @@ interface Slot {
   accepted: Layer;
   /** What it set when it was last read. It differs from `accepted` while the schema refuses it. */
   latest: Layer;
+  /** The stored version that was last accepted or refused. @default {0} */
+  version?: number | undefined;
   /** Why it cannot be read. */
   unreadable?: string | undefined;
   /** Why the schema refuses `latest`. */
@@ -131,7 +138,14 @@ export class LiveConfig implements Disposable {
       value: shown(path, one, this.#options.secrets),
       note: sources[path]!,
     }));
-    const store = { name: STORE_FACT, value: this.#context.use(stores).of(BUCKET).url };
+    const versions = this.#slots.flatMap(({ source, version = 0 }) =>
+      source.stored === undefined ? [] : [versionNote(source.stored().layer, version)]
+    );
+    const store = {
+      name: STORE_FACT,
+      value: this.#context.use(stores).of(BUCKET).url,
+      note: versions.join(", "),
+    };
     return [...this.ignoredChanges, ...settings, store];
   }
 
@@ -186,9 +200,11 @@ export class LiveConfig implements Disposable {
 
   async #check(slot: Slot): Promise<void> {
     try {
+      const version = slot.source.stored?.().version;
       const layer = await slot.source.read();
       slot.unreadable = undefined;
       await (this.#applying = this.#applying.then(() => this.#apply(slot, layer)));
+      slot.version = version;
     } catch (error) {
       if (slot.unreadable !== messageOf(error)) this.#logIgnored(slot, slot.unreadable = messageOf(error));
     }

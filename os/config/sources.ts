@@ -39,6 +39,8 @@ export interface Source {
   read(): Promise<Layer>;
   /** Calls `check` whenever the source may have changed. */
   watch(check: () => Promise<void>): void;
+  /** Returns the name and the version of the stored config that it would read now. @default {it is no stored config} */
+  stored?(): { readonly layer: string; readonly version: number };
   /** Returns what it has set after each recent change, the newest first. @default {it keeps no history} */
   history?(): Promise<readonly Layer[]>;
 }
@@ -145,6 +147,7 @@ function storeSources(
         const stored = mirror.entries.get(suffix);
         return { source, values: stored?.values ?? {}, authors: stored?.authors, advice };
       },
+      stored: () => ({ layer, version: mirror.entries.get(suffix)?.version ?? 0 }),
       watch(check) {
         checks.push(check);
         // The store may have changed while the other sources were read.

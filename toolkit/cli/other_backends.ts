@@ -43,14 +43,14 @@ export async function noteOtherBrokers(io: Io, line: Line): Promise<void> {
   });
 }
 
-/** Names the services that read a config from another store than the one at `url`. */
+/** Names the services that read a config from another store than the one at `url`, and returns them. */
 export async function noteOtherStores(
   io: Io,
   line: Line,
   { config, url }: { readonly config: string; readonly url: string },
-): Promise<void> {
+): Promise<ReadonlySet<string>> {
   const own = storeName(url);
-  if (own === undefined) return;
+  if (own === undefined) return new Set();
   const others = new Map<string, Set<string>>();
   await withRecords(io, line, (records, signal) =>
     Promise.all(
@@ -69,6 +69,7 @@ export async function noteOtherStores(
       "to change their settings, run it with the same MUON_KV or --kv as the services",
     );
   }
+  return new Set([...others.values()].flatMap((services) => [...services]));
 }
 
 /** Describes the store from which a service reads a config, if that store is known to differ from `own`. */
@@ -97,7 +98,8 @@ async function otherStoreOf(
     : "the default file of another user or host";
 }
 
-function isMuon({ nodes }: ServiceRecord): boolean {
+/** Whether a service has nodes of muon. */
+export function isMuon({ nodes }: ServiceRecord): boolean {
   return nodes.some(({ metadata }) => metadata.server === "muon");
 }
 

@@ -9,9 +9,10 @@ import {
   configStore,
   type StoredConfig,
 } from "../../../os/config/store.ts";
-import { jsonOrText, leaves, merge, type Tree, treeOf } from "../../../os/config/tree.ts";
+import { isEqual, jsonOrText, leaves, merge, type Tree, treeOf } from "../../../os/config/tree.ts";
 import { stores } from "../../../os/kv/stores.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
+import { noteEffect } from "../config_effect.ts";
 import { writeNote } from "../errors.ts";
 import { readInput } from "../input.ts";
 import { noteOtherStores } from "../other_backends.ts";
@@ -79,23 +80,34 @@ export default defineCommand({
         const own = await store.read(name);
         return printConfigs(io, [await store.read(given!), ...own.version > 0 ? [own] : []]);
       }
-      printConfigs(io, [await perform(store, { action, name, words, io, options: { author, comment } })]);
-      if (action !== "get") await noteOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
+      if (action === "get" && words.length === 0) return printConfigs(io, [await store.read(name)]);
+      const { config, paths } = await perform(store, {
+        action,
+        name,
+        words,
+        io,
+        options: { author, comment },
+      });
+      printConfigs(io, [config]);
+      const elsewhere = await noteOtherStores(io, line, { config: name.split("@")[0]!, url: kv.url });
+      const stored = [...leaves(config.values).keys()];
+      await noteEffect(io, line, { layer: name, version: config.version, paths, stored, elsewhere });
     }, HELP);
     return 0;
   },
 });
 
+/** Makes a change, and returns the config with the paths that the change is about. */
 async function perform(store: ConfigStore, { action, name, words, io, options }: {
   readonly action: string;
   readonly name: string;
   readonly words: readonly string[];
   readonly io: Io;
   readonly options: ChangeOptions;
-}): Promise<StoredConfig> {
-  if (action === "get" && words.length === 0) return await store.read(name);
+}): Promise<{ readonly config: StoredConfig; readonly paths: readonly string[] }> {
   if (action === "set" && words.length > 0) {
-    return await store.update(name, await valuesOf(words, io), options);
+    const patch = await valuesOf(words, io);
+    return { config: await store.update(name, patch, options), paths: [...leaves(patch).keys()] };
   }
   if (action === "unset" && words.length > 0) {
     const { values } = await store.read(name);
@@ -109,10 +121,14 @@ async function perform(store: ConfigStore, { action, name, words, io, options }:
       }
       return merge(all, treeOf(keys, null));
     }, {});
-    return await store.update(name, patch, options);
+    return { config: await store.update(name, patch, options), paths: words };
   }
   if (action === "rollback" && /^\d{1,9}$/.test(words.join(" "))) {
-    return await store.rollback(name, Number(words[0]), options);
+    const before = leaves((await store.read(name)).values);
+    const config = await store.rollback(name, Number(words[0]), options);
+    const after = leaves(config.values);
+    const paths = [...new Set([...before.keys(), ...after.keys()])];
+    return { config, paths: paths.filter((path) => !isEqual(before.get(path), after.get(path))) };
   }
   throw wrongUse(
     "Write get NAME, set NAME PATH=VALUE, unset NAME PATH, log NAME, or rollback NAME VERSION",
