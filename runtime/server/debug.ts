@@ -206,7 +206,7 @@ export interface Stats {
 
 /** How a service does now, for `muon doctor` and the dashboard. Any caller may read this, so it has no texts of errors. */
 export interface RecentStats {
-  /** The calls of about the last minute. */
+  /** The calls of about the last minute. The endpoints with the most errors are first, as tools read only so many. */
   readonly calls: readonly (RecentTotals & { readonly endpoint: string })[];
   /** The deliveries of about the last minute. */
   readonly events: readonly (RecentTotals & { readonly topic: string })[];

@@ -66,7 +66,7 @@ function recentStatsOf(parts: ServiceParts, { definition: { name }, endpoints }:
     calls: [...endpoints].flatMap(([endpoint, { stats, internal }]) => {
       const totals = internal ? undefined : stats.recent.totals(now);
       return totals === undefined ? [] : [{ endpoint, ...totals }];
-    }),
+    }).sort((a, b) => b.errors - a.errors),
     events: parts.subscriptions.stats.flatMap(({ labels: { service, topic }, recent }) => {
       const totals = service === name ? recent.totals(now) : undefined;
       return totals === undefined ? [] : [{ topic, ...totals }];

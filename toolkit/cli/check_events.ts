@@ -1,12 +1,11 @@
 /**
- * What `muon doctor` finds about events and jobs.
+ * Findings about events.
  *
  * @module
  */
 
-import type { ServiceRecord } from "../../plugin.ts";
 import { failureOf as engineFailureOf } from "../../runtime/engine_support/errors.ts";
-import { ANY_BROKER, stuckSince } from "../../runtime/model/event.ts";
+import { ANY_BROKER, type LetterList, stuckSince } from "../../runtime/model/event.ts";
 import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
 import {
   losesEvents,
@@ -16,28 +15,19 @@ import {
 } from "../../runtime/service/one_host.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { Health } from "../../runtime/server/debug.ts";
-import type { CommandLine } from "../process/command_line.ts";
-import { type Asking, readDeadLetters } from "../inspect/dead_letters.ts";
+import { readDeadLetters } from "../inspect/dead_letters.ts";
 import { failureOf } from "./errors.ts";
+import type { Finding, Subject, Survey } from "./findings.ts";
 import type { NodeAnswer } from "./nodes.ts";
 import { eventCount } from "./view/backlog.ts";
 import { ago } from "./view/duration.ts";
 
 /** Age of its oldest event from which a queue with members is reported, in ms. Retries take up to 14 minutes. */
 const BEHIND = 900_000;
-
-/** Something that `muon doctor` reports. */
-export interface Finding {
-  /** Whether it is well; `warn`: it works, and somebody should look at it. */
-  readonly ok: boolean | "warn";
-  /** What was found. */
-  readonly what: string;
-  /** What to do. */
-  readonly next?: string;
-}
+const EVENTS: Subject = { kind: "events" };
 
 /** Returns the services with defaults that are meant for one host. */
-export function checkDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
+export function checkDefaults({ registered: records }: Survey): readonly Finding[] {
   const finding = (warning: string) => (service: string): Finding => {
     const [what, next] = warning.split("; ");
     return { ok: "warn", what: `${service}: ${what}`, next: next! };
@@ -49,7 +39,7 @@ export function checkDefaults(records: readonly ServiceRecord[]): readonly Findi
 }
 
 /** Returns a finding if services use different brokers. */
-export function checkBrokers(records: readonly ServiceRecord[]): readonly Finding[] {
+export function checkBrokers({ registered: records }: Survey): readonly Finding[] {
   const brokers = withOtherBrokers(records, "");
   if (brokers.size < 2) return [];
   const groups = Array.from(brokers, ([broker, services]) => `${broker} (${[...services].join(", ")})`);
@@ -90,24 +80,31 @@ export function checkRelays(answers: readonly NodeAnswer<Health>[]): readonly Fi
   );
 }
 
-/**
- * Returns dead letters, and events that wait for too long.
- *
- * @throws {MuonError} If the broker cannot be read.
- */
-export async function checkKeptEvents(line: CommandLine, how: Asking): Promise<readonly Finding[]> {
-  const [letters, backlog] = await Promise.all([
-    checkDeadLetters(line, how),
-    readBacklog(line, { ...how, patience: how.timeout }),
-  ]);
-  const now = line.system.clock.wall();
-  const broker = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
-  const waiting = [...inQueues(backlog, now), ...inOutboxes(backlog, { now, own: broker })];
-  return [...letters, ...waiting.map((finding): Finding => ({ ok: "warn", ...finding }))];
+/** Returns dead letters, and events that wait for too long. */
+export async function checkKeptEvents(survey: Survey): Promise<readonly Finding[]> {
+  const { line, records, signal, timeout, watching } = survey;
+  try {
+    const [letters, backlog] = await Promise.all([
+      checkDeadLetters(watching?.letters ?? readDeadLetters(line, { records, signal, timeout, most: 1 })),
+      watching?.backlog ?? readBacklog(line, { records, signal, timeout, patience: timeout }),
+    ]);
+    const now = line.system.clock.wall();
+    const broker = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
+    const waiting = [...inQueues(backlog, { now, survey }), ...inOutboxes(backlog, { now, own: broker })];
+    return [...letters, ...waiting].map((finding) => ({
+      ok: "warn",
+      isUrgent: true,
+      about: EVENTS,
+      ...finding,
+    }));
+  } catch (error) {
+    signal.throwIfAborted();
+    return [brokerFailure("the broker", error)];
+  }
 }
 
 /** Returns the finding that the broker, or a part of it, cannot be read. */
-export function brokerFailure(part: string, error: unknown): Finding {
+function brokerFailure(part: string, error: unknown): Finding {
   return {
     ok: false,
     what: `${part} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
@@ -117,12 +114,13 @@ export function brokerFailure(part: string, error: unknown): Finding {
   };
 }
 
-async function checkDeadLetters(line: CommandLine, how: Asking): Promise<readonly Finding[]> {
+async function checkDeadLetters(reading: Promise<LetterList>): Promise<readonly Finding[]> {
   try {
-    const { topics } = await readDeadLetters(line, { ...how, most: 1 });
+    const { topics, latest } = await reading;
     return topics.map(({ topic, count }) => ({
       ok: "warn",
       what: `${topic} has ${count} dead ${count === 1 ? "letter" : "letters"}`,
+      cause: latest.findLast((letter) => letter.topic === topic)?.reason,
       next: "muon events",
     }));
   } catch (error) {
@@ -131,7 +129,10 @@ async function checkDeadLetters(line: CommandLine, how: Asking): Promise<readonl
   }
 }
 
-function* inQueues({ queues, left }: Backlog, now: number): Iterable<Omit<Finding, "ok">> {
+function* inQueues(
+  { queues, left }: Backlog,
+  { now, survey }: { now: number; survey: Survey },
+): Iterable<Omit<Finding, "ok">> {
   for (const { topic, queue, members, waiting, oldest = now } of queues) {
     const what = `${topic} has ${eventCount(waiting)} in the queue ${queue}`;
     if (members === 0 && waiting > 0) {
@@ -140,9 +141,14 @@ function* inQueues({ queues, left }: Backlog, now: number): Iterable<Omit<Findin
         next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,
       };
     } else if (now - oldest > BEHIND) {
+      const member = survey.answers.find(({ value }) =>
+        value?.handled.some((row) => row.topic === topic && row.queue === queue)
+      )?.record.name;
       yield {
         what: `${what}, the oldest for ${ago((now - oldest) / 1_000)}`,
-        next: "look at the log of its members, or start more of them",
+        next: member === undefined
+          ? "look at the log of its members, or start more of them"
+          : `start more nodes of ${member}, or look at their log: muon logs ${member}`,
       };
     }
   }

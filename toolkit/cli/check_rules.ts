@@ -1,5 +1,5 @@
 /**
- * Finds the stored rules that have no effect, for `muon doctor`.
+ * Finds the stored rules that have no effect.
  *
  * @module
  */
@@ -9,31 +9,16 @@ import { ruleProblem, scopeProblem } from "../../os/auth/rule_check.ts";
 import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { CommandLine } from "../process/command_line.ts";
 import { authOf } from "../../web/access/tokens.ts";
 import { readUsage } from "../inspect/resources.ts";
+import type { Finding, Survey } from "./findings.ts";
 
-/** What is wrong, and what to do. */
-export interface RuleFinding {
-  /** What is wrong. */
-  readonly what: string;
-  /** What to do. */
-  readonly next: string;
-}
-
-/**
- * Compares the rules with the services that run.
- *
- * @param how `responding`: the records with the nodes that can be asked whether they have `allow()`.
- */
+/** Compares the rules with the services that run. */
 export async function checkRules(
-  line: CommandLine,
-  { records, responding, signal }: {
-    readonly records: readonly ServiceRecord[];
-    readonly responding: readonly ServiceRecord[];
-    readonly signal: AbortSignal;
-  },
-): Promise<readonly RuleFinding[]> {
+  { line, registered: records, records: responding, signal }: Survey,
+): Promise<readonly Finding[]> {
+  // Without services, no rule can match.
+  if (records.length === 0) return [];
   let rules: readonly Rule[];
   try {
     rules = await authOf(await line.mesh()).rules.list();
@@ -42,26 +27,28 @@ export async function checkRules(
     // The default store does not exist on each runtime.
     if (line.setting("kv") === undefined) return [];
     return [{
+      ok: "warn",
       what: `the rules cannot be read: ${MuonError.from(error).detail}`,
       next: "check --kv and that its server runs",
     }];
   }
-  const findings: RuleFinding[] = [];
+  const findings: Finding[] = [];
   const denials: Rule[] = [];
   for (const rule of rules) {
     const problem = problemOf(rule, records);
     if (problem !== undefined) {
       const start = typeof rule.scope === "string" && scopeProblem(rule) ? "" : "start the service, or ";
       const next = `${start}correct the rule: muon call muon.auth Rule.Update id=${rule.id} …`;
-      findings.push({ what: `the rule "${rule.id}" matches nothing: ${problem}`, next });
+      findings.push({ ok: "warn", what: `the rule "${rule.id}" matches nothing: ${problem}`, next });
     } else if (rule.access === "denied") denials.push(rule);
   }
   const unguarded = await Promise.all(
-    [...Map.groupBy(responding, ({ name }) => name)].map(async ([name, [record]]) => {
+    [...Map.groupBy(responding, ({ name }) => name)].map(async ([name, [record]]): Promise<Finding[]> => {
       const rule = denials.find(({ service }) => service !== "*" && matches(service, name));
       if (rule === undefined) return [];
       const { node, resources } = await readUsage(line, record!, signal);
       return node === undefined || resources.some((one) => one.name === withRules.name) ? [] : [{
+        ok: "warn",
         what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,
         next: "add allow() to the service; without it, only muon api --api_rules applies the rule",
       }];

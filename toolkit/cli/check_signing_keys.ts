@@ -1,6 +1,5 @@
 /**
- * Finds the nodes that refuse valid tokens because they look for the signing keys in a store of their own, for
- * `muon doctor`.
+ * Finds the nodes that refuse valid tokens because they look for the signing keys in a store of their own.
  *
  * @module
  */
@@ -9,11 +8,11 @@ import { authenticator, withRules } from "../../os/auth/authenticator.ts";
 import { BUCKET } from "../../os/auth/layout.ts";
 import { parseUrls } from "../../os/kv/urls.ts";
 import { askEach, placesOf } from "../../os/nodes/places.ts";
-import type { Node, ResourceReport, ServiceRecord } from "../../plugin.ts";
+import type { Node, ResourceReport } from "../../plugin.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import type { Finding } from "./check_events.ts";
+import type { Finding, Survey } from "./findings.ts";
 
 /** A process that issues or verifies tokens with the keys in its store. */
 interface KeyUser {
@@ -29,10 +28,7 @@ interface KeyUser {
  * Returns the nodes with the default store whose keys differ from those of other processes. Two chosen stores are not
  * compared, because different URLs may lead to the same server.
  */
-export async function checkSigningKeys(
-  line: CommandLine,
-  { records, signal }: { readonly records: readonly ServiceRecord[]; readonly signal: AbortSignal },
-): Promise<readonly Finding[]> {
+export async function checkSigningKeys({ line, records, signal }: Survey): Promise<readonly Finding[]> {
   const nodes = await askEach(placesOf(records), async ({ record, node }) => {
     const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal);
     // A node on another host may not show its resources, so it is unknown whether it uses tokens.

@@ -1,15 +1,13 @@
 /**
- * What `muon doctor` finds about workflows.
+ * Findings about workflows.
  *
  * @module
  */
 
 import { isOnEdge } from "../../os/nodes/places.ts";
 import type { FailureGroup } from "../../os/workflow/inspect/messages.ts";
-import type { Asking } from "../inspect/dead_letters.ts";
-import { WorkflowNodes, type WorkflowOverview } from "../inspect/workflows.ts";
-import type { CommandLine } from "../process/command_line.ts";
-import type { Finding } from "./check_events.ts";
+import { type KnownWorkflow, WorkflowNodes, type WorkflowOverview } from "../inspect/workflows.ts";
+import type { Finding, Survey } from "./findings.ts";
 import { ago } from "./view/duration.ts";
 import { countText, orphanAdvice, retryCommand } from "./view/workflows.ts";
 
@@ -20,19 +18,35 @@ const SURGE = 10;
 
 /** Returns the workflows whose runs are blocked, have failed, or wait for a node or for their code. */
 export async function checkWorkflows(
-  line: CommandLine,
-  { records, signal }: Asking,
+  { line, records, signal, watching }: Survey,
 ): Promise<readonly Finding[]> {
   const ofProcesses = records.filter(({ nodes }) => !nodes.every(isOnEdge));
   const nodes = new WorkflowNodes(line, signal);
   const [workflows, orphans] = await Promise.all([nodes.overview(ofProcesses), nodes.orphans(ofProcesses)]);
+  const ofWorkflows = await Promise.all(workflows.map(async (overview) => {
+    const { service, workflow, blocked = 0 } = overview;
+    const about = { kind: "workflow", service, name: workflow } as const;
+    const known = { service, workflow, records: ofProcesses.filter(({ name }) => name === service) };
+    // Only the dashboard shows the cause.
+    const cause = blocked > 0 && watching !== undefined ? await whyBlocked(nodes, known) : undefined;
+    return [
+      ...Array.from(
+        problemsOf(overview, cause),
+        (problem): Finding => ({ ok: "warn", isUrgent: true, ...problem, about }),
+      ),
+      ...Array.from(failuresOf(overview), (failure): Finding => ({ ...failure, about })),
+    ];
+  }));
   return [
-    ...workflows.flatMap((workflow) => [
-      ...Array.from(problemsOf(workflow), (problem): Finding => ({ ok: "warn", ...problem })),
-      ...failuresOf(workflow),
-    ]),
+    ...ofWorkflows.flat(),
     ...orphans.map((orphan): Finding => ({ ok: orphan.haveEnded || "warn", ...orphanAdvice(orphan) })),
   ];
+}
+
+/** Returns the reason of the first blocked run, if a node tells it. */
+function whyBlocked(nodes: WorkflowNodes, known: KnownWorkflow): Promise<string | undefined> {
+  return nodes.ask(known, { action: "list", state: "blocked", limit: 1 })
+    .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
 }
 
 /** A shop has declined cards every day, so only faults and surges are warnings. Failed runs never change the exit code. */
@@ -80,6 +94,7 @@ function causeText({ step, error }: FailureGroup): string {
 
 function* problemsOf(
   { service, workflow, version, blocked = 0, overdue = 0, newer = 0, error }: WorkflowOverview,
+  blockedBy: string | undefined,
 ): Iterable<Omit<Finding, "ok">> {
   const name = `${service} ${workflow}`;
   if (error !== undefined) {
@@ -88,6 +103,7 @@ function* problemsOf(
   if (blocked > 0) {
     yield {
       what: `${name} has ${countText(blocked)} blocked ${blocked === 1 ? "run" : "runs"}`,
+      cause: blockedBy,
       next: `muon workflows ${name} --state blocked`,
     };
   }

@@ -15,14 +15,21 @@ export interface HealthAnswer extends NodeAnswer<Health> {
   readonly failing: Readonly<Record<string, unknown>> | undefined;
 }
 
-/** Asks all nodes. They also run their checks now: an idle node has an old result, and older releases keep none. */
+/**
+ * Asks all nodes. Unless `runsChecks` is `false`, they also run their checks now: an idle node has an old result, and
+ * older releases keep none.
+ */
 export async function healthOfNodes(
   line: Parameters<typeof eachNode>[0],
   records: readonly ServiceRecord[],
-  how: { readonly signal: AbortSignal; readonly warm?: boolean },
+  { runsChecks = true, ...how }: {
+    readonly signal: AbortSignal;
+    readonly warm?: boolean;
+    readonly runsChecks?: boolean;
+  },
 ): Promise<readonly HealthAnswer[]> {
   const answers = await eachNode<Health>(line, records, { ...how, endpoint: "Debug.Health" });
-  const running = answers.filter(({ value }) => value?.status === "ok")
+  const running = answers.filter(({ value }) => runsChecks && value?.status === "ok")
     .map(({ record, node }) => ({ ...record, nodes: [node] }));
   const checked = await eachNode<{ readonly failing?: unknown }>(line, running, {
     endpoint: "Debug.Ready",

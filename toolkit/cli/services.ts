@@ -74,7 +74,7 @@ export async function findService(
 }
 
 /** Describes a record that the last read skipped for its newer format; `undefined` if there is none. */
-export function unreadableIn(registry: Registry, service?: string): string | undefined {
+export function unreadableIn(registry: Pick<Registry, "unreadable">, service?: string): string | undefined {
   const record = registry.unreadable?.(service);
   return record && `Cannot read the registry record ${record}`;
 }
@@ -100,7 +100,7 @@ export function nothingIn(registry: Registry): string {
 }
 
 /** A registry for messages: `file registry`. */
-export function placeOf({ name, namespace }: Registry): string {
+export function placeOf({ name, namespace }: Pick<Registry, "name" | "namespace">): string {
   return `${name} registry${namespace === undefined ? "" : ` of the namespace "${namespace}"`}`;
 }
 

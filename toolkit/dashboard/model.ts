@@ -6,6 +6,7 @@
 
 import type { ListedLetter } from "../../runtime/model/event.ts";
 import type { Span } from "../../runtime/model/span.ts";
+import type { Finding } from "../cli/findings.ts";
 import type { Backlog } from "../inspect/backlog.ts";
 
 /**
@@ -38,6 +39,8 @@ export interface Update {
   readonly letters?: readonly ListedLetter[] | null;
   /** The events that wait. `null`: they cannot be counted. */
   readonly backlog?: Omit<Backlog, "unread"> | null;
+  /** What `muon doctor` would report, without what is well. */
+  readonly findings?: readonly Finding[];
   /** Requests that are new or have changed. */
   readonly traces?: readonly Trace[];
   /** New log lines, the oldest first. */
@@ -56,8 +59,6 @@ export interface ServiceView {
   readonly methods: readonly MethodView[];
   /** Topics that it subscribes to. */
   readonly topics: readonly string[];
-  /** Whether its versions take and return the same. */
-  readonly agrees: boolean;
 }
 
 /** A method, as the registry has it. */
@@ -95,6 +96,10 @@ export interface NodeView {
   readonly started?: number;
   /** Calls that run now. */
   readonly inflight?: number;
+  /** Resident memory of its process, in bytes. */
+  readonly memory?: number;
+  /** Its calls and deliveries in the last minute, and how many of them failed. */
+  readonly recent?: { readonly requests: number; readonly errors: number };
 }
 
 /** Calls from one service to another, or events that one publishes and another handles. */
@@ -191,4 +196,5 @@ export interface SubscriptionDetails {
   readonly type: string;
 }
 
+export type { Finding };
 export type { Usage } from "../inspect/resources.ts";

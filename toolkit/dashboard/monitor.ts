@@ -10,21 +10,25 @@ import type { CommandLine } from "../process/command_line.ts";
 import { redactedError } from "../../web/gateway/outside_error.ts";
 import type { Mesh } from "../../mod.ts";
 import { type ServiceRecord, sleep, type Timer } from "../../plugin.ts";
-import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
-import { readBacklog } from "../inspect/backlog.ts";
-import { isAlive, reasonOf } from "../cli/nodes.ts";
+import type { LetterList } from "../../runtime/model/event.ts";
+import { hasProtocol, isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
+import { type Backlog, readBacklog } from "../inspect/backlog.ts";
+import { registryFailure } from "../cli/check_records.ts";
+import { isAlive, type NodeAnswer } from "../cli/nodes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
+import type { LineWithTimeout } from "../inspect/describe_record.ts";
 import { Descriptions } from "./descriptions.ts";
+import { LiveFindings } from "./live_findings.ts";
 import type { Line, Point, ServiceView, Update } from "./model.ts";
 import { KeptPayloads } from "./payloads.ts";
 import { KEPT, Series } from "./rates.ts";
 import { Recordings } from "./recordings.ts";
 import { KeptRequests } from "./requests.ts";
-import { type Counts, readStats } from "./stats.ts";
+import { type Counted, type Counts, readStats } from "./stats.ts";
 import { callTo, type Place, processOf, sample } from "./targets.ts";
 import { Traces } from "./traces.ts";
 import { sumOf, Traffic } from "./traffic.ts";
-import { type Look, nodesOf, servicesOf } from "./views.ts";
+import { nodesOf, servicesOf } from "./views.ts";
 
 /** Time between two looks, in ms. */
 const INTERVAL = 1_000;
@@ -39,9 +43,6 @@ const NO_BACKLOG = { queues: [], scheduled: [], outboxes: [] } as const;
 const LINES = 500;
 /** How long it goes on when the last page is closed, in ms: somebody may load it again. */
 const GRACE = 3_000;
-
-/** What a {@link Monitor} needs of a command line. */
-export type MonitorLine = Pick<CommandLine, "system" | "registry" | "mesh" | "broker">;
 
 /**
  * Looks at all services, and tells everyone who listens. It asks each node once a second however many listen, and none if
@@ -60,7 +61,7 @@ export class Monitor implements AsyncDisposable {
   readonly payloads: KeptPayloads = new KeptPayloads();
   /** The latest HTTP requests of the site. */
   readonly requests: KeptRequests;
-  readonly #line: MonitorLine;
+  readonly #line: LineWithTimeout;
   readonly #listeners = new Set<(update: string) => void>();
   /** The parts that pages have. */
   #sent = new Map<string, { readonly part: unknown; readonly text: string }>();
@@ -76,6 +77,12 @@ export class Monitor implements AsyncDisposable {
     view: NO_BACKLOG,
     stale: 0,
   };
+  /** The latest readings of both, also while they run or if they have failed. */
+  #read: { letters: Promise<LetterList>; backlog: Promise<Backlog> } = {
+    letters: Promise.resolve({ latest: [], topics: [] }),
+    backlog: Promise.resolve({ ...NO_BACKLOG, unread: [] }),
+  };
+  #findings: LiveFindings;
   /** Nodes that do not show their backlog. They would log each request. */
   readonly #denying = new Set<string>();
   #records: readonly ServiceRecord[] = [];
@@ -88,9 +95,10 @@ export class Monitor implements AsyncDisposable {
   #running: Promise<void> = Promise.resolve();
 
   /** @param requests Gets the requests that nodes have recorded. A gateway is no node, and adds its own. */
-  constructor(line: MonitorLine, requests: KeptRequests = new KeptRequests()) {
+  constructor(line: CommandLine, requests: KeptRequests = new KeptRequests()) {
     this.requests = requests;
-    this.#line = line;
+    this.#line = line as LineWithTimeout;
+    this.#findings = new LiveFindings(line.system.clock);
     this.descriptions = new Descriptions(line);
   }
 
@@ -159,8 +167,12 @@ export class Monitor implements AsyncDisposable {
         await this.#look(cache, { signal, round, recordings });
       } catch (error) {
         if (signal.aborted) return;
-        const { detail } = redactedError(error);
-        this.#send({ time: clock.wall(), registry: { name: registry.name, away: 0, error: detail } });
+        const failure = redactedError(error);
+        this.#send({
+          time: clock.wall(),
+          registry: { name: registry.name, away: 0, error: failure.detail },
+          findings: [registryFailure(registry, failure)],
+        });
       }
       const left = INTERVAL - (clock.now() - started);
       await sleep(clock, Math.max(INTERVAL / 4, left), { signal }).catch(() => {});
@@ -175,6 +187,7 @@ export class Monitor implements AsyncDisposable {
     this.#history = [];
     this.#lines = [];
     this.#log = [];
+    this.#findings = new LiveFindings(this.#line.system.clock);
     this.#series = new Series();
     this.#traffic = new Traffic();
     this.#traces = new Traces();
@@ -204,11 +217,9 @@ export class Monitor implements AsyncDisposable {
       this.#records = records;
       this.#services = servicesOf(records);
     }
-    const nodes = nodesOf(places, looks);
-    recordings.look(
-      looks.filter(({ state }) => state === "ok"),
-      new Map(nodes.map(({ short }, at) => [places[at]!.node, short])),
-    );
+    const nodes = nodesOf(places, looks, this.#findings.earlier);
+    const ids = new Map(nodes.map(({ short }, at) => [places[at]!.node, short]));
+    recordings.look(looks.filter(({ value }) => value !== undefined), ids);
     const topics = this.#traffic.topics(records, this.descriptions);
     if (round % LETTERS.every === 0) {
       // A broker on a server may not know that the number of dead letters has changed.
@@ -217,6 +228,17 @@ export class Monitor implements AsyncDisposable {
       void this.#readLetters(asked, { always, signal });
     }
     if (this.#backlog.stale <= clock.now()) void this.#readBacklog(asked, signal);
+    const answers = looks.filter(({ record }) => hasProtocol(record));
+    const findings = this.#findings.look({
+      line: this.#line,
+      registry,
+      registered: records.filter(hasProtocol),
+      records: answers.filter((answer) => isAlive(answer) && !this.#denying.has(answer.node.id))
+        .map(({ record, node }) => ({ ...record, nodes: [node] })),
+      answers,
+      ids,
+      signal,
+    }, this.#read);
     const points = this.#series.take();
     this.#history = [...this.#history, points].slice(-KEPT);
     this.#send({
@@ -230,6 +252,7 @@ export class Monitor implements AsyncDisposable {
       topics,
       letters: this.#letters.views,
       backlog: this.#backlog.view,
+      findings,
       traces: this.#traces.take(),
       lines: this.#lines.splice(0).sort((a, b) => a.time < b.time ? -1 : 1),
     });
@@ -250,12 +273,9 @@ export class Monitor implements AsyncDisposable {
       const { size = 0 } = broker.deadLetters ?? {};
       if (broker.can.durable && !always && size === this.#letters.size) return;
       const records = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
-      const { latest, unread } = await readDeadLetters(this.#line, {
-        records,
-        signal,
-        timeout: PATIENCE,
-        most: 100,
-      });
+      const reading = readDeadLetters(this.#line, { records, signal, timeout: PATIENCE, most: 100 });
+      this.#read.letters = reading;
+      const { latest, unread } = await reading;
       this.#letters = { size, views: latest.length === 0 && unread.length > 0 ? null : latest.toReversed() };
     } catch {
       this.#letters = { size: 0, views: null };
@@ -270,7 +290,8 @@ export class Monitor implements AsyncDisposable {
       ...record,
       nodes: [node],
     }));
-    const view = await readBacklog(this.#line, { records, signal }).then(({ unread, ...view }) => {
+    this.#read.backlog = readBacklog(this.#line, { records, signal });
+    const view = await this.#read.backlog.then(({ unread, ...view }) => {
       for (const { node, error } of unread) {
         if (error.status === "permission_denied") this.#denying.add(node.id);
       }
@@ -280,24 +301,22 @@ export class Monitor implements AsyncDisposable {
     this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG.every, pause) };
   }
 
-  async #ask(mesh: Mesh, place: Place, signal: AbortSignal): Promise<Look> {
+  async #ask(mesh: Mesh, place: Place, signal: AbortSignal): Promise<NodeAnswer<Counted>> {
     const { record, node } = place;
     try {
       const how = { ...callTo(node), timeout: PATIENCE, signal };
+      // A look waits for its slowest node, so a response may be as old as that.
       return {
         ...place,
-        counted: readStats(await mesh.call(record.name, "Debug.Stats", undefined, how)),
-        state: "ok",
+        value: readStats(await mesh.call(record.name, "Debug.Stats", undefined, how)),
+        ms: PATIENCE,
       };
-    } catch (thrown) {
-      const error = redactedError(thrown);
-      return isAlive({ ...place, error, ms: 0 })
-        ? { ...place, state: "plain" }
-        : { ...place, state: "down", error: reasonOf(error) };
+    } catch (error) {
+      return { ...place, error: redactedError(error), ms: PATIENCE };
     }
   }
 
-  #count(looks: readonly Look[], places: readonly Place[]): void {
+  #count(looks: readonly NodeAnswer<Counted>[], places: readonly Place[]): void {
     const now = this.#line.system.clock.now();
     const seconds = Math.max(0.1, (now - this.#looked) / 1_000);
     this.#looked = now;
@@ -305,7 +324,7 @@ export class Monitor implements AsyncDisposable {
     const asked = Map.groupBy(looks, ({ record }) => record.name);
     const processes = new Set<string>();
     for (const look of looks) {
-      const { record: { name }, node, counted } = look;
+      const { record: { name }, node, value: counted } = look;
       if (counted === undefined) continue;
       const share = all.get(name)!.length / asked.get(name)!.length;
       for (const [endpoint, counts] of counted.endpoints) {

@@ -81,7 +81,7 @@ describe("the page of muon web", { skip }, () => {
       }
     }, 100);
     try {
-      await shows("payments fails");
+      await shows("shop.payments charge: ");
       await shows("the card of u4 was declined");
       await shows("1 dead letter");
       await page.waitForSelector(".wire .flow");

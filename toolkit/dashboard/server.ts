@@ -164,7 +164,8 @@ function live(monitor: Monitor, left: AbortSignal): Response {
     cancel: end,
   });
   return new Response(body, {
-    headers: { "content-type": "text/event-stream", "cache-control": "no-store" },
+    // Without the last header, nginx holds the updates back until its buffer is full.
+    headers: { "content-type": "text/event-stream", "cache-control": "no-store", "x-accel-buffering": "no" },
   });
 }
 

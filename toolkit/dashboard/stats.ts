@@ -5,6 +5,8 @@
  */
 
 import type { Stats } from "../../plugin.ts";
+import type { RecentTotals } from "../../runtime/model/recent_counts.ts";
+import type { RecentStats } from "../../runtime/server/debug.ts";
 import { failingText } from "../inspect/failing_checks.ts";
 
 /** Most endpoints, and rows of traffic, that are read of one node. */
@@ -25,10 +27,27 @@ interface Sender {
   readonly from?: string;
 }
 
+/** The calls of an endpoint or the deliveries of a topic, with its `name`. */
+type NamedTotals = RecentTotals & { readonly name: string };
+
+/** How a service does now on one node. */
+export interface Recent extends Pick<RecentStats, "jobs" | "ignoredConfigs"> {
+  readonly calls: readonly NamedTotals[];
+  readonly events: readonly NamedTotals[];
+}
+
 /** What a node counted since it started. */
 export interface Counted {
   /** Start of the process, in s since the epoch. */
   readonly started: number | undefined;
+  /** The node's time, in s since the epoch. @default {it does not say} */
+  readonly timestamp?: number;
+  /** For how long the node has not reached its registry, in s. @default {it reaches it} */
+  readonly registryAway?: number;
+  /** Resident memory of the process, in bytes. @default {it does not say} */
+  readonly memory?: number;
+  /** Its last minute. @default {it does not count that} */
+  readonly recent?: Recent;
   readonly inflight: number;
   /** The failing checks with their reasons. @default {the node is ready} */
   readonly unready?: string;
@@ -69,6 +88,10 @@ export function readStats(value: unknown): Counted {
   const unready = failingText(stats.unready);
   return {
     ...unready !== undefined && { unready },
+    ...typeof stats.timestamp === "number" && { timestamp: stats.timestamp },
+    ...count(stats.registryAway) > 0 && { registryAway: count(stats.registryAway) },
+    ...count(stats.memory) > 0 && { memory: count(stats.memory) },
+    ...stats.recent !== undefined && { recent: readRecent(fields(stats.recent)) },
     started: count(stats.started) || undefined,
     inflight: count(stats.inflight),
     buckets: list(stats.buckets).map(count),
@@ -76,6 +99,54 @@ export function readStats(value: unknown): Counted {
     calls: rows(list(traffic.calls).flatMap(bySender), ["service", "endpoint"]),
     published: rows(list(traffic.published).flatMap(ownEvents).flatMap(bySender), ["topic"]),
     handled: rows(traffic.handled, ["service", "topic", "queue"]),
+  };
+}
+
+function readRecent({ calls, events, jobs, ignoredConfigs }: Readonly<Record<string, unknown>>): Recent {
+  const totals = (given: unknown, key: string): NamedTotals[] =>
+    list(given).map(fields).map((row) => ({
+      name: text(row[key]),
+      requests: count(row.requests),
+      errors: count(row.errors),
+      timeouts: count(row.timeouts),
+      refused: count(row.refused),
+      slow: count(row.slow),
+    })).filter(({ requests }) => requests > 0);
+  return {
+    calls: totals(calls, "endpoint"),
+    events: totals(events, "topic"),
+    jobs: list(jobs).map(fields).map(({ method, time, status }) => (
+      { method: text(method), time: count(time), status: text(status) }
+    )),
+    ignoredConfigs: list(ignoredConfigs).map(text),
+  };
+}
+
+/**
+ * Returns the latest calls and deliveries of a node. If the node does not count its last minute, they are those since
+ * an earlier look, or else since its start.
+ */
+export function recentOf(now: Counted, earlier: Counted | undefined): Pick<Recent, "calls" | "events"> {
+  if (now.recent !== undefined) return now.recent;
+  type Sum = Pick<Counts, "requests" | "errors">;
+  const grown = (name: string, { requests, errors }: Sum, before: Sum | undefined): NamedTotals[] => {
+    const more = {
+      requests: count(requests - (before?.requests ?? 0)),
+      errors: count(errors - (before?.errors ?? 0)),
+    };
+    // A call is counted when it arrives, and its error when it ends.
+    more.requests = Math.max(more.requests, more.errors);
+    return more.requests === 0 ? [] : [{ name, ...more, timeouts: 0, refused: 0, slow: 0 }];
+  };
+  return {
+    calls: [...now.endpoints].flatMap(([name, counts]) => grown(name, counts, earlier?.endpoints.get(name))),
+    events: now.handled.flatMap((row) =>
+      grown(
+        row.topic,
+        row,
+        earlier?.handled.find(({ topic, queue }) => topic === row.topic && queue === row.queue),
+      )
+    ),
   };
 }
 
@@ -108,6 +179,10 @@ export function fields(value: unknown): Readonly<Record<string, unknown>> {
 
 function list(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value.slice(0, MOST) : [];
+}
+
+function text(value: unknown): string {
+  return typeof value === "string" ? value : "";
 }
 
 function count(value: unknown): number {

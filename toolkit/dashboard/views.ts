@@ -6,10 +6,13 @@
 
 import type { ServiceRecord } from "../../plugin.ts";
 import { UNREADY } from "../../runtime/model/record/readiness.ts";
+import { sumOfTotals } from "../../runtime/model/recent_counts.ts";
+import { isAlive, type NodeAnswer, reasonOf } from "../cli/nodes.ts";
 import { memberOf, methodsOf, shortIds } from "../cli/services.ts";
 import { reads } from "./descriptions.ts";
+import { rounded } from "./rates.ts";
 import type { NodeView, ServiceView } from "./model.ts";
-import type { Counted } from "./stats.ts";
+import { type Counted, recentOf } from "./stats.ts";
 import type { Place } from "./targets.ts";
 
 /** Metadata of nodes that muon and Go Micro write; the rest are labels. */
@@ -27,15 +30,6 @@ const NOT_LABELS = new Set([
   "protocol",
   "sidecar",
 ]);
-
-/** What one node said. */
-export interface Look extends Place {
-  /** What it counted. */
-  readonly counted?: Counted;
-  readonly state: NodeView["state"];
-  /** Why it is down. */
-  readonly error?: string;
-}
 
 /** The services of some records. */
 export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceView[] {
@@ -56,20 +50,35 @@ export function servicesOf(records: readonly ServiceRecord[]): readonly ServiceV
         versions.flatMap(({ endpoints }) => endpoints.flatMap(({ metadata }) => metadata.topic ?? [])),
       ),
     ].sort(),
-    agrees: agree(versions),
   }));
 }
 
-/** The nodes of all services, with what those said that were asked. */
-export function nodesOf(places: readonly Place[], looks: readonly Look[]): readonly NodeView[] {
-  const said = new Map(looks.map((look) => [look.node, look]));
+/**
+ * The nodes of all services, with what those said that were asked.
+ *
+ * @param earlier What each node had counted up to a minute ago, by the node's id.
+ */
+export function nodesOf(
+  places: readonly Place[],
+  answers: readonly NodeAnswer<Counted>[],
+  earlier: ReadonlyMap<string, Counted>,
+): readonly NodeView[] {
+  const said = new Map(answers.map((answer) => [answer.node, answer]));
   const names = new Map(
     [...Map.groupBy(places, ({ record }) => record.name).values()].flatMap((nodes) => [
       ...shortIds([...new Set(nodes.map(({ record }) => record))]),
     ]),
   );
   return places.map(({ record, node }) => {
-    const { state = "unknown", error, counted } = said.get(node) ?? {};
+    const answer = said.get(node);
+    const counted = answer?.value;
+    const state = answer === undefined
+      ? "unknown"
+      : counted !== undefined
+      ? "ok"
+      : isAlive(answer)
+      ? "plain"
+      : "down";
     const unready = state === "down" ? undefined : counted?.unready ?? node.metadata[UNREADY];
     const labels = Object.entries(node.metadata).filter(([key, value]) =>
       !NOT_LABELS.has(key) && record.metadata[key] !== value
@@ -84,20 +93,15 @@ export function nodesOf(places: readonly Place[], looks: readonly Look[]): reado
       ...(node.metadata.sidecar === undefined ? {} : { sidecar: true }),
       state,
       ...(unready === undefined ? {} : { unready }),
-      ...(error === undefined ? {} : { error }),
-      ...(counted === undefined ? {} : { started: counted.started, inflight: counted.inflight }),
+      ...(state === "down" ? { error: reasonOf(answer!.error!) } : {}),
+      ...(counted === undefined ? {} : numbersOf(counted, earlier.get(node.id) ?? counted)),
     };
   });
 }
 
-/** Whether versions of a service take and return the same in the methods that they share. */
-function agree(versions: readonly ServiceRecord[]): boolean {
-  const schemas = new Map<string, string | undefined>();
-  return versions.every(({ endpoints }) =>
-    endpoints.every(({ name, metadata: { schema } }) => {
-      const other = schemas.get(name) ?? schema;
-      schemas.set(name, other);
-      return other === schema;
-    })
-  );
+function numbersOf(counted: Counted, earlier: Counted): Partial<NodeView> {
+  const { started, inflight, memory } = counted;
+  const { calls, events } = recentOf(counted, earlier);
+  const { requests, errors } = sumOfTotals([...calls, ...events]);
+  return { started, inflight, memory: memory && rounded(memory), recent: { requests, errors } };
 }

@@ -49,6 +49,13 @@ export interface GuardOptions {
   /** Whether the handler answers CORS preflights itself. They carry no token, and so pass without. @default {false} */
   readonly preflights?: boolean;
   /**
+   * Whether the server is the dashboard, which a proxy may serve at another port or below a path. Its handler takes
+   * only JSON, no WebSocket, and sends no CORS headers.
+   *
+   * @default {false}
+   */
+  readonly isDashboard?: boolean;
+  /**
    * Set if the handler is a front door, which decides about pages when it knows the route. With `web`, the door also
    * chooses all headers of its responses.
    *
@@ -92,6 +99,7 @@ export class Guard {
   readonly #takesOrigins: boolean;
   readonly #name: string;
   readonly #authFlag: string | null;
+  readonly #isDashboard: boolean;
 
   /** @param options `local`: whether only this machine can reach the server. */
   constructor(
@@ -105,6 +113,7 @@ export class Guard {
       authFlag,
       authenticates = false,
       preflights = false,
+      isDashboard = false,
       door,
     }:
       & GuardOptions
@@ -115,6 +124,7 @@ export class Guard {
     this.#name = name;
     this.#authFlag = authFlag === undefined ? `--${name}_token` : authFlag;
     this.#local = local;
+    this.#isDashboard = isDashboard;
     this.#authenticates = authenticates;
     this.#preflights = preflights;
     this.#takesOrigins = origins !== undefined;
@@ -138,7 +148,7 @@ export class Guard {
       );
     }
     const verdict = this.#checksPages ? this.#cors.pageOf(method, pageHeaders(request)) : undefined;
-    if (verdict === "foreign" || verdict === "embedding") {
+    if ((verdict === "foreign" && !this.#isProxiedPage(headers)) || verdict === "embedding") {
       const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "another site";
       return refusal(
         "permission_denied",
@@ -185,6 +195,15 @@ export class Guard {
     return isEmbedded ? { "cross-origin-resource-policy": "cross-origin" } : undefined;
   }
 
+  /**
+   * A plain proxy replaces `Host`, and over `http://` a browser does not say that a page is the server's own. A page on
+   * another port of that name passes, too, but gains nothing: its browser neither sends JSON nor shows the response.
+   */
+  #isProxiedPage(headers: GuardedRequest["headers"]): boolean {
+    return this.#isDashboard && headers.get("sec-fetch-site") === null &&
+      this.#names.has(URL.parse(headers.get("origin") ?? "")?.hostname ?? "");
+  }
+
   /** On loopback, no other address is a name of this server. */
   #isOwn({ host, hostname }: URL): boolean {
     const isAddress = hostname.startsWith("[") || /^[\d.]+$/.test(hostname);
@@ -219,11 +238,16 @@ export class Guard {
     const typed = method === "GET" ? searchParams.get("token") : null;
     if (typed !== null && same(typed, token)) {
       // The token is not to stay in the address, where others see it.
+      // Only the browser knows the path below which a proxy serves the dashboard, and limits the cookie to that path.
+      const isRelative = this.#isDashboard && pathname === "/";
       return new Response(null, {
         status: 303,
         headers: {
-          location: pathname.replace(/^\/+/, "/"),
-          "set-cookie": `${cookie}=${value}; Path=/; HttpOnly; SameSite=Lax; Max-Age=${REMEMBERED}` +
+          location: isRelative ? "./" : pathname.replace(/^\/+/, "/"),
+          "set-cookie":
+            `${cookie}=${value}; ${
+              isRelative ? "" : "Path=/; "
+            }HttpOnly; SameSite=Lax; Max-Age=${REMEMBERED}` +
             (protocol === "https:" ? "; Secure" : ""),
         },
       });

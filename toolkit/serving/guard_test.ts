@@ -191,6 +191,28 @@ test("a server with a token is open to those who show it, in a header or once in
   assert.equal((await send(server, { method: "POST", headers: foreign })).status, 403);
 });
 
+test("behind a proxy that replaces Host, only the dashboard takes its named page over http", async () => {
+  const named = { hosts: ["ops.example"] };
+  await using dashboard = await serve({ ...named, isDashboard: true });
+  await using other = await serve(named);
+  const status = async (server, headers) =>
+    (await send(server, { method: "POST", headers: { ...JSON_TYPE, ...headers } })).status;
+  const page = { origin: "http://ops.example:8080" };
+  assert.equal(await status(dashboard, page), 200);
+  assert.equal(await status(other, page), 403);
+  assert.equal(await status(dashboard, { origin: "http://evil.example:8080" }), 403);
+  assert.equal(await status(dashboard, { origin: "null" }), 403);
+  assert.equal(await status(dashboard, { ...page, "sec-fetch-site": "same-site" }), 403);
+  assert.equal(await status(dashboard, { ...page, "content-type": "text/plain" }), 415);
+});
+
+test("the dashboard signs a browser in below the path that only the browser knows", async () => {
+  await using server = await serve({ token: TOKEN, isDashboard: true });
+  const { headers } = await send(server, { path: `/?token=${encodeURIComponent(TOKEN)}` });
+  assert.equal(headers.location, "./");
+  assert.doesNotMatch(headers["set-cookie"]![0]!, /Path=/);
+});
+
 test("a server that other machines can reach needs a token, and TLS", async () => {
   const address = "0.0.0.0:0";
   await assert.rejects(

@@ -135,7 +135,9 @@ export async function serveGuarded(
     );
   }
   const protocols = [
-    ...section === undefined ? [] : [behind(new Guard({ ...rules, ...section }), { name, ...section })],
+    ...section === undefined
+      ? []
+      : [behind(new Guard({ ...rules, ...section, isDashboard: false }), { name, ...section })],
     behind(new Guard(rules), { ...who, matches: () => true }),
   ];
   for (const protocol of protocols) {

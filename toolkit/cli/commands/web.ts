@@ -66,6 +66,7 @@ export default defineCommand({
       });
     await using server = await serveGuarded(line, {
       ...rules,
+      isDashboard: true,
       fetch: webServer({ line, monitor }),
       section: apps?.section,
       ops,

@@ -34,11 +34,11 @@ const runsText = (/** @type {number} */ count) => `${count} ${count === 1 ? "run
 /** @param {object} request */
 async function askPatiently(request) {
   for (const pause of PAUSES) {
-    const result = await ask("/-/runs", request);
+    const result = await ask("-/runs", request);
     if (!result.isPassing) return result;
     await new Promise((resolve) => setTimeout(resolve, pause));
   }
-  return await ask("/-/runs", request);
+  return await ask("-/runs", request);
 }
 
 /**

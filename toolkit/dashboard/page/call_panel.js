@@ -56,7 +56,7 @@ export function CallPanel({ state, service, method, recorded }) {
     try {
       const given = recorded === undefined ? value : exactJson(text);
       const sent = { [takesStream ? "inputs" : "input"]: given, asJson: recorded !== undefined };
-      for await (const event of post("/-/call", { service, endpoint, node, token, ...sent }, stop.signal)) {
+      for await (const event of post("-/call", { service, endpoint, node, token, ...sent }, stop.signal)) {
         now = event.value === undefined
           ? { ...now, ...event }
           : { ...now, count: now.count + 1, values: [...now.values, event.value].slice(-SHOWN) };

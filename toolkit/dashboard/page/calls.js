@@ -6,7 +6,7 @@
 
 import { clock, duration } from "./format.js";
 import { originOf } from "./insights.js";
-import { LogTable } from "./logs.js";
+import { LogTable, ServiceFilter } from "./logs.js";
 import { Payload } from "./payload.js";
 import { html, useRef, useState } from "./preact.js";
 import { latestTraces, memberOf, withoutPrefix } from "./state.js";
@@ -26,13 +26,16 @@ const SHOWN = 40;
 /** @param {{ state: State, id: string | undefined }} props */
 export function Calls({ state, id }) {
   const [order, setOrder] = useState(/** @type {Order} */ ("latest"));
-  const all = latestTraces(state).map((trace) => ({ trace, first: rowsOf(trace)[0] }));
+  const [service, setService] = useState("");
+  const passes = (/** @type {Trace} */ { spans }) =>
+    service === "" || spans.some((span) => span.service === service);
+  const all = latestTraces(state).filter(passes).map((trace) => ({ trace, first: rowsOf(trace)[0] }));
   const sorted = order === "latest"
     ? all
     : order === "failed"
     ? all.filter(({ trace }) => trace.spans.some(({ status }) => status !== "ok"))
     : all.toSorted((a, b) => b.first.ms - a.first.ms);
-  const { held, hold } = useHeld(sorted.slice(0, SHOWN).map(({ trace }) => trace), order);
+  const { held, hold } = useHeld(sorted.slice(0, SHOWN).map(({ trace }) => trace), `${order} ${service}`);
   // Without a choice, the first one stays: a page that changes each second cannot be read.
   const initial = useRef(/** @type {string | undefined} */ (undefined));
   initial.current ??= (held.find((trace) => originOf(trace) !== undefined) ?? held[0])?.id;
@@ -43,6 +46,10 @@ export function Calls({ state, id }) {
       <section class="panel" ...${hold}>
         <header>
           <h2>Calls</h2>
+          <${ServiceFilter} state=${state} value=${service} onChange=${(/** @type {string} */ name) => {
+            initial.current = undefined;
+            setService(name);
+          }} />
           <div class="choice" role="group" aria-label="Which calls">
             ${/** @type {Order[]} */ (["latest", "failed", "slowest"]).map((each) =>
               html`

@@ -42,7 +42,7 @@ export function Console() {
     const width = Math.max(80, Math.floor(input.current.form.clientWidth / CHARACTER) - 8);
     try {
       for await (
-        const { out = "", err = "", ...end } of post("/-/command", { text, width, confirmed }, stop.signal)
+        const { out = "", err = "", ...end } of post("-/command", { text, width, confirmed }, stop.signal)
       ) {
         // `--watch` clears the terminal before each table.
         const screen = (now.output + out + err).split("\x1b[H\x1b[2J").pop() ?? "";

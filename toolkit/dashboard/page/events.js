@@ -8,16 +8,17 @@ import { Backlog } from "./backlog.js";
 import { clock, number } from "./format.js";
 import { Later } from "./later.js";
 import { html, useState } from "./preact.js";
+import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
 
 /** @import { State } from "./state.js" */
 
 /** @param {{ state: State }} props */
 export function Events({ state }) {
-  const { topics, prefix } = state;
+  const { topics } = state;
   const links = (/** @type {readonly string[]} */ names) =>
     names.map((name, at) =>
-      html`${at > 0 && ", "}<a href=${`#/services/${name}`}>${name.slice(prefix.length)}</a>`
+      html`${at > 0 && ", "}<a href=${`#/services/${name}`}>${withoutPrefix(state, name)}</a>`
     );
   return html`
     <section class="panel">
@@ -80,7 +81,7 @@ function Letters({ state: { letters } }) {
     const keys = (letters ?? []).filter((letter) => id === "all" || idOf(letter) === id).map(keyOf);
     setSent((before) => new Set([...before, ...keys]));
     const headers = { "content-type": "application/json" };
-    const response = await fetch("/-/redrive", { method: "POST", headers, body: JSON.stringify({ id }) })
+    const response = await fetch("-/redrive", { method: "POST", headers, body: JSON.stringify({ id }) })
       .catch(() => undefined);
     if (!response?.ok) setSent((before) => new Set([...before].filter((key) => !keys.includes(key))));
     setError(

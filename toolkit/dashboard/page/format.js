@@ -17,6 +17,16 @@ export function number(n) {
 }
 
 /**
+ * An amount of memory.
+ *
+ * @param {number | undefined} n In bytes.
+ */
+export function bytes(n) {
+  if (n === undefined) return "–";
+  return n >= 1e9 ? `${(n / 1e9).toFixed(2)} GB` : `${Math.round(n / 1e6)} MB`;
+}
+
+/**
  * A duration given in ms.
  *
  * @param {number | null | undefined} ms

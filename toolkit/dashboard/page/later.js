@@ -20,7 +20,7 @@ export function Later({ now }) {
   const [list, setList] = useState(/** @type {LaterList | undefined} */ (undefined));
   useEffect(() => {
     let isCurrent = true;
-    ask(`/-/later?${query}`).then(({ value, error }) => {
+    ask(`-/later?${query}`).then(({ value, error }) => {
       if (isCurrent) {
         setList(error === undefined ? /** @type {LaterList} */ (value) : { events: [], problems: [error] });
       }
@@ -68,7 +68,7 @@ function Row({ listed: { id, topic, at, keptIn, event }, now }) {
   const [error, setError] = useState("");
   const deliver = async () => {
     setProgress("Sending…");
-    const result = await ask("/-/deliver", { topic, id });
+    const result = await ask("-/deliver", { topic, id });
     setProgress(result.error === undefined ? "On its way" : "");
     setError(result.error ?? "");
   };

@@ -7,6 +7,7 @@
 import { useHeld } from "./calls.js";
 import { clock } from "./format.js";
 import { html, useState } from "./preact.js";
+import { withoutPrefix } from "./state.js";
 import { Table } from "./table.js";
 
 /** @import { Line } from "../model.ts" */
@@ -42,10 +43,7 @@ export function Logs({ state }) {
             html`<option key=${each} value=${each}>${each === "debug" ? "all levels" : each}</option>`
           )}
         </select>
-        <select aria-label="Service" value=${service} onChange=${value(setService)}>
-          <option value="">all services</option>
-          ${state.services.map(({ name }) => html`<option key=${name}>${name}</option>`)}
-        </select>
+        <${ServiceFilter} state=${state} value=${service} onChange=${setService} />
       </header>
       ${held.length === 0
         ? html`<p class="empty">${
@@ -68,7 +66,7 @@ export function LogTable({ state, lines }) {
           <tr key=${keys[at]}>
             <td class="time">${clock(time)}</td>
             <td class=${level === "error" ? "broken" : ""}>${level}</td>
-            <td>${service.slice(state.prefix.length)}</td>
+            <td>${withoutPrefix(state, service)}</td>
             <td class="wide">${node}</td>
             <td>
               ${trace !== undefined && state.traces.has(trace)
@@ -99,5 +97,21 @@ function Fields({ fields }) {
       <summary>${reason ?? fields}</summary>
       <pre>${fields}</pre>
     </details>
+  `;
+}
+
+/**
+ * Chooses one service or all. A chosen service stays in the list while it has no node.
+ *
+ * @param {{ state: State, value: string, onChange: (service: string) => void }} props
+ */
+export function ServiceFilter({ state, value, onChange }) {
+  const names = new Set([...state.services.map(({ name }) => name), ...value === "" ? [] : [value]]);
+  return html`
+    <select aria-label="Service" value=${value} onChange=${(/** @type {any} */ event) =>
+      onChange(event.target.value)}>
+      <option value="">all services</option>
+      ${Array.from(names, (name) => html`<option key=${name}>${name}</option>`)}
+    </select>
   `;
 }

@@ -15,7 +15,7 @@ import { html, render, useEffect, useState } from "./preact.js";
 import { Requests } from "./requests.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
-import { connect, merge, nodesOf } from "./state.js";
+import { connect, merge, nodesOf, prefixIn, withoutPrefix } from "./state.js";
 import { Workflows } from "./workflows.js";
 
 /** @import { State } from "./state.js" */
@@ -116,7 +116,7 @@ function App() {
 
 /** @param {{ state: State, page: string, title: string }} props */
 function Title({ state, page, title }) {
-  const { services, nodes, prefix } = state;
+  const { services, nodes } = state;
   const service = services.find(({ name }) => page === "services" && name === title);
   if (service === undefined) {
     return html`
@@ -127,7 +127,7 @@ function Title({ state, page, title }) {
   }
   const { owner } = service.metadata;
   return html`
-    <h1><span>${prefix}</span>${title.slice(prefix.length)}</h1>
+    <h1><span>${prefixIn(state, title)}</span>${withoutPrefix(state, title)}</h1>
     <p>
       ${service.versions.join(" and ")} on ${count(nodesOf(state, title).length, "node")}${owner &&
         `, owned by ${owner}`}
@@ -135,4 +135,5 @@ function Title({ state, page, title }) {
   `;
 }
 
+document.querySelector(".unloaded")?.remove();
 render(html`<${App} />`, document.body);

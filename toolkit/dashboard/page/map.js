@@ -9,7 +9,7 @@ import { failsWithOthers } from "./insights.js";
 import { Label, labelsOf } from "./labels.js";
 import { arrange } from "./layout.js";
 import { html, useEffect, useMemo, useRef, useState } from "./preact.js";
-import { deliveriesOf, nodesOf, pointsOf, summary, workOf } from "./state.js";
+import { deliveriesOf, isOfOs, nodesOf, pointsOf, summary, withoutPrefix, workOf } from "./state.js";
 import { FAILING, Line, wireThrough } from "./wires.js";
 
 /** @import { NodeView } from "../model.ts" */
@@ -17,7 +17,7 @@ import { FAILING, Line, wireThrough } from "./wires.js";
 /** @import { State } from "./state.js" */
 
 /** Services from which the map is drawn smaller. */
-export const MANY = 16;
+const MANY = 16;
 /**
  * Sizes in px: a service, the least and most space between columns, and the height that a service and a line take.
  *
@@ -29,6 +29,16 @@ const SMALL = { width: 146, height: 30, gap: 34, widest: 90, heights: { node: 40
 const OUTSIDE = 52, MARGIN = 16;
 /** The share of the window's height that the map may take, and the smallest zoom for that. The width always fits. */
 const WINDOW_SHARE = 0.8, READABLE = 0.7;
+
+/**
+ * Whether the map is drawn smaller. The services of `muon os` count only if they are on a line.
+ *
+ * @param {State} state
+ */
+export function isCrowded({ services, edges }) {
+  const linked = new Set(edges.flatMap(({ from, to }) => [from, to]));
+  return services.filter(({ name }) => !isOfOs(name) || linked.has(name)).length > MANY;
+}
 
 /**
  * Squares for nodes: filled if they respond.
@@ -52,7 +62,7 @@ export function Dots({ nodes }) {
 
 /** @param {{ state: State }} props */
 export function ServiceMap({ state }) {
-  const { services, edges, prefix } = state;
+  const { services, edges } = state;
   const box = useRef(/** @type {HTMLElement | null} */ (null));
   const [space, setSpace] = useState(900);
   useEffect(() => {
@@ -60,7 +70,7 @@ export function ServiceMap({ state }) {
     if (box.current !== null) watching.observe(box.current);
     return () => watching.disconnect();
   }, []);
-  const isSmall = services.length > MANY;
+  const isSmall = isCrowded(state);
   const sizes = isSmall ? SMALL : NORMAL;
   const known = new Set(["", ...services.map(({ name }) => name)]);
   const shown = edges.filter(({ from, to }) => known.has(from) && known.has(to));
@@ -85,7 +95,8 @@ export function ServiceMap({ state }) {
   const width = left + inner * step - between + MARGIN;
   /** @param {Place} place The x of its left edge. */
   const xOf = ({ column, id }) => id === "" ? MARGIN : left + (column - (hasOutside ? 1 : 0)) * step;
-  const quiet = services.filter(({ name }) => !places.has(name));
+  const quiet = services.filter(({ name }) => !places.has(name))
+    .sort((a, b) => Number(isOfOs(a.name)) - Number(isOfOs(b.name)));
   const wires = routes.map(({ edge, path }) => {
     const key = `${edge.from}>${edge.to}>${edge.topic}`;
     const stops = path.flatMap((id) => {
@@ -134,7 +145,7 @@ export function ServiceMap({ state }) {
       <ul class="list">
         ${services.map(({ name }) => {
           const calls = [
-            ...new Set(edges.filter(({ from }) => from === name).map(({ to }) => to.slice(prefix.length))),
+            ...new Set(edges.filter(({ from }) => from === name).map(({ to }) => withoutPrefix(state, to))),
           ];
           return html`
             <li key=${name}>
@@ -170,7 +181,7 @@ function Box({ state, name, style }) {
     : `${number(events.rate)} events/s`;
   return html`
     <a class=${`box ${isBroken ? "broken" : ""}`} href=${`#/services/${name}`} style=${style} title=${name}>
-      <b><span>${shortName(name.slice(state.prefix.length))}</span><${Dots} nodes=${nodes} /></b>
+      <b><span>${shortName(withoutPrefix(state, name))}</span><${Dots} nodes=${nodes} /></b>
       <small>
         ${isDown
           ? html`<em>does not respond</em>`

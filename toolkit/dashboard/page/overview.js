@@ -8,9 +8,9 @@ import { CallTable } from "./calls.js";
 import { ERRORS, P99, Spark } from "./charts.js";
 import { age, count, duration, number, percent } from "./format.js";
 import { insightsOf } from "./insights.js";
-import { MANY, ServiceMap } from "./map.js";
-import { html } from "./preact.js";
-import { latestTraces, pointsOf, summary, workOf } from "./state.js";
+import { isCrowded, ServiceMap } from "./map.js";
+import { html, useState } from "./preact.js";
+import { latestTraces, pointsOf, summary, withoutPrefix, workOf } from "./state.js";
 
 /** @import { State } from "./state.js" */
 
@@ -25,7 +25,13 @@ export function Overview({ state }) {
   const { share } = summary(work);
   const asked = state.nodes.filter((node) => node.state !== "unknown");
   const up = asked.filter((node) => node.state !== "down").length;
-  if (state.services.length === 0) return html`<${Empty} state=${state} />`;
+  if (state.services.length === 0) {
+    // The last service may have crashed, and left its queues behind.
+    return html`
+      <${Empty} state=${state} />
+      ${state.findings.length + state.ended.length > 0 && html`<${WorthALook} state=${state} />`}
+    `;
+  }
   return html`
     <dl class="panel signals">
       <div>
@@ -60,7 +66,7 @@ export function Overview({ state }) {
           .of} are asked, and the numbers are estimated from them.
       </p>
     `}
-    <div class=${`columns ${state.services.length > MANY ? "many" : ""}`}>
+    <div class=${`columns ${isCrowded(state) ? "many" : ""}`}>
       <section class="panel" aria-label="Map">
         <header>
           <h2>Who calls whom</h2>
@@ -80,22 +86,30 @@ export function Overview({ state }) {
 /** @param {{ state: State }} props */
 function WorthALook({ state }) {
   const found = insightsOf(state);
+  const [showsAll, setShowsAll] = useState(false);
   return html`
     <section class="panel look">
       <header><h2>Worth a look</h2></header>
       ${found.length === 0 && html`<p class="empty">Nothing stands out.</p>`}
       <ul>
-        ${found.slice(0, SHOWN).map(({ title, text, href, link, isBroken }) =>
+        ${found.slice(0, showsAll ? undefined : SHOWN).map(({ title, cause, next, href, link, isBroken }) =>
           html`
-            <li key=${title} class=${isBroken ? "broken" : ""}>
+            <li class=${isBroken ? "broken" : ""}>
               <h3>${title}</h3>
-              ${text !== "" && html`<p>${text}</p>`}
-              <a href=${href} aria-label=${`${link}: ${title}`}>${link}</a>
+              ${cause && html`<p class="cause">${cause}</p>`}
+              ${next && html`<p>→ ${next}</p>`}
+              ${href && html`<a href=${href} aria-label=${`${link}: ${title}`}>${link}</a>`}
             </li>
           `
         )}
       </ul>
-      ${found.length > SHOWN && html`<p class="empty">and ${count(found.length - SHOWN, "other")}</p>`}
+      ${found.length > SHOWN && html`
+        <p class="more">
+          <button type="button" onClick=${() => setShowsAll(!showsAll)}>
+            ${showsAll ? "Show fewer" : `Show ${count(found.length - SHOWN, "other")}`}
+          </button>
+        </p>
+      `}
       <${Lately} state=${state} />
     </section>
   `;
@@ -105,7 +119,8 @@ function WorthALook({ state }) {
 const LATELY = 4;
 
 /** @param {{ state: State }} props */
-function Lately({ state: { nodes, ended, time, prefix } }) {
+function Lately({ state }) {
+  const { nodes, ended, time } = state;
   const all = [
     ...nodes.flatMap(({ id, service, version, started }) =>
       started === undefined ? [] : { id, service, version, time: started * 1_000, what: "started" }
@@ -119,7 +134,7 @@ function Lately({ state: { nodes, ended, time, prefix } }) {
         ${all.slice(0, LATELY).map(({ id, service, version, time: at, what }) =>
           html`
             <li key=${`${id} ${what}`}>
-              <span>${service.slice(prefix.length)} ${version}</span>
+              <span>${withoutPrefix(state, service)} ${version}</span>
               <span>${what} ${age((time - at) / 1_000)} ago</span>
             </li>
           `

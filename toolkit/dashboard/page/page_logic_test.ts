@@ -13,7 +13,7 @@ const { rowsOf, handlerPart } = await load("waterfall");
 const { initial } = await load("form");
 const { commandOf } = await load("call_panel");
 const { commonPrefix } = await load("format");
-const { merge } = await load("state");
+const { merge, withoutPrefix } = await load("state");
 
 const edge = (from: string, to: string): Edge => ({ from, to, rate: 1, errors: 0 });
 interface Place {
@@ -153,20 +153,50 @@ test("lines on the map stay when nothing flows, until a service leaves", () => {
   assert.deepEqual(merge(quiet, { time: 3, services: services(["a"]), edges: [] }).edges, []);
 });
 
-test("a service whose events fail is worth a look", () => {
+test("a finding about failures gets the error of the last one, and a link to that call", () => {
   const span = {
     kind: "consumer",
     service: "mailer",
     endpoint: "order.placed",
     status: "internal",
-    detail: "no table",
+    start: 1,
   };
   const state = merge(undefined, {
     time: 1,
-    services: [{ name: "mailer", agrees: true }],
-    points: { "mailer events": [2, 2, null, null] },
-    traces: [{ id: "t", spans: [span] }],
+    findings: [{
+      ok: "warn",
+      what: "it fails",
+      about: { kind: "failure", service: "mailer", name: "order.placed" },
+    }],
+    traces: [
+      { id: "last", spans: [{ ...span, start: 2, detail: "no table" }] },
+      { id: "first", spans: [{ ...span, detail: "no row" }] },
+      { id: "other", spans: [{ ...span, start: 3, endpoint: "order.paid", detail: "no column" }] },
+    ],
   });
-  const [{ title, text }] = insightsOf(state);
-  assert.deepEqual([title, text], ["mailer fails 100% of its events", "order.placed: no table"]);
+  const [{ cause, href }] = insightsOf(state);
+  assert.deepEqual([cause, href], ["no table", "#/calls/last"]);
+});
+
+test("findings begin where a failure began, and one service does not crowd out the others", () => {
+  const failure = (service, name) => (
+    { ok: "warn", isUrgent: true, what: `${service} ${name}`, about: { kind: "failure", service, name } }
+  );
+  const state = merge(undefined, {
+    time: 1,
+    edges: [{ from: "", to: "shop", rate: 9, errors: 9 }, { from: "shop", to: "pay", rate: 9, errors: 9 }],
+    findings: [
+      { ok: "warn", what: "versions" },
+      failure("shop", "buy"),
+      failure("pay", "a"),
+      failure("pay", "b"),
+    ],
+  });
+  assert.deepEqual(insightsOf(state).map(({ title }) => title), ["pay a", "shop buy", "versions", "pay b"]);
+});
+
+test("names keep their common beginning hidden beside muon os, whose names stay whole", () => {
+  const names = ["acme.shop.orders", "acme.shop.users", "muon.kv"];
+  const state = merge(undefined, { time: 1, services: names.map((name) => ({ name })) });
+  assert.deepEqual(names.map((name) => withoutPrefix(state, name)), ["orders", "users", "muon.kv"]);
 });

@@ -27,7 +27,7 @@ function useJson(path) {
 /** @param {{ state: State, span: SpanView }} props */
 export function Payload({ state, span }) {
   /** @type {PayloadView | null | undefined} */
-  const payload = useJson(`/-/payload?span=${encodeURIComponent(span.id ?? "")}`);
+  const payload = useJson(`-/payload?span=${encodeURIComponent(span.id ?? "")}`);
   const [isSending, setSending] = useState(false);
   if (payload === undefined) return null;
   if (payload === null) {
@@ -58,7 +58,7 @@ function Values({ title, values, isCut }) {
 /** @param {{ state: State, span: SpanView, input: PayloadView["input"] }} props */
 function Again({ state, span: { service, endpoint }, input }) {
   /** @type {readonly VersionDetails[] | null | undefined} */
-  const versions = useJson(`/-/service?name=${encodeURIComponent(service)}`);
+  const versions = useJson(`-/service?name=${encodeURIComponent(service)}`);
   if (versions === undefined) return null;
   const method = versions?.flatMap(({ methods }) => methods).findLast((each) => each.endpoint === endpoint);
   if (method === undefined) return html`<p>No running node of ${service} has this method.</p>`;

@@ -21,7 +21,7 @@ const PAUSE = 1_000;
 export function Requests({ state }) {
   const [words, setWords] = useState("");
   const [onlyFailed, setOnlyFailed] = useState(false);
-  const asked = useAsked("/-/requests", undefined, PAUSE);
+  const asked = useAsked("-/requests", undefined, PAUSE);
   const all = /** @type {readonly RecordedRequest[]} */ (asked.value ?? []);
   const wanted = words.toLowerCase().split(/\s+/).filter(Boolean);
   const fitting = all.filter(({ verb, path, status, account = "", service = "", member = "" }) => {

@@ -18,7 +18,7 @@ export function Resources({ name, listed }) {
     let isOpen = true;
     (async () => {
       while (isOpen) {
-        const found = await fetch(`/-/resources?name=${encodeURIComponent(name)}`).then((response) =>
+        const found = await fetch(`-/resources?name=${encodeURIComponent(name)}`).then((response) =>
           response.json()
         ).catch(() => {});
         if (isOpen) setUsages(Array.isArray(found) ? found : []);

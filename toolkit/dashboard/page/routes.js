@@ -16,7 +16,7 @@ export function Routes({ state, service: { name, methods } }) {
   const [ofApp, setOfApp] = useState(/** @type {readonly string[]} */ ([]));
   useEffect(() => {
     let isOpen = true;
-    fetch(`/-/routes?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
+    fetch(`-/routes?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
       if (isOpen && Array.isArray(found)) setOfApp(found);
     }, () => {});
     return () => isOpen = false;

@@ -40,12 +40,12 @@ export function awaited({ signals, until, child }) {
 /** @param {{ names: { service: string, workflow: string, id: string, account?: string } }} props */
 export function Run({ names }) {
   /** @type {{ value?: RunDetails, error?: string, refresh: () => void }} */
-  const { value: run, error, refresh } = useAsked("/-/runs", { ...names, action: "show" });
+  const { value: run, error, refresh } = useAsked("-/runs", { ...names, action: "show" });
   const [isAsking, setAsking] = useState(false);
   const [refusal, setRefusal] = useState("");
   const act = (/** @type {string} */ action) => async () => {
     setAsking(false);
-    setRefusal((await ask("/-/runs", { ...names, action })).error ?? "");
+    setRefusal((await ask("-/runs", { ...names, action })).error ?? "");
     refresh();
     // The node responds before it has worked on the run.
     setTimeout(refresh, 400);

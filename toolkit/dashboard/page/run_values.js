@@ -16,7 +16,7 @@ export function RunValues({ names }) {
   const [{ value: values, error }, setResult] = useState(
     /** @type {{ value?: unknown, error?: string }} */ ({}),
   );
-  const read = async () => setResult(await ask("/-/runs", { ...names, action: "values" }));
+  const read = async () => setResult(await ask("-/runs", { ...names, action: "values" }));
   const rows = /** @type {ShownValue[] | undefined} */ (values)?.map(({ kind, signal, type, name, text }) =>
     html`
       <dt>${[kind, signal, name && `of ${type} ${name}`].filter(Boolean).join(" ")}</dt>

@@ -6,11 +6,11 @@
 
 import { CallPanel } from "./call_panel.js";
 import { Spark, Traffic } from "./charts.js";
-import { age, covered, duration, number, percent } from "./format.js";
+import { age, bytes, covered, duration, number, percent } from "./format.js";
 import { html, useEffect, useState } from "./preact.js";
 import { Resources } from "./resources.js";
 import { Routes } from "./routes.js";
-import { nodesOf, pointsOf, summary, workOf } from "./state.js";
+import { nodesOf, pointsOf, summary, withoutPrefix, workOf } from "./state.js";
 import { Table } from "./table.js";
 
 /** @import { MethodDetails, VersionDetails } from "../model.ts" */
@@ -28,7 +28,7 @@ export function Service({ state, name, member }) {
   useEffect(() => {
     let isOpen = true;
     setVersions([]);
-    fetch(`/-/service?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
+    fetch(`-/service?name=${encodeURIComponent(name)}`).then((response) => response.json()).then((found) => {
       if (isOpen && Array.isArray(found)) setVersions(found);
     }, () => {});
     return () => isOpen = false;
@@ -143,6 +143,16 @@ function NodeState({ node: { state, error, unready } }) {
   return html`<td class=${state === "down" ? "broken" : ""} title=${error}>${STATES[state]}</td>`;
 }
 
+/** @param {{ node: State["nodes"][number] }} props */
+function NodeFailures({ node: { recent } }) {
+  if (recent === undefined) return html`<td class="number">–</td>`;
+  const { requests, errors } = recent;
+  const isBroken = errors > 0 && errors >= requests * 0.01;
+  return html`<td class=${`number ${isBroken ? "broken" : ""}`}>${number(errors)} of ${
+    number(requests)
+  }</td>`;
+}
+
 /** @param {{ state: State, name: string }} props */
 function Nodes({ state, name }) {
   const nodes = nodesOf(state, name);
@@ -154,23 +164,27 @@ function Nodes({ state, name }) {
       <${Table} columns=${[
         "Node",
         "Version",
-        ["Address", "wide"],
-        ["Labels", "wide"],
-        ["Running calls", "number wide"],
-        ["Up", "number"],
+        ["Running", "number wide"],
+        ["Failed in 1 min", "number"],
+        ["Memory", "number"],
+        ["Up", "number wide"],
         "State",
       ]}>
         ${nodes.map((node) =>
           html`
             <tr key=${node.id}>
-              <td><code title=${node.id}>${node.short}</code></td>
+              <td class="node">
+                <code title=${node.id}>${node.short}</code>
+                <small>${node.address}</small>
+                ${Object.entries(node.labels).map(([key, value]) =>
+                  html`<small key=${key}>${key}=${value}</small>`
+                )}
+              </td>
               <td>${node.version}</td>
-              <td class="wide"><code>${node.address}</code></td>
-              <td class="wide">${Object.entries(node.labels).map(([key, value]) => `${key}=${value}`).join(
-                " ",
-              )}</td>
               <td class="number wide">${node.inflight ?? "–"}</td>
-              <td class="number">${node.started === undefined
+              <${NodeFailures} node=${node} />
+              <td class="number">${bytes(node.memory)}</td>
+              <td class="number wide">${node.started === undefined
                 ? "–"
                 : age(state.time / 1_000 - node.started)}</td>
               <${NodeState} node=${node} />
@@ -187,7 +201,7 @@ function Nodes({ state, name }) {
 
 /** @param {{ state: State, name: string }} props */
 function Uses({ state, name }) {
-  const { edges, prefix, topics } = state;
+  const { edges, topics } = state;
   const other = (/** @type {"from" | "to"} */ side) => {
     const own = side === "to" ? "from" : "to";
     return edges.filter((edge) => edge[own] === name && edge[side] !== "" && edge.topic === undefined)
@@ -196,7 +210,7 @@ function Uses({ state, name }) {
   const services = (/** @type {readonly { name: string, rate: number }[]} */ list) =>
     list.map(({ name: each, rate }) =>
       html`
-        <li key=${each}><a href=${`#/services/${each}`}>${each.slice(prefix.length)}</a> <small>${number(
+        <li key=${each}><a href=${`#/services/${each}`}>${withoutPrefix(state, each)}</a> <small>${number(
           rate,
         )}/s</small></li>
       `

@@ -8,14 +8,14 @@ import { Spark } from "./charts.js";
 import { covered, duration, number, percent } from "./format.js";
 import { Dots } from "./map.js";
 import { html } from "./preact.js";
-import { deliveriesOf, nodesOf, pointsOf, summary, workOf } from "./state.js";
+import { deliveriesOf, nodesOf, pointsOf, prefixIn, summary, withoutPrefix, workOf } from "./state.js";
 import { Table } from "./table.js";
 
 /** @import { State } from "./state.js" */
 
 /** @param {{ state: State }} props */
 export function Services({ state }) {
-  const { services, prefix } = state;
+  const { services } = state;
   const period = covered(state.history);
   const hasOwners = services.some(({ metadata }) => metadata.owner);
   return html`
@@ -39,9 +39,10 @@ export function Services({ state }) {
           const events = summary(deliveriesOf(state, name));
           return html`
             <tr key=${name}>
-              <td><a class="row" href=${`#/services/${name}`}><span>${prefix}</span>${name.slice(
-                prefix.length,
-              )}</a></td>
+              <td><a class="row" href=${`#/services/${name}`}><span>${prefixIn(
+                state,
+                name,
+              )}</span>${withoutPrefix(state, name)}</a></td>
               <td>${versions.join(", ")}</td>
               <td><${Dots} nodes=${nodesOf(state, name)} /></td>
               <td class="wide"><${Spark} points=${points} label="Calls and events a second" /></td>

@@ -37,6 +37,7 @@ const EMPTY = {
   sample: null,
   history: [],
   edges: [],
+  findings: [],
   topics: [],
   letters: [],
   backlog: { queues: [], scheduled: [], outboxes: [] },
@@ -88,7 +89,7 @@ export function merge(known = EMPTY, { points, traces = [], lines = [], history,
  * @returns {() => void} Ends it.
  */
 export function connect(onUpdate, onLive) {
-  const source = new EventSource("/-/live");
+  const source = new EventSource("-/live");
   source.onmessage = ({ data }) => {
     onLive(true);
     onUpdate(JSON.parse(data));
@@ -147,7 +148,8 @@ export function summary(points) {
     some.reduce((sum, point) => sum + point[at], 0) / Math.max(1, some.length);
   const [rate, errors] = [mean(0), mean(1)];
   const [, , p50 = null, p99 = null] = some.findLast((point) => point[3] !== null) ?? [];
-  return { rate, errors, share: rate > 0 ? errors / rate : 0, p50, p99 };
+  // A call is counted when it arrives, and its error when it ends.
+  return { rate, errors, share: rate > 0 ? Math.min(1, errors / rate) : 0, p50, p99 };
 }
 
 /**
@@ -164,9 +166,22 @@ function withQuiet({ edges, services }, before) {
   return quiet.length === 0 ? edges : [...edges, ...quiet.map((edge) => ({ ...edge, rate: 0, errors: 0 }))];
 }
 
-/** @param {readonly ServiceView[]} services */
+/**
+ * What the names of the user's services begin with. Those of `muon os` keep their whole names.
+ *
+ * @param {readonly ServiceView[]} services
+ */
 function prefixOf(services) {
-  return commonPrefix(services.map(({ name }) => name));
+  return commonPrefix(services.map(({ name }) => name).filter((name) => !isOfOs(name)));
+}
+
+/**
+ * Whether a service is one of `muon os`.
+ *
+ * @param {string} name
+ */
+export function isOfOs(name) {
+  return name.startsWith("muon.");
 }
 
 /**
@@ -203,11 +218,21 @@ export function latestTraces({ traces }) {
 }
 
 /**
+ * The beginning that a name shares with the other services; empty if it has another.
+ *
+ * @param {Pick<State, "prefix">} state
+ * @param {string} name
+ */
+export function prefixIn({ prefix }, name) {
+  return name.startsWith(prefix) ? prefix : "";
+}
+
+/**
  * A name without the beginning that all services share. That of a store, such as `sqlite`, does not have it.
  *
  * @param {Pick<State, "prefix">} state
  * @param {string} name
  */
-export function withoutPrefix({ prefix }, name) {
-  return name.startsWith(prefix) ? name.slice(prefix.length) : name;
+export function withoutPrefix(state, name) {
+  return name.slice(prefixIn(state, name).length);
 }

@@ -31,7 +31,7 @@ export function Workflows({ route: [service, workflow, id, account] }) {
 /** @param {{ service?: string, workflow?: string }} wanted */
 function Overview(wanted) {
   /** @type {{ value?: WorkflowOverview[], error?: string, refresh: () => void }} */
-  const { value: all, error, refresh } = useAsked("/-/workflows");
+  const { value: all, error, refresh } = useAsked("-/workflows");
   if (!all?.length) {
     const text = error ?? (all ? "No service has a method with @Workflow." : "Looking for workflows…");
     return html`
@@ -144,7 +144,7 @@ function Runs({ overview, recount }) {
     /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
   );
   /** @type {{ value?: RunPage, error?: string, refresh: () => void }} */
-  const { value: page, error, refresh } = useAsked("/-/runs", {
+  const { value: page, error, refresh } = useAsked("-/runs", {
     service,
     workflow,
     action: "list",

@@ -1,0 +1,215 @@
+/** The incidents that `muon doctor` and the dashboard both find. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import {
+  connect,
+  type Context,
+  createService,
+  Method,
+  MuonError,
+  Service,
+  SILENT,
+  Subscribe,
+} from "../../mod.ts";
+import { Every } from "../../os/mod.ts";
+import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
+import { runMuon } from "../../tests/support/command.ts";
+import { Monitor } from "../dashboard/monitor.ts";
+import { readCommandLine } from "../process/command_line.ts";
+
+/** A mesh on a virtual clock. */
+async function openMesh() {
+  const cleanup = new AsyncDisposableStack();
+  const clock = new VirtualClock({ settle: () => setImmediate() });
+  const shared = { clock, network: new VirtualNetwork(), files: new VirtualFiles(clock) };
+  let pid = 0;
+  const code = () => ({
+    system: createVirtualSystem({ ...shared, seed: ++pid, pid }),
+    broker: "memory",
+    log: SILENT,
+    settings: { kv: "memory:" },
+  });
+  const finished = async (work) => {
+    let isOver = false;
+    const result = work.finally(() => isOver = true);
+    while (!isOver) await clock.advance(10);
+    return await result;
+  };
+  const mesh = cleanup.use(await connect(code()));
+  return {
+    clock,
+    mesh,
+    finished,
+    async start(target, options = {}) {
+      const service = createService({ ...code(), ...options }).handle(target);
+      cleanup.defer(() => finished(service.stop()));
+      await finished(service.start());
+      return service;
+    },
+    calls: (count, call) => finished(Promise.allSettled(Array.from({ length: count }, call))),
+    /** Returns the warnings of `muon doctor`, after checking its exit code, and that a dashboard finds the same. */
+    async findings() {
+      const output = await finished(runMuon("doctor --json", { code: code() }));
+      assert.doesNotMatch(output, /^exit/m);
+      const warnings = JSON.parse(output).filter(({ ok }) => ok !== true);
+      const { system, ...options } = code();
+      await using line = await readCommandLine([], { flags: {}, system, code: options });
+      const monitor = new Monitor(line);
+      let shown;
+      monitor.listen((update) => shown = JSON.parse(update).findings ?? shown);
+      await clock.advance(1_500);
+      await finished(monitor[Symbol.asyncDispose]());
+      const timeless = ({ what, next }) => `${what.replace(/\d+s ago/, "just now")} → ${next}`;
+      return { doctor: warnings.map(timeless), dashboard: shown.map(timeless) };
+    },
+    [Symbol.asyncDispose]: () => cleanup.disposeAsync(),
+  };
+}
+
+function payments(charge) {
+  @Service("payments")
+  class Payments {
+    @Method()
+    charge(input, ctx: Context) {
+      return charge(input, ctx);
+    }
+  }
+  return Payments;
+}
+
+const fail = () => {
+  throw new Error("the bank is away");
+};
+const charge = ({ mesh }, input?, options?) => () => mesh.call("payments", "Payments.Charge", input, options);
+
+async function assertFinds(world, expected) {
+  const { doctor, dashboard } = await world.findings();
+  assert.deepEqual(dashboard, doctor);
+  assert.equal(doctor.length, expected.length, doctor.join("\n"));
+  for (const [at, pattern] of expected.entries()) assert.match(doctor[at], pattern);
+}
+
+test("calls that time out are found for a minute, however many have succeeded earlier", async () => {
+  await using world = await openMesh();
+  await world.start(payments((hangs, { signal }) => hangs && new Promise((end) => signal.onabort = end)));
+  await world.calls(300, charge(world, false));
+  await world.clock.advance(70_000);
+  await assertFinds(world, []);
+  await world.calls(2, charge(world, true, { timeout: 100 }));
+  await assertFinds(world, [/^payments charge: 2 of 2 calls timed out in the last minute → muon trace$/]);
+  await world.clock.advance(40_000);
+  await assertFinds(world, [/2 of 2 calls timed out/]);
+  await world.clock.advance(25_000);
+  await assertFinds(world, []);
+});
+
+test("a rare failure among many calls is no finding, and neither is a caller that gives up", async () => {
+  await using world = await openMesh();
+  await world.start(
+    payments((how, { signal }) =>
+      how === "fail" ? fail() : how && new Promise((end) => signal.onabort = end)
+    ),
+  );
+  await world.calls(200, charge(world));
+  await world.calls(1, charge(world, "fail"));
+  const leaving = new AbortController();
+  world.clock.after(100, () => leaving.abort());
+  await world.calls(50, charge(world, "hang", { signal: leaving.signal }));
+  await assertFinds(world, []);
+});
+
+test("one bad node is named, although its failures are under 1 % of all calls", async () => {
+  await using world = await openMesh();
+  const good = await world.start(payments(() => {}));
+  const bad = await world.start(payments(fail));
+  await world.calls(400, charge(world, undefined, { address: good.address }));
+  await world.calls(2, charge(world, undefined, { address: bad.address }));
+  await assertFinds(world, [
+    new RegExp(
+      `^payments charge: 2 of 2 calls failed .* node \\w+ at ${bad.address}, and 0 of 400 elsewhere → muon logs`,
+    ),
+  ]);
+});
+
+test("a bad version is named, and nodes that fail alike are not", async () => {
+  await using world = await openMesh();
+  const old = await world.start(payments(() => {}), { version: "1.0.0" });
+  for (const _ of [1, 2]) {
+    const { address } = await world.start(payments(fail), { version: "2.0.0" });
+    await world.calls(5, charge(world, undefined, { address }));
+  }
+  await assertFinds(world, [/^payments charge: 10 of 10 calls failed in the last minute → muon trace$/]);
+  await world.calls(1, charge(world, undefined, { address: old.address }));
+  await assertFinds(world, [/^payments charge: 10 of 11 calls failed in the last minute → muon trace$/]);
+  await world.calls(9, charge(world, undefined, { address: old.address }));
+  await assertFinds(world, [
+    /10 of 10 calls failed .* in version 2\.0\.0, on 2 nodes, and 0 of 10 elsewhere/,
+  ]);
+});
+
+test("slow calls are found, and the mistakes of callers reach the dashboard only if they are many", async () => {
+  await using world = await openMesh();
+  await world.start(payments((ms) => {
+    if (ms === undefined) throw new MuonError("invalid_argument", "no amount");
+    return new Promise<void>((end) => world.clock.after(ms, end));
+  }));
+  await world.calls(3, charge(world, 1_200));
+  await assertFinds(world, [/^payments charge: 3 of 3 calls took 1 s or longer/]);
+  await world.clock.advance(70_000);
+  await world.calls(1, charge(world));
+  const { doctor, dashboard } = await world.findings();
+  assert.match(doctor.join(), /1 of 1 calls failed through mistakes of their callers/);
+  assert.deepEqual(dashboard, []);
+  await world.calls(9, charge(world));
+  await assertFinds(world, [/10 of 10 calls failed through mistakes/]);
+});
+
+test("a job is found while its last run has failed, also long after that run", async () => {
+  let isBroken = true;
+  @Service("reports")
+  class Reports {
+    @Every(600_000)
+    send() {
+      if (isBroken) fail();
+    }
+  }
+  await using world = await openMesh();
+  await world.start(Reports);
+  await world.clock.advance(600_000);
+  await world.clock.advance(120_000);
+  await assertFinds(world, [
+    /^reports send: the job's last run failed with internal, .* muon job reports send$/,
+  ]);
+  isBroken = false;
+  await world.clock.advance(600_000);
+  await assertFinds(world, []);
+});
+
+test("a subscription whose handler fails is found", async () => {
+  @Service("mailer")
+  class Mailer {
+    @Subscribe("placed")
+    placed() {
+      fail();
+    }
+  }
+  await using world = await openMesh();
+  const mailer = await world.start(Mailer);
+  await world.finished(mailer.publish("placed", {}));
+  await world.clock.advance(10);
+  const { doctor, dashboard } = await world.findings();
+  for (const [first] of [doctor, dashboard]) {
+    assert.match(first, /^mailer on placed: (\d) of \1 deliveries failed/);
+  }
+});
+
+test("a service without a node is found by the calls that fail", async () => {
+  await using world = await openMesh();
+  const caller = await world.start(payments(() => {}));
+  await world.calls(1, () => caller.call("bank", "Bank.Pay", {}));
+  const { doctor } = await world.findings();
+  assert.deepEqual(doctor, [
+    "bank has no node, and calls of payments to it have failed → start it, or compare the names: muon list",
+  ]);
+});

@@ -1,0 +1,106 @@
+/**
+ * Findings about single nodes: whether they respond, are ready, and use their settings.
+ *
+ * @module
+ */
+
+import { IGNORED_FACT } from "../../os/config/live.ts";
+import type { Counted } from "../dashboard/stats.ts";
+import { failingText } from "../inspect/failing_checks.ts";
+import { readUsage } from "../inspect/resources.ts";
+import { checkRelays, checkSubscriptions } from "./check_events.ts";
+import type { Finding, Survey } from "./findings.ts";
+import { healthOfNodes } from "./node_health.ts";
+import { isAlive, type NodeAnswer } from "./nodes.ts";
+
+/** Seconds by which clocks may differ before records seem too old or too new. */
+const CLOCK_SKEW = 2;
+
+/** Returns the nodes that do not respond, have a wrong clock, or have lost their registry. */
+export function checkNodes({ line, answers, ids, watching }: Survey): readonly Finding[] {
+  const now = line.system.clock.wall();
+  const findings = answers.flatMap((answer) =>
+    examine(answer, ids.get(answer.node)!, now).map((finding): Finding => ({
+      ...finding,
+      about: { kind: "service", service: answer.record.name },
+    }))
+  );
+  // The dashboard has this count above its map.
+  if (answers.length === 0 || watching !== undefined) return findings;
+  const alive = answers.filter(isAlive).length;
+  const what = `${alive} of ${answers.length} nodes answer from here`;
+  return [...findings, { ok: alive === answers.length, what }];
+}
+
+/** What is wrong with one node. */
+function examine(answer: NodeAnswer<Counted>, id: string, now: number): readonly Finding[] {
+  const { record, node, value, error, ms } = answer;
+  const who = `${record.name} ${id} at ${node.address}`;
+  if (!isAlive(answer)) {
+    const next = error!.status === "unavailable"
+      ? "start it, or check the network; a record that is not renewed expires, by default after 60 s"
+      : error!.status === "deadline_exceeded"
+      ? "it is reached and does not respond in time: look at its log, or restart it"
+      : `muon health ${record.name}`;
+    return [{ ok: false, what: `${who}: ${error!.detail}`, next }];
+  }
+  const findings: Finding[] = [];
+  const skew = value?.timestamp === undefined ? 0 : value.timestamp - now / 1_000;
+  if (Math.abs(skew) > CLOCK_SKEW + ms / 1_000) {
+    findings.push({
+      ok: "warn",
+      what: `${who}: its clock is ${Math.round(Math.abs(skew))} s ${skew < 0 ? "behind" : "ahead"}`,
+      next: "synchronize the clocks: records expire by them",
+    });
+  }
+  if (value?.registryAway !== undefined) {
+    findings.push({
+      ok: "warn",
+      what: `${who} has not reached its registry for ${value.registryAway} s`,
+      next: "check that the registry runs, and that this node can connect to it",
+    });
+  }
+  return findings;
+}
+
+/** Returns the nodes that are not ready, and their subscriptions and outboxes that do not work. */
+export async function checkHealth(
+  { line, answers, ids, signal, watching }: Survey,
+): Promise<readonly Finding[]> {
+  const responding = answers.filter(isAlive).map(({ record, node }) => ({ ...record, nodes: [node] }));
+  // An open page must not make the nodes run their checks more often.
+  const health = await healthOfNodes(line, responding, { signal, runsChecks: watching === undefined });
+  const unready = health.flatMap(({ record, node, failing }): Finding | [] =>
+    failing === undefined ? [] : {
+      ok: false,
+      what: `${record.name} ${ids.get(node)} at ${node.address} is not ready: ${failingText(failing)}`,
+      next: "check the settings of this node, and that it can reach what the check needs",
+      about: { kind: "service", service: record.name },
+    }
+  );
+  return [...unready, ...checkSubscriptions(health), ...checkRelays(health)];
+}
+
+/** Returns the configs whose last change is ignored. One node of each is asked for the reason. */
+export function checkSettings({ line, answers, records, signal }: Survey): Promise<readonly Finding[]> {
+  const ignoring = answers.flatMap((answer) =>
+    Array.from(new Set(answer.value?.recent?.ignoredConfigs), (config) => ({ ...answer, config }))
+  );
+  return Promise.all(
+    Array.from(Map.groupBy(ignoring, ({ config }) => config), async ([config, all]): Promise<Finding> => {
+      const services = [...new Set(all.map(({ record }) => record.name))];
+      const asked = records.find(({ nodes }) => all.some(({ node }) => nodes.includes(node)));
+      const { resources = [] } = asked === undefined ? {} : await readUsage(line, asked, signal);
+      const reason = resources.filter(({ name }) => name === `config ${config}`).flatMap(({ facts }) => facts)
+        .find(({ name }) => name === IGNORED_FACT)?.value;
+      return {
+        ok: "warn",
+        what: `a change of the config ${config} is ignored by ${services.join(", ")}${
+          reason === undefined ? "" : `: ${reason}`
+        }`,
+        next: `muon get ${services[0]}`,
+        about: { kind: "service", service: services[0]! },
+      };
+    }),
+  );
+}

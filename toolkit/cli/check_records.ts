@@ -1,0 +1,81 @@
+/**
+ * Findings about the registry and its records.
+ *
+ * @module
+ */
+
+import { failureOf } from "./errors.ts";
+import type { Finding, Survey } from "./findings.ts";
+import { memberOf, methodsOf, placeOf, unreadableIn } from "./services.ts";
+import { ago } from "./view/duration.ts";
+
+const CHECK_REGISTRY = "check --registry_address and that its server runs";
+
+/** Returns the finding that the registry cannot be read. */
+export function registryFailure(registry: Survey["registry"], error: unknown): Finding {
+  return {
+    ok: false,
+    what: `the ${placeOf(registry)} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
+    next: CHECK_REGISTRY,
+  };
+}
+
+/** Returns the findings that the records are old, or that some are of a newer format. */
+export function checkRegistry({ registry }: Survey): readonly Finding[] {
+  const { away = 0 } = registry;
+  const unreadable = unreadableIn(registry);
+  const findings: Finding[] = [];
+  if (unreadable !== undefined) findings.push({ ok: false, what: unreadable, next: "install a newer muon" });
+  if (away > 0) {
+    findings.push({
+      ok: "warn",
+      isUrgent: true,
+      what: `the ${placeOf(registry)} has not responded for ${
+        ago(away / 1_000)
+      }; these are its last known services`,
+      next: CHECK_REGISTRY,
+    });
+  }
+  return findings;
+}
+
+/** Returns the routes for plain HTTP that two methods declare: `muon api` serves one of them. */
+export async function checkRoutes({ registered: records }: Survey): Promise<readonly Finding[]> {
+  if (!records.some(({ endpoints }) => endpoints.some(({ metadata }) => metadata.http !== undefined))) {
+    return [];
+  }
+  const [{ Routes }, { exposureOf }] = await Promise.all([
+    import("../../web/routing/routes.ts"),
+    import("../../web/routing/exposure.ts"),
+  ]);
+  const { conflicts } = new Routes({ records }, { exposure: exposureOf(undefined) });
+  return conflicts.map(({ http, first, second }) => ({
+    ok: "warn",
+    what:
+      `${first.service} ${first.member} and ${second.service} ${second.member} have the same route, ${http}`,
+    next: "give one of them another path: muon api serves only one",
+    about: { kind: "service", service: second.service },
+  }));
+}
+
+/** Returns the methods whose schemas are not the same in all versions that run. */
+export function checkVersions({ registered }: Survey): readonly Finding[] {
+  return [...Map.groupBy(registered, ({ name }) => name)].flatMap(([name, versions]) => {
+    if (versions.length < 2) return [];
+    const holdersOf = Map.groupBy(
+      versions.flatMap(({ version, endpoints }) => endpoints.map((endpoint) => ({ version, endpoint }))),
+      ({ endpoint }) => endpoint.name,
+    );
+    return methodsOf(versions).flatMap((method): Finding | [] => {
+      const holders = holdersOf.get(method.name)!;
+      if (new Set(holders.map(({ endpoint }) => endpoint.metadata.schema)).size < 2) return [];
+      const all = holders.map(({ version }) => version).join(" and ");
+      return {
+        ok: "warn",
+        what: `${name} ${memberOf(method)} differs between versions ${all}`,
+        next: `muon check ${name}`,
+        about: { kind: "service", service: name },
+      };
+    });
+  });
+}

@@ -1,0 +1,45 @@
+/**
+ * The one list of checks, which `muon doctor` runs once and the dashboard runs again and again.
+ *
+ * @module
+ */
+
+import { checkCalls, checkDeliveries, checkJobs, checkMissingServices } from "./check_calls.ts";
+import { checkBrokers, checkDefaults, checkKeptEvents } from "./check_events.ts";
+import { checkHealth, checkNodes, checkSettings } from "./check_nodes.ts";
+import { checkRegistry, checkRoutes, checkVersions } from "./check_records.ts";
+import { checkRules } from "./check_rules.ts";
+import { checkSigningKeys } from "./check_signing_keys.ts";
+import { checkWorkflows } from "./check_workflows.ts";
+import type { Finding, Survey } from "./findings.ts";
+
+/** A check, and how often it is worth running. */
+export interface Check {
+  /** Returns its findings. */
+  readonly find: (survey: Survey) => readonly Finding[] | Promise<readonly Finding[]>;
+  /**
+   * `free`: it needs only the survey. `asks`: it calls nodes or reads a store. `deployed`: it may run checks of users'
+   * resources, and its result changes with a deployment.
+   */
+  readonly cost: "free" | "asks" | "deployed";
+}
+
+/** All checks, in the order of their findings. */
+export const CHECKS: readonly Check[] = [
+  { find: checkRegistry, cost: "free" },
+  { find: checkNodes, cost: "free" },
+  { find: checkVersions, cost: "free" },
+  { find: checkRoutes, cost: "deployed" },
+  { find: checkMissingServices, cost: "free" },
+  { find: checkCalls, cost: "free" },
+  { find: checkDeliveries, cost: "free" },
+  { find: checkJobs, cost: "free" },
+  { find: checkSettings, cost: "asks" },
+  { find: checkHealth, cost: "asks" },
+  { find: checkRules, cost: "deployed" },
+  { find: checkBrokers, cost: "free" },
+  { find: checkDefaults, cost: "free" },
+  { find: checkSigningKeys, cost: "deployed" },
+  { find: checkWorkflows, cost: "asks" },
+  { find: checkKeptEvents, cost: "asks" },
+];
