@@ -11,7 +11,7 @@ import { StreamableHTTPClientTransport } from "@modelcontextprotocol/sdk/client/
 // @ts-types="@modelcontextprotocol/sdk/types"
 import { ToolListChangedNotificationSchema } from "@modelcontextprotocol/sdk/types.js";
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -19,6 +19,9 @@ import { after, before, describe, test } from "node:test";
 import { z } from "zod";
 import { type Context, createService, Method, MuonError, Service, SILENT } from "../../mod.ts";
 import { spawnOn } from "../../tests/support/processes.ts";
+import { blocksOf } from "../../tests/support/snippets.ts";
+import { NEEDS_POSIX } from "../../tests/support/systems.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { currentRuntime, ROOT, runCommand } from "../../tools/runtimes.ts";
 
 const Order = z.object({ id: z.string(), quantity: z.int().min(1) });
@@ -226,3 +229,48 @@ test("over HTTP, clients need the token", async () => {
   assert.equal(await post({ ...headers, origin: "https://evil.example" }), 403);
   assert.equal(await post(headers), 200);
 });
+
+test(
+  "with the guide's configuration, it finds the services of a terminal; without its env, it says where it looked",
+  {
+    skip: NEEDS_POSIX,
+  },
+  async () => {
+    const guide = await readFile(join(ROOT, "docs/guides/ai_assistants.md"), "utf8");
+    const { args: [, ...args], env: shown = {} } = JSON.parse(blocksOf(guide)[0].code).mcpServers.shop;
+    const terminal = { TMPDIR: join(directory, ".terminal"), XDG_STATE_HOME: join(directory, ".state") };
+    // These stand in for /tmp and the home directory.
+    const usual = { TMP: join(directory, ".usual"), HOME: join(directory, ".home") };
+    for (const folder of Object.values({ ...terminal, ...usual })) await mkdir(folder);
+    await using catalog = spawnOn(currentRuntime(), "examples/shop/catalog.ts", { env: terminal });
+    await catalog.ready(/shop\.catalog/);
+    const ask = async (env) => {
+      const command = runCommand(currentRuntime(), "toolkit/cli/muon.ts", args);
+      const transport = new StdioClientTransport({
+        command: command.file,
+        args: [...command.args],
+        env: { ...command.env, ...usual, ...env },
+        cwd: ROOT,
+        stderr: "pipe",
+      });
+      let stderr = "";
+      transport.stderr.on("data", (text) => stderr += text);
+      const client = new Client({ name: "test", version: "1" });
+      await client.connect(transport);
+      const { tools } = await client.listTools().finally(() => client.close());
+      await until(() => stderr.includes("muon mcp:"));
+      return { tools, stderr };
+    };
+    const [found, lost] = await Promise.all([
+      ask(Object.fromEntries(Object.keys(shown).map((name) => [name, terminal[name]]))),
+      ask({}),
+    ]);
+    assert.match(found.tools[0]?.name ?? found.stderr, /^shop_catalog_/);
+    assert.deepEqual(Object.keys(shown), Object.keys(terminal));
+    assert.deepEqual(lost.tools, []);
+    assert.match(
+      lost.stderr,
+      /0 tools in the file registry at \S+\/\.usual\/muon-\d+\/muon\/registry[^]*TMPDIR/,
+    );
+  },
+);

@@ -106,6 +106,15 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     kind: "text of a message",
     reason: "The flag --worker, as JSON.",
   },
+  ...[10, 15, 21, 40].map((line): AcceptedLine => ({
+    file: "mcp.txt",
+    line,
+    was: "0 tools",
+    isPart: true,
+    now: ["0 tools in the file registry at /run/user/1000/muon/registry"],
+    kind: "text of a message",
+    reason: "The note says where the command has looked.",
+  })),
   {
     file: "new.txt",
     line: 25,

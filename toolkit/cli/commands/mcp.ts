@@ -1,5 +1,6 @@
 /** `muon mcp` */
 import { iterateUntil } from "../../../runtime/util/async.ts";
+import type { Registry } from "../../../plugin.ts";
 import type { CommandLine } from "../../process/command_line.ts";
 import { Catalog } from "../../../web/gateway/catalog.ts";
 import { exposureOf } from "../../../web/routing/exposure.ts";
@@ -12,6 +13,7 @@ import { openOps, OPS_FLAGS } from "../../serving/ops.ts";
 import { authFlags, serverIdentify } from "../auth_flags.ts";
 import { defineCommand, interrupted, type Io, listOf, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
+import { placeOf } from "../services.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 
@@ -68,9 +70,13 @@ export default defineCommand({
     const offered = { catalog, mesh, clock, exposure, allowChanges, maxResult };
     const tools = new Tools(offered);
     const server = new McpServer(tools, { notifies: !overHttp });
+    const looked = {
+      registry: mesh.registry,
+      lacksExpose: expose === undefined && catalog.records.length > 0,
+    };
     await using ops = await openOps(line, { mesh });
     if (!overHttp) {
-      await explain(io, tools);
+      await explain(io, tools, looked);
       const send = (message: McpMessage | readonly McpMessage[]) => io.out(`${JSON.stringify(message)}\n`);
       changed = () => server.toolsChanged().forEach(send);
       await serveStdio(io, server, send);
@@ -89,7 +95,7 @@ export default defineCommand({
     });
     const url = `${listener.url}/mcp`;
     io.out(io.json ? `${jsonLine({ url })}\n` : `muon mcp on ${styleOf(io).bold(url)}\n`);
-    await explain(io, tools);
+    await explain(io, tools, looked);
     return await interrupted(io);
   },
 });
@@ -103,7 +109,11 @@ function issuersOf({ flags, setting }: CommandLine): readonly string[] {
 }
 
 /** Says on stderr what is offered, and why not more. */
-async function explain(io: Io, tools: Tools): Promise<void> {
+async function explain(
+  io: Io,
+  tools: Tools,
+  { registry, lacksExpose }: { readonly registry: Registry; readonly lacksExpose: boolean },
+): Promise<void> {
   const list = await tools.list();
   const { leftOut } = tools;
   const count = (number: number, what: string) => `${number} ${what}${number === 1 ? "" : "s"}`;
@@ -117,7 +127,15 @@ async function explain(io: Io, tools: Tools): Promise<void> {
       "declare readOnly: true at those that do not, or start it with --allow_changes",
     );
   } else if (list.length === 0) {
-    writeNote(io, offered, "name the methods that assistants may call: muon mcp --expose SERVICE");
+    writeNote(
+      io,
+      `${offered} in the ${placeOf(registry)}${
+        registry.address === undefined ? "" : ` at ${registry.address}`
+      }`,
+      lacksExpose
+        ? "name the methods that assistants may call: muon mcp --expose SERVICE"
+        : "check --expose, that the services run, and that this command has their TMPDIR, --registry and --namespace",
+    );
   } else writeNote(io, offered);
 }
 
