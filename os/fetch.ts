@@ -18,13 +18,25 @@ const TIMEOUT = 4_000;
 /** Maximum size of a response, in bytes. */
 const LIMIT = 1_048_576;
 
+/** Options of {@link secureUrl}. */
+export interface HttpException {
+  /** The one origin beyond loopback that may have `http:`. Any text other than an origin allows nothing. @default {none} */
+  readonly httpOrigin?: string | undefined;
+  /** Says how to allow an `http:` URL, for the error. @default {there is no way} */
+  readonly advice?: (url: URL) => string;
+}
+
 /**
  * Parses a URL whose responses must be authentic.
  *
  * @param what Where the URL comes from, for the error.
- * @throws {TypeError} Unless it is `https:`, or `http:` on loopback, without a user and a password.
+ * @throws {TypeError} Unless it is `https:`, or `http:` on loopback or at `httpOrigin`, without a user and a password.
  */
-export function secureUrl(given: unknown, what: string): URL {
+export function secureUrl(
+  given: unknown,
+  what: string,
+  { httpOrigin = "", advice }: HttpException = {},
+): URL {
   if (typeof given !== "string" || !URL.canParse(given)) throw new TypeError(`${what} must be an https URL`);
   const url = new URL(given);
   if (url.username !== "" || url.password !== "") {
@@ -33,7 +45,12 @@ export function secureUrl(given: unknown, what: string): URL {
   if (
     url.protocol === "https:" || url.protocol === "http:" && isLoopback(url.hostname.replace(/^\[|\]$/g, ""))
   ) return url;
-  throw new TypeError(`${what} must be an https URL, or http on loopback: current value is ${nameOf(url)}`);
+  const refusal = `${what} must be an https URL, or http on loopback: current value is ${nameOf(url)}`;
+  if (url.protocol !== "http:") throw new TypeError(refusal);
+  if (URL.canParse(httpOrigin) && new URL(httpOrigin).href === `${url.origin}/`) {
+    return url;
+  }
+  throw new TypeError(advice === undefined ? refusal : `${refusal}; ${advice(url)}`);
 }
 
 /** Returns a URL without its query, which may contain a secret. */

@@ -40,6 +40,8 @@ export interface IssuerOptions {
   readonly isKeySet: boolean;
   /** Whether the metadata must name this URL as the issuer. */
   readonly namesItself: boolean;
+  /** The origin at which it needs no TLS: `--auth_http_origin`. @default {none} */
+  readonly httpOrigin?: string | undefined;
   /** Names of the flags, for errors: `--auth` and `--auth_issuer`. */
   readonly flags: { readonly url: string; readonly issuer: string };
   /** On the edge, what keeps the keys for later requests. */
@@ -65,9 +67,13 @@ export class Issuer {
   #nextFetch = -Infinity;
   #failing = false;
 
-  /** @throws {TypeError} Unless the URL is `https:`, or `http:` on loopback. */
+  /** @throws {TypeError} Unless the URL is `https:`, or `http:` on loopback or at `httpOrigin`. */
   constructor(url: string | undefined, options: IssuerOptions) {
-    this.#url = secureUrl(url, options.flags.url);
+    const { httpOrigin, flags } = options;
+    const advice = ({ origin }: URL): string =>
+      `in a private network, set --auth_http_origin ${origin}` +
+      (httpOrigin ? "; its current value is not that origin" : "");
+    this.#url = secureUrl(url, flags.url, { httpOrigin, advice });
     this.name = withoutSlash(nameOf(this.#url));
     this.#options = options;
     this.#fetch = fetcher(options.system);
@@ -118,8 +124,10 @@ export class Issuer {
   async #load(): Promise<Published> {
     const { isKeySet, system: { clock } } = this.#options;
     const metadata = isKeySet ? {} : await this.#discover();
+    // The constructor has accepted this origin. That of the option may belong to another issuer.
+    const httpOrigin = this.#url.origin;
     const set = await this.#read(
-      isKeySet ? this.#url : secureUrl(metadata.jwks_uri, `The jwks_uri of ${this.name}`),
+      isKeySet ? this.#url : secureUrl(metadata.jwks_uri, `The jwks_uri of ${this.name}`, { httpOrigin }),
     );
     if (!Array.isArray(set.keys) || !set.keys.every(isPlainObject)) {
       throw this.#misconfigured("it publishes no keys");

@@ -198,11 +198,12 @@ function maySignFor(key: Jwk, { iss, tid }: Account["claims"]): boolean {
     owner.includes(`/${tid}/`) && String(iss).includes(`/${tid}/`);
 }
 
-const expected: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers">> = {
+const expected: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers" | "httpOrigin">> = {
   name: "auth claims",
   open: ({ setting, use }) => ({
     ...claimRules(use(audience), (name) => setting(`--${name}`, "")),
     issuers: itemsOf(setting("--auth_issuer", "")),
+    httpOrigin: setting("--auth_http_origin", ""),
   }),
 };
 

@@ -31,6 +31,7 @@ export type Extra =
   | "authExpiredStreams"
   | "authScheme"
   | "authIssuer"
+  | "authHttpOrigin"
   | "authId"
   | "eventCredentials"
   | "unused";
@@ -401,6 +402,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     kind: "text",
     mesh: true,
     help: "Issuers that tokens may name, if not the URL of --auth",
+  },
+  auth_http_origin: {
+    sets: "authHttpOrigin",
+    yields: true,
+    kind: "text",
+    mesh: true,
+    help: "Origin of one issuer that needs no TLS, as http://keycloak:8080",
   },
   auth_expired_streams: {
     sets: "authExpiredStreams",

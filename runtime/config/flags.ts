@@ -168,6 +168,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     authAudienceClaims: _audienceClaims,
     authScopeClaims: _scopeClaims,
     authIssuer: _issuer,
+    authHttpOrigin: _httpOrigin,
     authExpiredStreams: _expiredStreams,
     authScheme: _scheme,
     authId: _id,

@@ -126,6 +126,7 @@ describe("each flag", () => {
       "auth_audience",
       "auth_audience_claims",
       "auth_expired_streams",
+      "auth_http_origin",
       "auth_id",
       "auth_issuer",
       "auth_scheme",

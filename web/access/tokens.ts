@@ -79,6 +79,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
       address: named.address,
       isKeySet,
       issuers,
+      httpOrigin: setting("auth_http_origin"),
       flags: { url: `--${server}_auth`, issuer: `--${server}_issuer` },
       system,
       log,
