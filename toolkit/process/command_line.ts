@@ -26,7 +26,7 @@ import { type Logger, loggerFor } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 
 /** A plugin may have a flag with one of these names, which then wins over that of a command. */
-const YIELDING: readonly string[] = ["worker", "save", "against"];
+const YIELDING: readonly string[] = ["worker", "save", "against", "sidecar_concurrency"];
 
 /** The variables of the flags whose values `--worker` replaces. */
 const CHOSEN_BY_WORKER = /^MUON_(kv|db|(registry|broker|transport)(_address)?)$/i;

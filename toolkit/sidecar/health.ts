@@ -9,8 +9,6 @@ import { connect } from "node:net";
 import { type Clock, sleep } from "../../plugin.ts";
 import { networkReason } from "../process/network_error.ts";
 
-/** Timeout of one check, in ms. */
-const TIMEOUT = 2_000;
 /** Wait after a failed check, in ms. It doubles, so that a program that starts fast is found fast. */
 const RETRY = { first: 50, longest: 1_000 } as const;
 /** Failed checks in a row after which a healthy program counts as unhealthy. */
@@ -18,17 +16,17 @@ const FAILURES = 2;
 /** How long a program may need to start before its failed checks are reported, in ms. */
 const STARTUP = 5_000;
 
-/** Checks a program once. Returns what is wrong, or `undefined` if it is healthy. */
-export type HealthCheck = () => Promise<string | undefined>;
+/** Checks a program once, until the signal is aborted. Returns what is wrong, or `undefined` if it is healthy. */
+export type HealthCheck = (signal?: AbortSignal) => Promise<string | undefined>;
 
 /** A check that passes if a port accepts connections. */
 export function portCheck(
   { hostname, port }: { readonly hostname: string; readonly port: number },
 ): HealthCheck {
-  return async () => {
+  return async (signal) => {
     const socket = connect(port, hostname).on("error", () => {});
     try {
-      await once(socket, "connect", { signal: AbortSignal.timeout(TIMEOUT) });
+      await once(socket, "connect", { signal });
       return undefined;
     } catch (error) {
       return `cannot connect to port ${port}: ${networkReason(error)}`;
@@ -40,9 +38,9 @@ export function portCheck(
 
 /** A check that passes if a `GET` returns a status 2xx. */
 export function urlCheck(url: URL): HealthCheck {
-  return async () => {
+  return async (signal) => {
     try {
-      const response = await fetch(url, { redirect: "manual", signal: AbortSignal.timeout(TIMEOUT) });
+      const response = await fetch(url, { redirect: "manual", signal: signal ?? null });
       await response.body?.pipeTo(new WritableStream());
       return response.ok ? undefined : `GET ${url.pathname} returned HTTP ${response.status}`;
     } catch (error) {
@@ -69,7 +67,7 @@ export async function* healthChanges(
   let state: "starting" | "healthy" | "unhealthy" = "starting";
   let failures = 0;
   while (!signal.aborted) {
-    const problem = await check();
+    const problem = await check(signal);
     if (signal.aborted) return;
     failures = problem === undefined ? 0 : failures + 1;
     if (problem === undefined) {

@@ -8,11 +8,13 @@
  */
 
 import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
+import { EVENT_TIMEOUT } from "../../runtime/events/event_carrier.ts";
 import { ACCOUNT_HEADER, CARRIED } from "../../runtime/events/event_credentials.ts";
+import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { handlerOf } from "../../runtime/model/definition.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
 import type { CommandLine, CommandService, ServiceOverrides } from "../process/command_line.ts";
-import { type Context, MuonError, type ServiceDefinition } from "../../mod.ts";
+import { type Context, type Interceptor, MuonError, type ServiceDefinition } from "../../mod.ts";
 import { type DeliveryResult, type ServiceRecord, sleep } from "../../plugin.ts";
 import { UNREADY } from "../../runtime/model/record/readiness.ts";
 import { JSON_CODEC } from "../../runtime/rest/json.ts";
@@ -20,6 +22,8 @@ import { encodeValue } from "../../runtime/transport/header_values.ts";
 import { isTransport } from "../../runtime/transport/http/headers.ts";
 import { withoutOwnRecord } from "../cli/own_record.ts";
 import { networkReason } from "../process/network_error.ts";
+import { Turns } from "./turns.ts";
+import type { Workload } from "./workload.ts";
 
 /** How long callers need to learn from the registry that a node has left, in ms. */
 const HANDOVER = 250;
@@ -36,6 +40,10 @@ export interface ProgramDescription {
   readonly endpoints: ServiceDefinition["endpoints"];
   /** The path that receives the events of each topic. */
   readonly subscriptions: Readonly<Record<string, string>>;
+  /** Most events that it gets at once, of all topics. `undefined`: only the broker limits each topic. */
+  readonly concurrency: number | undefined;
+  /** Is told of the events and calls that it gets from the sidecar. */
+  readonly workload: Workload;
 }
 
 /** A program as a node. Disposing it deregisters the program, and waits for the events that it is handling. */
@@ -43,6 +51,7 @@ export class ProgramNode implements AsyncDisposable {
   readonly #line: CommandLine;
   readonly #program: ProgramDescription;
   readonly #deliveries = new Set<Promise<void>>();
+  readonly #turns: Turns;
   #record: ServiceRecord | undefined;
   #registration: AsyncDisposable | undefined;
   /** Whether the program has failed its health check. Other nodes then get its stored events. */
@@ -53,16 +62,18 @@ export class ProgramNode implements AsyncDisposable {
   constructor(line: CommandLine, program: ProgramDescription) {
     this.#line = line;
     this.#program = program;
+    this.#turns = new Turns(program.concurrency ?? Infinity);
   }
 
   /** Creates the service that stands in for the program. Start it before {@link ProgramNode.register}. */
   async service(options: ServiceOverrides): Promise<CommandService> {
-    const { name, url, endpoints, subscriptions } = this.#program;
+    const { name, url, endpoints, subscriptions, concurrency } = this.#program;
     const registry = withoutOwnRecord(await this.#line.registry(), (record) => this.#record = record);
     const checks: ServiceOverrides["checks"] = Object.keys(subscriptions).length === 0
       ? {}
       : { program: () => !this.#isUnhealthy };
-    const service = await this.#line.service({ ...options, name, registry, checks });
+    const attemptInterceptors = [countingCalls(this.#program)];
+    const service = await this.#line.service({ ...options, name, registry, checks, attemptInterceptors });
     if (endpoints.length > 0) {
       const methods = endpoints.map(({ name: endpoint, member }) => [
         member,
@@ -81,8 +92,15 @@ export class ProgramNode implements AsyncDisposable {
         Object.fromEntries(methods),
       );
     }
+    // The subscription's timeout would include the wait for a turn.
+    const limits = concurrency === undefined ? {} : { concurrency, timeout: Infinity };
     for (const [topic, path] of Object.entries(subscriptions)) {
-      service.subscribe(topic, (event, context) => this.#deliver(path, { event, context }), { queue: name });
+      service.subscribe(topic, async (event, context): Promise<DeliveryResult> => {
+        if (await this.#deliver(path, { event, context })) return;
+        // Any other broker would deliver a postponed event to this node again and again.
+        const { durable, postpone } = service.broker.can;
+        return { retry: 0, counted: !(concurrency !== undefined && durable && postpone) };
+      }, { queue: name, ...limits });
     }
     return service;
   }
@@ -120,17 +138,44 @@ export class ProgramNode implements AsyncDisposable {
     await untilAborted(finished, AbortSignal.timeout(stopTimeout)).catch(() => {});
   }
 
-  async #deliver(path: string, delivery: Delivery): Promise<DeliveryResult> {
-    if (this.#registration === undefined) {
-      // Failing now would use up the event's attempts while the program starts.
-      const { signal, stopping } = delivery.context;
-      await untilAborted(this.#ready.promise, AbortSignal.any([signal, stopping])).catch(() => {});
-      if (this.#registration === undefined) return { retry: 0 };
+  /** Posts an event when it has its turn. Returns `false` if the program is not registered in time. */
+  async #deliver(path: string, delivery: Delivery): Promise<boolean> {
+    const { url, workload } = this.#program;
+    const { clock } = this.#line.system;
+    const { signal, stopping } = delivery.context;
+    for (;;) {
+      if (this.#registration === undefined) {
+        // Failing now would use up the event's attempts while the program starts.
+        using deadline = deadlineIn(clock, EVENT_TIMEOUT);
+        const ended = AbortSignal.any([signal, stopping, deadline.signal]);
+        await untilAborted(this.#ready.promise, ended).catch(() => {});
+        if (this.#registration === undefined) return false;
+      }
+      using _turn = await this.#turns.take();
+      if (this.#registration === undefined) continue;
+      using deadline = deadlineIn(clock, EVENT_TIMEOUT);
+      const ended = AbortSignal.any([signal, deadline.signal]);
+      const posted = post(new URL(url + path), delivery, { workload, signal: ended });
+      this.#deliveries.add(posted);
+      await posted.finally(() => this.#deliveries.delete(posted));
+      return true;
     }
-    const posted = post(new URL(this.#program.url + path), delivery);
-    this.#deliveries.add(posted);
-    await posted.finally(() => this.#deliveries.delete(posted));
   }
+}
+
+/** Returns an interceptor that adds the sidecar's calls of its own program to the workload. */
+function countingCalls({ url, address, workload }: ProgramDescription): Interceptor {
+  const addresses = [address, url.slice("http://".length)];
+  return (next) => (call) => {
+    if (call.node === undefined || !addresses.includes(call.node.address)) return next(call);
+    const request = workload.begin();
+    const output = (async () => await next(call))();
+    output.then(
+      () => request.end({ answered: true }),
+      (error) => request.end({ answered: MuonError.from(error).answered }),
+    );
+    return output;
+  };
 }
 
 interface Delivery {
@@ -141,8 +186,8 @@ interface Delivery {
 /** @throws {MuonError} Unless the program responds with 2xx. */
 async function post(
   url: URL,
-  { event, context: { metadata, eventId = "", eventKey, uniqueEventId = "", endpoint, signal, values } }:
-    Delivery,
+  { event, context: { metadata, eventId = "", eventKey, uniqueEventId = "", endpoint, values } }: Delivery,
+  { workload, signal }: { readonly workload: Workload; readonly signal: AbortSignal },
 ): Promise<void> {
   const headers = new Headers({ "content-type": "application/json" });
   const about = { "muon-topic": endpoint, "muon-event-id": eventId, "muon-unique-event-id": uniqueEventId };
@@ -156,12 +201,15 @@ async function post(
   const body = JSON_CODEC.encode(event).slice();
   const failure = (text: string) =>
     new MuonError("unavailable", `POST ${url.pathname} ${text}`, { id: "muon.sidecar" });
+  const request = workload.begin();
   const response = await fetch(url, { method: "POST", headers, body, signal, redirect: "manual" }).catch(
     (error) => {
+      request.end({ answered: false });
       throw failure(`failed: ${networkReason(error)}`);
     },
   );
   await response.body?.pipeTo(new WritableStream()).catch(() => {});
+  request.end({ answered: true });
   if (!response.ok) throw failure(`returned HTTP ${response.status}`);
 }
 

@@ -17,6 +17,7 @@ import { type HealthCheck, portCheck, urlCheck } from "./health.ts";
 import { endpointsOf } from "./openapi.ts";
 import { freePort } from "./program.ts";
 import type { ProgramDescription } from "./program_node.ts";
+import { Workload } from "./workload.ts";
 
 /** The flags, in addition to `--server_name` and `--server_address`. */
 export const PROGRAM_FLAGS = {
@@ -24,6 +25,10 @@ export const PROGRAM_FLAGS = {
   healthcheck_interval: { type: "duration", help: "Time between health checks", default: 5_000 },
   sidecar_describe: { type: "string", help: "OpenAPI document (JSON) with the program's methods" },
   subscribe: { type: "pairs", help: "TOPIC=/path: POST the topic's events to the program; may be repeated" },
+  sidecar_concurrency: {
+    type: "number",
+    help: "Most events that are posted at once (default: 64 for each topic)",
+  },
 } as const satisfies OwnFlags;
 
 /** What the flags say about the program. */
@@ -46,6 +51,19 @@ export async function readProgramSettings(
 ): Promise<ProgramSettings | undefined> {
   const { options: { name, address: given, advertise, insecure }, flags, system: { platform } } = line;
   const { healthcheck_url: healthUrl, sidecar_describe: file, subscribe: subscriptions = {} } = flags;
+  const { sidecar_concurrency: concurrency } = flags;
+  if (concurrency !== undefined && !(Number.isInteger(concurrency) && concurrency >= 1)) {
+    throw wrongUse(
+      `--sidecar_concurrency must be a whole number from 1: current value is ${concurrency}`,
+      "--sidecar_concurrency 1",
+    );
+  }
+  if (concurrency !== undefined && flags.subscribe === undefined) {
+    throw wrongUse(
+      "--sidecar_concurrency limits only events, and the program gets none",
+      "--subscribe TOPIC=/path",
+    );
+  }
   if (name === undefined) {
     if ((given ?? healthUrl ?? file ?? flags.subscribe) === undefined) return undefined;
     throw wrongUse("The program needs the name of its service", "--server_name ml.scorer");
@@ -84,17 +102,21 @@ export async function readProgramSettings(
       "--healthcheck_url /health",
     );
   }
+  const check = healthUrl === undefined
+    ? portCheck({ hostname: reached, port })
+    : urlCheck(new URL(healthUrl, url));
+  const workload = new Workload(line.system.clock);
   return {
     name,
     url,
     local,
     subscriptions,
+    concurrency,
+    workload,
     listens: { hostname, port },
     address: advertise ?? advertisedAddress(withPort(hostname), { platform, log: SILENT }),
     endpoints: file === undefined ? [] : endpointsOf(await readDocument(file), name),
-    check: healthUrl === undefined
-      ? portCheck({ hostname: reached, port })
-      : urlCheck(new URL(healthUrl, url)),
+    check: (signal) => workload.check(check, signal),
   };
 }
 

@@ -9,6 +9,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import process from "node:process";
 import { after, before, describe, test } from "node:test";
+import { createService } from "../../mod.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { assertGolden, runMuon, type RunningMuon, startMuon } from "../../tests/support/command.ts";
 import { type NotesWorld, startNotes } from "../../tests/support/notes.ts";
@@ -253,6 +254,77 @@ describe("a program", () => {
     const pid = await until(() => readFile(file, "utf8").then(Number, () => 0));
     await sidecar[Symbol.asyncDispose]();
     assert.throws(() => process.kill(pid, 0));
+  });
+});
+
+describe("a busy program", () => {
+  /** A program that responds to a request only when the test says so, and to `/health` when it has no other. */
+  async function startWorker() {
+    const held = [];
+    const checks = [];
+    const answerChecks = () => held.length === 0 && checks.splice(0).forEach((response) => response.end());
+    const server = createServer((request, response) => {
+      response.setHeader("content-type", "application/json").setHeader("connection", "close");
+      (request.resume().method === "POST" ? held : checks).push(response);
+      answerChecks();
+    }).listen(0, "127.0.0.1");
+    await once(server, "listening");
+    const answer = () => {
+      held.shift()?.end("{}");
+      answerChecks();
+    };
+    const address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    return { held, checks, answer, address, [Symbol.dispose]: () => void server.close() };
+  }
+
+  test("gets at most --sidecar_concurrency events of all topics, and a stop leaves the others their attempts", async () => {
+    using app = await startWorker();
+    await using sidecar = start(
+      `--server_name py.slow --server_address ${app.address} --sidecar_concurrency 2 --subscribe a=/a --subscribe b=/b`,
+    );
+    await sidecar.printed(/ready/);
+    for (const topic of "aaaaaabbbbbb") await world.mesh.publish(topic, {});
+    for (let answered = 0; answered < 3; answered++) {
+      await until(() => app.held.length >= 2);
+      await isListed("py.slow");
+      assert.equal(app.held.length, 2);
+      app.answer();
+    }
+    await until(() => app.held.length === 2);
+    const stopped = sidecar[Symbol.asyncDispose]();
+    await until(async () => !await isListed("py.slow"));
+    app.answer();
+    app.answer();
+    await stopped;
+
+    const attempts = [];
+    await using next = createService({ ...world.code, name: "py.slow" });
+    for (const topic of "ab") {
+      next.subscribe(topic, (_, { eventAttempt }) => void attempts.push(eventAttempt), { queue: "py.slow" });
+    }
+    await next.start();
+    await until(() => attempts.length === 7);
+    assert.deepEqual(attempts, Array(7).fill(1));
+  });
+
+  test("stays registered while its check waits behind an event or a call, and does not delay a stop", async () => {
+    await Promise.all(["event", "call"].map(async (kind) => {
+      using app = await startWorker();
+      await using sidecar = start(
+        `--server_name py.${kind} --server_address ${app.address} --healthcheck_url /health --healthcheck_interval 20ms --subscribe ${kind}=/events`,
+      );
+      await sidecar.printed(/ready/);
+      const url = await sidecar.printed(URL_PRINTED);
+      const sent = send(kind === "event" ? `${url}/publish/event` : `${url}/py.call/score`, {});
+      await until(() => app.checks.length > 0);
+      // Two checks would time out meanwhile.
+      await new Promise((resolve) => setTimeout(resolve, 4_500));
+      assert.doesNotMatch(sidecar.output, /unhealthy/);
+      const stopped = sidecar[Symbol.asyncDispose]();
+      await until(async () => !await isListed(`py.${kind}`));
+      app.answer();
+      await Promise.all([sent, stopped]);
+    }));
   });
 });
 

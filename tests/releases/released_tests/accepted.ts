@@ -67,8 +67,23 @@ const WORKER_HELP: readonly string[] = [
   "  --worker TEXT  Its URL; its secret is MUON_ADMIN_SECRET",
 ];
 
+const ISSUER_HELP = "if not the URL of --auth";
+const HTTP_ORIGIN_HELP =
+  "  --auth_http_origin TEXT         Origin of one issuer that needs no TLS, as http://keycloak:8080";
+
+const CONCURRENCY_HELP = "Most events that are posted at once (default: 64 for each topic)";
+
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  ...([["api.txt", 85], ["api_auth.txt", 2]] as const).map(([file, line]): AcceptedLine => ({
+    file,
+    line,
+    was: "http://accounts.example/",
+    isPart: true,
+    now: ["http://accounts.example/; in a private network, set --auth_http_origin http://accounts.example"],
+    kind: "text of a message",
+    reason: "The error names the flag that allows the URL.",
+  })),
   {
     file: "help.txt",
     line: 487,
@@ -77,6 +92,24 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     now: ["with commas", `  --save TEXT     ${SAVE_HELP}`, `  --against TEXT  ${AGAINST_HELP}`],
     kind: "text of a message",
     reason: "The help lists the new flags of check.",
+  },
+  {
+    file: "help.txt",
+    line: 555,
+    was: "may be repeated",
+    isPart: true,
+    now: ["may be repeated", `  --sidecar_concurrency N      ${CONCURRENCY_HELP}`],
+    kind: "text of a message",
+    reason: "The help lists the new flag of sidecar.",
+  },
+  {
+    file: "help.txt",
+    line: 790,
+    was: ISSUER_HELP,
+    isPart: true,
+    now: [ISSUER_HELP, HTTP_ORIGIN_HELP],
+    kind: "text of a message",
+    reason: "The help lists the new flag --auth_http_origin.",
   },
   {
     file: "help.txt",
@@ -89,6 +122,15 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
   {
     file: "help.txt",
     line: 804,
+    was: '"sidecar_address":',
+    isPart: true,
+    now: [`"sidecar_concurrency":{"type":"number","help":"${CONCURRENCY_HELP}"},"sidecar_address":`],
+    kind: "text of a message",
+    reason: "The new flag of sidecar, as JSON.",
+  },
+  {
+    file: "help.txt",
+    line: 804,
     was: 'on purpose, with commas"}',
     isPart: true,
     now: [
@@ -96,6 +138,15 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     ],
     kind: "text of a message",
     reason: "The new flags of check, as JSON.",
+  },
+  {
+    file: "help.txt",
+    line: 815,
+    was: ISSUER_HELP,
+    isPart: true,
+    now: [`${ISSUER_HELP}\\n${HTTP_ORIGIN_HELP}`],
+    kind: "text of a message",
+    reason: "The flag --auth_http_origin, as JSON.",
   },
   {
     file: "help.txt",
