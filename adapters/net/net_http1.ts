@@ -71,12 +71,14 @@ export class NetHttp1 {
   readonly #options: NetHttp1Options;
   readonly #fastPath: FastPathHost;
   readonly #upgrades: Upgrades;
+  readonly #inOwnContext: RunInContext;
   #http: HttpServer | undefined;
 
   /** @param captureContext Keeps the requests of a connection apart. */
   constructor(options: NetHttp1Options, captureContext: () => RunInContext) {
     const { mounts, report, keepAlive } = this.#options = options;
     this.#upgrades = new Upgrades(options);
+    this.#inOwnContext = captureContext();
     this.#fastPath = {
       asOwnRequest: separatingRequests(captureContext),
       get draining(): boolean {
@@ -104,8 +106,9 @@ export class NetHttp1 {
       leave: () => {
         connection.fastPath = undefined;
         if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
-        this.#http ??= this.#makeHttp();
-        this.#http.emit("connection", socket);
+        const http = this.#http ??= this.#makeHttp();
+        // The requests of a server have the async context in which it began to listen. A socket's events may have none.
+        this.#inOwnContext(() => http.emit("connection", socket));
       },
     });
     socket.emit("data", first);

@@ -18,7 +18,9 @@ export class NetHttp2 {
   #leaving = false;
 
   constructor(options: Omit<Http2ServerOptions, "platform">, captureContext: () => RunInContext) {
-    this.#options = { ...options, platform: { endOfTurn, captureContext } };
+    // The requests of a server have the async context in which it began to listen. A socket's events may have none.
+    const inOwnContext = captureContext();
+    this.#options = { ...options, platform: { endOfTurn, captureContext: () => inOwnContext } };
   }
 
   /** Serves a connection. `first`: bytes that were already read from it. */

@@ -283,12 +283,12 @@ export class Ports {
     const door: SiteDoor = this.#web = web[OPEN_DOOR](this.#services, options);
     this.#doors.push(door);
     this.#publicPaths = door.paths;
-    const answer = door.hasApp ? { answer: scoped(inScope, door.answer!) } : {};
+    // A tracer of the server has begun the request's span in the current context.
+    const answer = door.hasApp ? { answer: scoped(inScope?.here, door.answer!) } : {};
     return [{
       ...door,
       ...answer,
-      // A tracer of the runtime's server has begun the request's span in the current context.
-      fetch: scoped(door.native ? inScope?.here : inScope, door.fetch!),
+      fetch: scoped(inScope?.here, door.fetch!),
       upgrade: scoped(inScope, door.upgrade!),
     }];
   }

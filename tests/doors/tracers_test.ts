@@ -3,11 +3,13 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Server } from "node:http";
+import { connect } from "node:http2";
+import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { createService, Method, Service } from "../../mod.ts";
 import { defineWeb } from "../../web/site/mod.ts";
-import { IN_PROCESS, siteDoors } from "../support/doors.ts";
+import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
 const spans = new AsyncLocalStorage<string>();
 
@@ -46,7 +48,33 @@ test("each request of a site with an application runs in the span of a tracer", 
   });
 });
 
-test("so does each request to a route of service.app", async () => {
+test("withScope opens the scope of a site's request within that span", async () => {
+  using _ = instrumentHttp();
+  const app = new Hono().get("/page", (c) => c.text(spans.getStore() ?? "none"));
+  await using site = await publicDoor([Shop], { web: defineWeb({ app }), withScope: (begin) => begin() });
+  assert.equal((await site.send("GET /page")).text, "GET /page");
+});
+
+test("a request's scope has the values of the start, over HTTP/1.1 and HTTP/2", async () => {
+  const settings = new AsyncLocalStorage<string>();
+  const app = new Hono().get("/page", (c) => {
+    const seen = settings.getStore() ?? "none";
+    settings.enterWith("of an earlier request");
+    return c.text(seen);
+  });
+  const options = { web: defineWeb({ app }), withScope: (begin) => begin() };
+  await using site = await settings.run("start", () => publicDoor([Shop], options));
+  assert.equal((await site.send("GET /page")).text, "start");
+  const session = connect(`http://${site.address}`);
+  try {
+    const page = () => text(session.request({ ":path": "/page" }));
+    assert.deepEqual([...await Promise.all([page(), page()]), await page()], ["start", "start", "start"]);
+  } finally {
+    session.destroy();
+  }
+});
+
+test("each request to a route of service.app runs in the span of a tracer", async () => {
   using _ = instrumentHttp();
   await using service = createService({ ...IN_PROCESS, name: "own", publicAddress: "127.0.0.1:0" })
     .app((app) => app.get("/own", (c) => c.text(spans.getStore() ?? "none")));
