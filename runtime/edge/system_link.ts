@@ -90,7 +90,7 @@ export class SystemLink {
    * @throws {StartError} If an object in the options is of another namespace.
    */
   static async open(how: SystemLinkOptions): Promise<SystemLink> {
-    await how.recorder?.useTelemetry(how.log);
+    await how.recorder?.useTelemetry(how.log, { startsInRequest: true });
     const chosen = how.settings.choice("registry", how.builtIn);
     if (chosen === undefined) {
       const registry = how.settings.options.registry as Registry | undefined;

@@ -116,11 +116,11 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     const traceparent = published ?? carrier.traceparent;
     const what = { kind: "consumer", service: definition.name, endpoint: delivery.topic } as const;
     let span: OpenSpan | undefined;
-    const over = (result: EventResult, why?: SpanEnd): number => {
+    const over = (result: EventResult, why?: SpanEnd, thrown?: unknown): number => {
       const ms = host.clock.now() - began;
       stats.count(result, { attempt, ms });
       if (result !== "postponed") stats.recent.add(began + ms, result === "ok" ? "ok" : "internal");
-      if (span !== undefined) span.end(why);
+      if (span !== undefined) span.end(why, thrown);
       else if (recorder !== undefined && (why !== undefined || ms > recorder.slow)) {
         recorder.keep({ ...what, ...why, ms }, traceparent);
       }
@@ -130,11 +130,11 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
       const end = failureOf(error);
       const fields = { id, reason: end.detail, trace: traceOfEvent(delivery.message) };
       if (await options.othersMayRead?.()) {
-        over("error", end);
+        over("error", end, error);
         log.warn("event left to another version of the service", { ...fields, attempt });
         throw error;
       }
-      over("dead_letter", end);
+      over("dead_letter", end, error);
       log.error("event refused", fields);
       return { deadLetter: end.detail };
     };
@@ -177,7 +177,7 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     } catch (error) {
       if (typeof error === "object" && error !== null && unfit.has(error)) return await refuse(error);
       const { status, detail } = failureOf(error);
-      const ms = over("error", { status, detail: withCauses(detail, error) });
+      const ms = over("error", { status, detail: withCauses(detail, error) }, error);
       log.warn("event handler failed", { id, attempt, ms, trace: call.traceId, error });
       throw forBroker(error);
     } finally {

@@ -168,6 +168,7 @@ function runner(
     const began = clock.now();
     const work = async () => await method(input, call);
     let end: SpanEnd = {};
+    let thrown: unknown;
     try {
       await untilAborted(span?.within?.(work) ?? work(), signal);
       stats.runs.ok++;
@@ -177,11 +178,12 @@ function runner(
       const { status, detail } = MuonError.from(error);
       stats.runs.fail(status);
       end = { status, detail };
+      thrown = error;
       call.log.error("job failed", { error });
       if (span === undefined) recorder?.keep({ ...what, ...end, ms: clock.now() - began }, call.traceparent);
     }
     stats.last = { time: clock.wall(), status: end.status ?? "ok" };
-    span?.end(end);
+    span?.end(end, thrown);
     ended?.({ status: end.status ?? "ok", detail: end.detail && redact(end.detail), trace: call.traceId });
     return end.status ?? "ok";
   };

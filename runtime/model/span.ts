@@ -119,7 +119,7 @@ export interface OverGrpc {
 
 /** What is known of a span when it begins. */
 export type SpanStart = Pick<Span, "kind" | "service" | "endpoint" | "from" | "peer" | "store"> & OverGrpc & {
-  /** Whether OpenTelemetry's active span is that of the HTTP request, and so is the parent. @default {false} */
+  /** Whether it begins in the async context of an HTTP request, which may have a span in OpenTelemetry. @default {false} */
   readonly isInRequest?: boolean;
 };
 
@@ -141,8 +141,12 @@ export interface OpenSpan {
   within?<T>(work: () => T): T;
   /** Opens a span below this one. */
   child?(start: SpanStart): OpenSpan;
-  /** Ends it; `status` is `ok` unless given. Only the first end counts. */
-  end(how?: SpanEnd): void;
+  /**
+   * Ends it; `status` is `ok` unless given. Only the first end counts.
+   *
+   * @param thrown What the handler has thrown. Only OpenTelemetry gets its stack.
+   */
+  end(how?: SpanEnd, thrown?: unknown): void;
 }
 
 /** Returns the metadata of a call or event that is made within a span. Its own `baggage` wins. */

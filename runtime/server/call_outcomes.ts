@@ -123,7 +123,7 @@ export class CallOutcomes {
       entry.stats.fail(status, ms);
       entry.stats.recent.add(started + ms, status);
       const end = { status, detail: withCauses(detail, error) };
-      if (context?.span !== undefined) this.#endSpan(context, end);
+      if (context?.span !== undefined) this.#endSpan(context, end, error);
       else if (!entry.internal) this.#record(context ?? callerOf(call), { ...end, ms });
     }
     // A call that ended early is already logged, but its handler may have failed for another reason.
@@ -195,11 +195,11 @@ export class CallOutcomes {
     this.#log.flush();
   }
 
-  #endSpan({ span, values }: ServerCall, how: SpanEnd | undefined): void {
+  #endSpan({ span, values }: ServerCall, how: SpanEnd | undefined, thrown?: unknown): void {
     const payloads = this.#recorder?.payloads;
     const account = payloads && values.get(ACCOUNT);
     if (account !== undefined) payloads!.addAccount(span!, account.id);
-    span!.end(how);
+    span!.end(how, thrown);
   }
 
   /** Records a call that has no span. */

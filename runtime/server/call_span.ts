@@ -8,6 +8,7 @@ import { applies } from "../model/edition.ts";
 import { grpcMethodOf, packageOf } from "../model/proto_file.ts";
 import type { OpenSpan, SpanRecorder, SpanStart } from "../model/span.ts";
 import { isSampled, TRACEPARENT, validTraceparent } from "../model/trace.ts";
+import type { HttpCall } from "../transport/http/inbound.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { ServerCall } from "./server_call.ts";
 import type { TableEntry } from "./table.ts";
@@ -21,7 +22,13 @@ export function spanOf(
   const given = metadata.size === 0 ? undefined : validTraceparent(metadata.get(TRACEPARENT));
   if (!recorder.samples(given === undefined ? call.sampled : isSampled(given))) return undefined;
   const { service, definition: { name: endpoint } } = entry;
-  const begun: SpanStart = { kind: "server", service: service.name, endpoint, peer: call.peer.address };
+  const begun: SpanStart = {
+    kind: "server",
+    service: service.name,
+    endpoint,
+    peer: call.peer.address,
+    isInRequest: (call as Partial<HttpCall>).joinsRequestSpan === true,
+  };
   return recorder.open(
     call.isGrpc && applies("grpcSpans", service)
       ? { ...begun, grpc: { method: grpcMethodOf(packageOf(service), endpoint) } }

@@ -131,3 +131,15 @@ function isPlaceholder(module: unknown): boolean {
 export function rethrow(error: unknown): never {
   throw error;
 }
+
+/** Where `@opentelemetry/api` keeps what a program has registered. */
+const REGISTERED = Symbol.for("opentelemetry.js.api.1");
+
+/** Whether the program has registered a tracer with OpenTelemetry. */
+export function hasTelemetry(): boolean {
+  // deno-lint-ignore muon/globals -- the only place where it can be seen without importing the package
+  const { [REGISTERED]: registered } = globalThis as {
+    readonly [REGISTERED]?: { readonly trace?: unknown };
+  };
+  return registered?.trace !== undefined;
+}

@@ -6,7 +6,7 @@
 
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import type { SpanEnd, SpanStart } from "../model/span.ts";
-import { isInvented, TRACEPARENT } from "../model/trace.ts";
+import { isInvented, traceIdOf, TRACEPARENT } from "../model/trace.ts";
 import type { Logger } from "../system/log.ts";
 import { loadPackage, rethrow } from "../system/packages.ts";
 import type { Platform } from "../system/platform.ts";
@@ -28,7 +28,9 @@ interface Api {
   };
   readonly trace: {
     getTracer(name: string): { startSpan(name: string, options: object, context: object): ApiSpan };
+    getSpan(context: object): ApiSpan | undefined;
     getSpanContext(context: object): SpanIds | undefined;
+    isSpanContextValid(ids: SpanIds): boolean;
     deleteSpan(context: object): object;
     setSpan(context: object, span: ApiSpan): object;
     setSpanContext(context: object, ids: SpanIds & { readonly isRemote: boolean }): object;
@@ -48,7 +50,9 @@ interface ApiSpan {
   updateName(name: string): unknown;
   setAttributes(attributes: Attributes): unknown;
   setStatus(status: { readonly code: number; readonly message?: string }): unknown;
-  recordException(exception: { readonly name: string; readonly message: string }): unknown;
+  recordException(
+    exception: { readonly name: string; readonly message: string; readonly stack: string | undefined },
+  ): unknown;
   end(): void;
 }
 
@@ -64,8 +68,8 @@ export interface TelemetrySpan {
   readonly extracted: readonly string[];
   /** Runs a handler within the span, so that other instrumentation adds its spans below. */
   within<T>(work: () => T): T;
-  /** Ends it. */
-  end(how: SpanEnd): void;
+  /** Ends it. `readStack` is called only if the span gets an exception, because a stack is costly to format. */
+  end(how: SpanEnd, readStack: () => string | undefined): void;
 }
 
 /** The span of a request that is no call of muon. */
@@ -94,6 +98,8 @@ export interface TelemetryOptions {
    * @default {false}
    */
   readonly hasScopes?: boolean;
+  /** Whether the program starts during its first request, as on the edge. @default {false} */
+  readonly startsInRequest?: boolean;
 }
 
 /** Creates spans by OpenTelemetry's API. */
@@ -101,9 +107,16 @@ export class OpenTelemetry {
   readonly #api: Api;
   readonly #conventions: SpanConventions;
   readonly #hasScopes: boolean;
+  /** A server passes the context of its start on to its requests, so this span is active in those that have none. */
+  readonly #spanOfStart: ApiSpan | undefined;
 
-  constructor(api: Api, conventions: SpanConventions, { hasScopes = false }: TelemetryOptions = {}) {
+  constructor(
+    api: Api,
+    conventions: SpanConventions,
+    { hasScopes = false, startsInRequest = false }: TelemetryOptions = {},
+  ) {
     this.#hasScopes = hasScopes;
+    this.#spanOfStart = startsInRequest ? undefined : api.trace.getSpan(api.context.active());
     this.#api = api;
     this.#conventions = conventions;
   }
@@ -137,7 +150,7 @@ export class OpenTelemetry {
     }
   }
 
-  /** Starts a span below that of the caller, or below the program's own active span. */
+  /** Starts a span below that of the request or the caller, or below the program's own active span. */
   start(begun: SpanStart, carried: Carried): TelemetrySpan {
     const { context, trace } = this.#api;
     const { name, attributes } = this.#conventions.begin(begun);
@@ -160,7 +173,7 @@ export class OpenTelemetry {
       propagated: arrives || begun.store ? undefined : this.#inject(inner),
       extracted,
       within: (work) => context.with(inner, work),
-      end: (how) => {
+      end: (how, readStack) => {
         const known = how.grpc === undefined ? begun : { ...begun, grpc: how.grpc };
         if (known.grpc?.method !== begun.grpc?.method) {
           const renamed = this.#conventions.begin(known);
@@ -172,7 +185,7 @@ export class OpenTelemetry {
         if (error !== undefined) {
           span.setStatus({ code: ERROR, message: `${error.name}: ${error.message}` });
           // Once, where it happened.
-          if (arrives) span.recordException(error);
+          if (arrives) span.recordException({ ...error, stack: readStack() });
         }
         span.end();
       },
@@ -187,7 +200,7 @@ export class OpenTelemetry {
     const { context, trace } = this.#api;
     const startIn = (parent: object): ApiSpan =>
       trace.getTracer("muon").startSpan(name, { kind: KINDS.server, attributes }, parent);
-    const from = this.#parentOf(carried, { arrives: true, startIn });
+    const from = this.#parentOf(carried, { arrives: true, startIn, isInRequest: true });
     const span = startIn(from);
     return {
       within: (work) => context.with(trace.setSpan(from, span), work),
@@ -211,7 +224,7 @@ export class OpenTelemetry {
   ): object {
     const { context, propagation, trace, ROOT_CONTEXT } = this.#api;
     let active = context.active();
-    if (arrives && !isInRequest) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
+    if (arrives) active = this.#hasScopes ? trace.deleteSpan(active) : ROOT_CONTEXT;
     if (trace.getSpanContext(active) !== undefined) return active;
     const decided = traceparent !== undefined && !isInvented(traceparent);
     const headers = metadata.bare.without(TRACEPARENT).toJSON();
@@ -220,7 +233,13 @@ export class OpenTelemetry {
       keys: Object.keys,
       get: (_, key) => (read?.push(key), headers[key]),
     });
-    if (traceparent === undefined || trace.getSpanContext(extracted) !== undefined) return extracted;
+    const caller = trace.getSpanContext(extracted);
+    // The span of a request takes a trace that muon has invented for one that is not sampled.
+    const request = isInRequest && (decided || traceparent === undefined)
+      ? this.#requestSpan(caller?.traceId ?? traceIdOf(traceparent))
+      : undefined;
+    if (request !== undefined) return trace.setSpan(extracted, request);
+    if (traceparent === undefined || caller !== undefined) return extracted;
     const ids = idsOf(traceparent);
     // The trace keeps its id, which is in the callers' logs already. But the sampler must decide as for a new trace, and
     // the API asks it only when a span starts. That span is never ended, and so never exported.
@@ -229,9 +248,23 @@ export class OpenTelemetry {
     return trace.setSpanContext(extracted, { ...ids, traceFlags, traceState, isRemote: arrives });
   }
 
-  #inject(context: object): TelemetrySpan["propagated"] {
+  /** Returns the span that a tracer has opened for the current request, unless it has left the trace that the caller has sent. */
+  #requestSpan(sentTrace: string | undefined): ApiSpan | undefined {
+    const { context, trace } = this.#api;
+    const span = trace.getSpan(context.active());
+    if (span === undefined || span === this.#spanOfStart) return undefined;
+    const ids = span.spanContext();
+    return trace.isSpanContextValid(ids) && ids.traceId === (sentTrace ?? ids.traceId) ? span : undefined;
+  }
+
+  #inject(inner: object): TelemetrySpan["propagated"] {
+    const { context, propagation, ROOT_CONTEXT } = this.#api;
     const headers: Record<string, string> = {};
-    this.#api.propagation.inject(context, headers);
+    // Sentry 11 accepts only the active context, which is its own copy. Without a context manager, none becomes active.
+    context.with(inner, () => {
+      const active = context.active();
+      propagation.inject(active === ROOT_CONTEXT ? inner : active, headers);
+    });
     // Most calls have no baggage and no state, so the propagator has written only the `traceparent`.
     if (Object.keys(headers).every((key) => key === TRACEPARENT)) return undefined;
     return Object.fromEntries(

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { isError } from "../model/errors.ts";
 import type { Metadata } from "../model/metadata.ts";
 import type {
   OpenSpan,
@@ -19,7 +20,9 @@ import type {
 import { isSampled, traceIdOf } from "../model/trace.ts";
 import { sleep } from "../system/clock.ts";
 import { jsonLine, type Logger, type LogLine, messageText, redact } from "../system/log.ts";
+import { hasTelemetry } from "../system/packages.ts";
 import type { System } from "../system/platform.ts";
+import { stackOf } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
 import { toHex } from "../util/bytes.ts";
 import { Ring } from "../util/ring.ts";
@@ -39,23 +42,11 @@ const LONGEST = { detail: 500, line: 8_000, frames: 1_800 } as const;
 /** How many causes of an error fit into a shortened line. */
 const KEPT_CAUSES = 2;
 
-/** Where `@opentelemetry/api` keeps what a program has registered. */
-const REGISTERED = Symbol.for("opentelemetry.js.api.1");
-
 /** Returns OpenTelemetry, if the program has registered a tracer there. Loads nothing otherwise. */
 export async function registeredTelemetry(
   how: Parameters<typeof OpenTelemetry.load>[0],
 ): Promise<OpenTelemetry | undefined> {
   return hasTelemetry() ? await (await import("./open_telemetry.ts")).OpenTelemetry.load(how) : undefined;
-}
-
-/** Whether the program has registered a tracer with OpenTelemetry. */
-export function hasTelemetry(): boolean {
-  // deno-lint-ignore muon/globals -- the only place where it can be seen without importing the package
-  const { [REGISTERED]: registered } = globalThis as {
-    readonly [REGISTERED]?: { readonly trace?: unknown };
-  };
-  return registered?.trace !== undefined;
 }
 
 /** What {@link Recorder} needs of the system. */
@@ -138,10 +129,10 @@ export class Recorder implements SpanRecorder {
       extracted,
       within,
       child: (start) => this.open(start, traceparent),
-      end: (how = {}) => {
+      end: (how = {}, thrown) => {
         if (ended) return;
         ended = true;
-        telemetry.end(clean(how));
+        telemetry.end(clean(how), () => cleanStack(thrown));
         if (recorded !== undefined) return recorded(how);
         const ms = clock.now() - at;
         // The client keeps its own.
@@ -196,7 +187,7 @@ export class Recorder implements SpanRecorder {
   }
 
   keep(
-    { ms, grpc: _, ...call }: SpanStart & SpanEnd & { readonly ms: number },
+    { ms, grpc: _, isInRequest: __, ...call }: SpanStart & SpanEnd & { readonly ms: number },
     traceparent: string | undefined,
   ): void {
     this.#rings.calls.add({
@@ -362,15 +353,23 @@ function shortened(text: string): string {
   });
 }
 
-/** Keeps the start of a logged error's stack, which has the message, and its end, which has the frames. */
 function shortenedError(error: unknown, causes: number): object | undefined {
   const { stack, cause } = Object(error);
   if (typeof stack !== "string") return undefined;
+  return { stack: shortenedStack(stack), cause: causes > 0 ? shortenedError(cause, causes - 1) : undefined };
+}
+
+/** Keeps the start of a stack, which has the message, and its end, which has the frames. */
+function shortenedStack(stack: string): string {
   const isLong = stack.length > LONGEST.detail + LONGEST.frames;
-  return {
-    stack: isLong ? `${stack.slice(0, LONGEST.detail)} … ${stack.slice(-LONGEST.frames)}` : stack,
-    cause: causes > 0 ? shortenedError(cause, causes - 1) : undefined,
-  };
+  return isLong ? `${stack.slice(0, LONGEST.detail)} … ${stack.slice(-LONGEST.frames)}` : stack;
+}
+
+/** Returns the stack of a thrown error as a recorded log line has it. */
+function cleanStack(thrown: unknown): string | undefined {
+  if (!isError(thrown)) return undefined;
+  const stack = redact(stackOf(thrown));
+  return stack.length > LONGEST.line ? shortenedStack(stack) : stack;
 }
 
 function round(ms: number): number {

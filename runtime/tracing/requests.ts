@@ -8,10 +8,10 @@
 import type { RecordedRequest } from "../model/span.ts";
 import { traceIdOf, validTraceparent } from "../model/trace.ts";
 import type { BareRequest, Peer } from "../system/host.ts";
+import { hasTelemetry } from "../system/packages.ts";
 import type { System } from "../system/platform.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import { toHex } from "../util/bytes.ts";
-import { hasTelemetry } from "./recorder.ts";
 
 /** Most characters of each text. */
 const LONGEST = 200;

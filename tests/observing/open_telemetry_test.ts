@@ -11,11 +11,14 @@ import {
   SimpleSpanProcessor,
   TracerProvider,
 } from "@opentelemetry/sdk-trace";
+import { Hono } from "hono";
 import { z } from "zod";
+import { edge } from "../../edge.ts";
 import {
   connect,
   type Context,
   createService,
+  fetchHandler,
   Method,
   MuonError,
   Service,
@@ -23,12 +26,14 @@ import {
   Subscribe,
   system,
 } from "../../mod.ts";
-import { event, kv, workflows } from "../../os/mod.ts";
+import { event, Every, kv, workflows } from "../../os/mod.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { createGateway } from "../../web/gateway/mod.ts";
+import { contextOf, defineWeb } from "../../web/site/mod.ts";
 import { startMuon } from "../support/command.ts";
+import { HAS_NATIVE_SERVER, IN_PROCESS, publicDoor } from "../support/doors.ts";
 import "../support/fakes/context_manager.ts";
 import { shopWith } from "../support/worlds/workflow_world.ts";
 
@@ -225,12 +230,7 @@ test("a failed call that the sampler drops is still kept by muon", async () => {
   await using world = await traced({ sampler: new ParentBasedSampler({ root: new AlwaysOffSampler() }) });
   await assert.rejects(async () => await world.plain.call("telemetry.stock", "Stock.Take", {}));
   assert.deepEqual(await world.spans(), []);
-  const key = world.stock.use({ name: "key", open: ({ system }) => new UserKey(system) });
-  const [{ nodes: [{ id, address }] }] = await world.plain.registry.getService("telemetry.stock");
-  const metadata = { [PROOF]: await key.proofFor(subjectOf(id, address)) };
-  const [{ calls }] = await Array.fromAsync(
-    world.plain.call("telemetry.stock", "Debug.Recent", {}, { metadata }),
-  );
+  const [{ calls }] = await recordsOf(world.stock, "telemetry.stock");
   assert.deepEqual(calls.map(({ kind, status }) => [kind, status]), [["server", "not_found"]]);
 });
 
@@ -394,4 +394,170 @@ test("with the edition, the spans of calls over gRPC have gRPC's names", async (
   assert.deepEqual([listed.name, listed.attributes["rpc.system"]], [direct.name, "grpc"]);
   assert.equal((await spansOf("acme.shop-2027", { transport: "ws" })).name, "acme.shop-2027/Shop.Find");
   assert.equal((await spansOf("acme.shop-old", {})).name, "acme.shop-old/Shop.Find");
+});
+
+test("each failed handler gives its exception the stack, without secrets, and muon's own records stay without", async () => {
+  await using world = await traced();
+  const failInHandler = () => {
+    throw new Error("cannot reach postgres://app:s3cret@db/shop");
+  };
+  @Service("failing")
+  class Failing {
+    @Method()
+    call() {
+      failInHandler();
+    }
+
+    @Method()
+    long() {
+      throw new Error("x".repeat(100_000));
+    }
+
+    @Subscribe("failing.event")
+    event() {
+      failInHandler();
+    }
+
+    @Every(100)
+    job() {
+      failInHandler();
+    }
+  }
+  const Orders = shopWith((_, flow) => flow.step("charge", failInHandler));
+  const app = new Hono().get("/route", (c) => (contextOf(c), failInHandler()));
+  await using site = await publicDoor([Failing, Orders], { web: defineWeb({ app }) });
+  const { service } = site;
+  for (const endpoint of ["Failing.Call", "Failing.Long"]) {
+    await assert.rejects(async () => await service.call("failing", endpoint, {}));
+  }
+  await service.publish("failing.event", {});
+  await workflows(service, "shop").order("1").start();
+  await site.send("GET /route");
+  const stackOf = async (name) =>
+    (await world.spans()).find((span) => span.name.endsWith(name) && span.events.length > 0)?.events[0];
+  for (const name of ["Failing.Call", "process failing.event", "/job", "/charge", "GET /route"]) {
+    await until(() => stackOf(name));
+    const stack = (await stackOf(name)).attributes["exception.stacktrace"];
+    assert.match(`${name}: ${stack}`, /app:\[redacted\]@db[^]*failInHandler/);
+  }
+  const long = (await stackOf("Failing.Long")).attributes["exception.stacktrace"];
+  assert.match(long, /^.{500} … [^]{1800}$/);
+  assert.match(long, /open_telemetry_test/);
+  assert.doesNotMatch(JSON.stringify(await recordsOf(service, "failing")), /failInHandler/);
+});
+
+/** Opens a span for a request, as the instrumentation of a server does. */
+function inRequestSpan(respond, parent = ROOT_CONTEXT) {
+  return trace.getTracer("test").startActiveSpan("request", {}, parent, async (span) => {
+    try {
+      return await respond();
+    } finally {
+      span.end();
+    }
+  });
+}
+
+/** Returns the names of a span and of those above it. An unknown parent appears as its id. */
+function ancestry(spans, span): string[] {
+  const id = span.parentSpanContext?.spanId;
+  const parent = spans.find((other) => other.spanContext().spanId === id);
+  return [span.name, ...parent === undefined ? [id ?? []].flat() : ancestry(spans, parent)];
+}
+
+async function recordsOf(service, name) {
+  const key = service.use({ name: "key", open: ({ system }) => new UserKey(system) });
+  const [{ nodes: [{ id, address }] }] = await service.registry.getService(name);
+  const metadata = { [PROOF]: await key.proofFor(subjectOf(id, address)) };
+  return await Array.fromAsync(
+    service.call(name, "Debug.Recent", { what: ["calls", "spans"] }, { metadata }),
+  );
+}
+
+@Service("catalog", { edition: 2027 })
+class Catalog {
+  @Method({ http: "GET /look" })
+  look(_: void, ctx: Context) {
+    return { logged: ctx.traceId };
+  }
+}
+
+const LOOK = "catalog/Catalog.Look";
+
+test("a method's span is below that of its request, at every door, also with withScope", async () => {
+  await using world = await traced();
+  const app = new Hono().use((_, next) => inRequestSpan(next));
+  for (const server of HAS_NATIVE_SERVER ? [undefined, "native"] : [undefined]) {
+    for (const withScope of [undefined, (begin) => begin()]) {
+      await using site = await publicDoor([Catalog], { web: defineWeb({ app, server }), withScope });
+      const { logged } = JSON.parse((await site.send("GET /look")).text);
+      const spans = (await world.spans()).filter((span) => span.spanContext().traceId === logged);
+      assert.deepEqual(ancestry(spans, spans[0]), [LOOK, "request"]);
+    }
+  }
+  // It starts during its first request.
+  const worker = edge([Catalog], { log: SILENT, web: defineWeb({}) });
+  await inRequestSpan(() => worker.fetch(new Request("http://localhost/look")));
+  const spans = await world.spans();
+  assert.deepEqual(ancestry(spans, spans.at(-2)), [LOOK, "request"]);
+});
+
+test("a call that the edge makes to itself stays below its caller's span", async () => {
+  await using world = await traced();
+  @Service("front", { edition: 2027 })
+  class Front {
+    @Method({ http: "GET /front" })
+    show(_: void, ctx: Context) {
+      return ctx.client<Catalog>("catalog").look();
+    }
+  }
+  const worker = edge([Front, Catalog], { log: SILENT, web: defineWeb({}) });
+  await inRequestSpan(() => worker.fetch(new Request("http://localhost/front")));
+  const spans = await world.spans();
+  assert.deepEqual(ancestry(spans, spans[0]), [LOOK, LOOK, "front/Front.Show", "request"]);
+});
+
+test("a traceparent wins over a request's span that has ignored it, or has taken muon's own for a decision", async () => {
+  await using world = await traced();
+  const service = createService({ ...IN_PROCESS, web: defineWeb({}) }).handle(Catalog);
+  const handler = fetchHandler(service);
+  await using _ = service;
+  await service.start();
+  const cases = [
+    ["00f067aa0ba902b7-01", { isContinued: true, above: ["request", "00f067aa0ba902b7"] }],
+    ["00f067aa0ba902b7-01", { isContinued: false, above: ["00f067aa0ba902b7"] }],
+    ["6d756f6e0e0e4736-00", { isContinued: true, above: ["6d756f6e0e0e4736"] }],
+  ];
+  for (const [caller, { isContinued, above }] of cases) {
+    const [spanId, flags] = caller.split("-");
+    const sent = trace.setSpanContext(ROOT_CONTEXT, { traceId: TRACE, spanId, traceFlags: Number(flags) });
+    const request = new Request("http://localhost/look", {
+      headers: { traceparent: `00-${TRACE}-${caller}` },
+    });
+    const response = await inRequestSpan(() => handler(request), isContinued ? sent : ROOT_CONTEXT);
+    assert.equal((await response.json()).logged, TRACE);
+    const spans = await world.spans();
+    assert.deepEqual(ancestry(spans, spans.findLast(({ name }) => name === LOOK)), [LOOK, ...above]);
+  }
+});
+
+test("a request without a span does not join the span in which its service has started", async () => {
+  await using world = await traced();
+  for (const web of [undefined, defineWeb({ app: new Hono() })]) {
+    await using site = await inRequestSpan(() => publicDoor([Catalog], { web }));
+    await site.send("GET /look");
+    const spans = await world.spans();
+    assert.deepEqual(ancestry(spans, spans.at(-1)), [LOOK]);
+  }
+});
+
+test("the propagator writes a call's headers within the call's span, as Sentry 11 demands", async () => {
+  await using world = await traced();
+  const areActive = [];
+  propagation.setGlobalPropagator({
+    fields: () => [],
+    inject: (given) => areActive.push(given === context.active()),
+    extract: (given) => given,
+  });
+  await look(world.mesh);
+  assert.deepEqual(areActive, [true]);
 });

@@ -69,6 +69,66 @@ for (const version of ["10", "11.27.0"]) {
   });
 }
 
+const TRACED_SITE = `import * as Sentry from "@sentry/node";
+
+const spans = [];
+const beforeSendSpan = (span) => (spans.push(span), span);
+Sentry.init({ tracesSampleRate: 1, tracePropagationTargets: [], enableOpenTelemetrySetup: true, beforeSendSpan });
+const { createService } = await import("@muon/muon");
+const { defineWeb } = await import("@muon/muon/web");
+const { Hono } = await import("hono");
+const { Shop } = await import("./shop.js");
+
+const service = createService({
+  registry: "memory",
+  broker: "memory",
+  publicAddress: "127.0.0.1:0",
+  withScope: (begin) => Sentry.withIsolationScope(begin),
+  web: defineWeb({ app: new Hono().use((_, next) => next()) }),
+}).handle(Shop);
+await service.start();
+const url = "http://" + service.publicAddress + "/orders";
+const { trace } = await (await Sentry.suppressTracing(() => fetch(url))).json();
+await service.stop();
+await Sentry.flush(30_000);
+const nameOf = (id) => spans.find((span) => span.span_id === id)?.name;
+const ofTrace = spans.filter((span) => span.trace_id === trace && /^(GET|shop)/.test(span.name));
+console.log(JSON.stringify(ofTrace.map((span) => [span.name, nameOf(span.parent_span_id)]).sort()));
+process.exit(0);`;
+
+const SHOP = `import { type Context, Method, Service } from "@muon/muon";
+import * as z from "zod";
+
+@Service("shop", { edition: 2027 })
+export class Shop {
+  @Method({ http: "GET /orders", output: z.object({ trace: z.string() }) })
+  async find(_: void, ctx: Context) {
+    await ctx.call("shop", "Shop.Count", {});
+    return { trace: ctx.metadata.get("traceparent")!.slice(3, 35) };
+  }
+
+  @Method()
+  count() {}
+}`;
+
+test("Sentry 11 gets a request with its route, its method and that method's call as one trace", async () => {
+  await using project = await projectWith(["@sentry/node@11.27.0", "hono", "typescript@5.9"]);
+  await writeFiles(project, { "site.js": TRACED_SITE, "shop.ts": SHOP });
+  await project.sh("npx tsc --strict --skipLibCheck --module nodenext --target es2022 --lib esnext shop.ts");
+  using sentry = await mockOfSentry();
+  await using site = project.start("node site.js", {
+    env: { SENTRY_DSN: sentry.dsn, no_proxy: "127.0.0.1" },
+  });
+  assert.equal(await site.exited, 0, site.stderr);
+  assert.doesNotMatch(site.stderr, /SentryPropagator/);
+  assert.deepEqual(JSON.parse(site.stdout), [
+    ["GET /orders", null],
+    ["shop/Shop.Count", "shop/Shop.Count"],
+    ["shop/Shop.Count", "shop/Shop.Find"],
+    ["shop/Shop.Find", "GET /orders"],
+  ]);
+});
+
 const SITE = `
 const { createService, Method, Service } = await import("@muon/muon");
 const { defineWeb } = await import("@muon/muon/web");

@@ -72,7 +72,8 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
   const service = { name: services[0]?.name ?? "muon.api", ...commonEdition(services), forward: [] };
   const endpoint = `${hono.req.method} ${ownPatternOf(site.app, hono)}`;
   const { all, ofUser } = metadataOf(hono, request);
-  const trace = known ?? beginTrace(request, process, { service: service.name, endpoint, metadata: all });
+  const trace = known ??
+    beginTrace(request, process, { service: service.name, endpoint, metadata: all, hono });
   const host = {
     clock,
     entropy,
@@ -130,7 +131,9 @@ function pageOf(hono: HonoContext, { site, handler: { given: { request } } }: Ro
 function beginTrace(
   request: RouteRequest,
   { recorder, system }: RouteProcess,
-  { metadata, ...route }: Pick<Context, "service" | "endpoint" | "metadata">,
+  { metadata, hono, ...route }: Pick<Context, "service" | "endpoint" | "metadata"> & {
+    readonly hono: HonoContext;
+  },
 ): RequestTrace {
   const { peer } = request.handler.given.arrival;
   const sent = validTraceparent(request.handler.given.request.headers.get(TRACEPARENT) ?? undefined);
@@ -140,7 +143,7 @@ function beginTrace(
     ? recorder.open({ kind: "server", ...route, peer: peer.address, isInRequest: true }, given, metadata)
     : undefined;
   request.onResponse = (status) =>
-    span?.end(status < 500 ? {} : { status: "internal", detail: `HTTP ${status}` });
+    span?.end(status < 500 ? {} : { status: "internal", detail: `HTTP ${status}` }, hono.error);
   const trace = { span, traceparent: given ?? span?.traceparent ?? newTraceparent(system.entropy) };
   traces.set(request, trace);
   return trace;

@@ -151,6 +151,7 @@ export class Attempt implements Carrier {
       this.giveUp(new MuonError("deadline_exceeded", message, { id: ERROR_ID }));
     });
     let end: SpanEnd = {};
+    let failure: unknown;
     let hasReturned = false;
     try {
       (ctx.span?.within?.(() => this.#work(ctx)) ?? this.#work(ctx)).then(
@@ -165,6 +166,7 @@ export class Attempt implements Carrier {
     } catch (thrown) {
       const error = MuonError.from(thrown);
       end = { status: error.status, detail: error.detail.slice(0, MAX_DETAIL) };
+      failure = thrown;
       ctx.log.warn(`${type} failed`, {
         attempt: this.#step.failures + 1,
         error: loggable(thrown),
@@ -182,7 +184,7 @@ export class Attempt implements Carrier {
       };
     } finally {
       timer?.cancel();
-      ctx.span?.end(end);
+      ctx.span?.end(end, failure);
     }
   }
 

@@ -5,7 +5,7 @@
  */
 
 import { concat, utf8 } from "../../util/bytes.ts";
-import { traceIdOf } from "../../model/trace.ts";
+import { traceIdOf, TRACEPARENT } from "../../model/trace.ts";
 import type { Clock, Timer } from "../../system/clock.ts";
 import { gzip } from "../../util/compression.ts";
 import { MuonError } from "../../model/errors.ts";
@@ -269,6 +269,14 @@ export class HttpCall implements IncomingCall {
   end(trailer: Metadata = Metadata.EMPTY): void {
     if (this.#over || !this.#begin() || this.#refuses(this.#trailerError(trailer))) return;
     this.#close(undefined, trailer);
+  }
+
+  /**
+   * Whether its span belongs below that of its HTTP request. A traced call of another service stays below its caller's span,
+   * because on the edge it can arrive in the caller's async context.
+   */
+  get joinsRequestSpan(): boolean {
+    return this.#options.isPublic === true || !this.head.metadata.has(TRACEPARENT);
   }
 
   get isPublic(): boolean | undefined {
