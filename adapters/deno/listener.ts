@@ -7,6 +7,7 @@
 import { LIMITS } from "../../runtime/model/policy.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { HostOptions, MessageSocket } from "../../runtime/system/host.ts";
+import { hasTelemetry } from "../../runtime/system/packages.ts";
 import { DENO_IDLE_TIMEOUT } from "../../runtime/system/pings.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import { endOfTurn } from "../machine/event_loop.ts";
@@ -75,7 +76,7 @@ export class DenoListener implements AsyncDisposable {
    */
   #listen(hostname: string, port: number): Deno.HttpServer<Deno.NetAddr> {
     const { tls } = this.#options;
-    const { clock, answer } = this.#owner;
+    const { clock } = this.#owner;
     const server = Deno.serve({
       hostname,
       port,
@@ -83,7 +84,7 @@ export class DenoListener implements AsyncDisposable {
       signal: this.#end.signal,
       onListen: () => {},
       ...(tls === undefined ? {} : { cert: tls.cert, key: tls.key }),
-    }, (request, info) => this.#run(answer, request, info));
+    }, this.#handler());
     server.finished.catch((error) => {
       if (this.#ended) return;
       reporter(this.#options)(`cannot accept connections on ${this.address}; trying again`, error);
@@ -100,6 +101,17 @@ export class DenoListener implements AsyncDisposable {
       later();
     });
     return server;
+  }
+
+  /** Returns the handler for `Deno.serve`. Of a request's async context, it keeps only the span that `OTEL_DENO` has begun. */
+  #handler(): ListenerOwner["answer"] {
+    const { answer } = this.#owner;
+    if (!hasTelemetry()) return (request, info) => this.#run(answer, request, info);
+    const contexts = Deno.telemetry.contextManager;
+    return (request, info) => {
+      const ofRequest = contexts.active();
+      return this.#run(() => contexts.with(ofRequest, () => answer(request, info)));
+    };
   }
 
   /** Whether the port is closed or closing. */
