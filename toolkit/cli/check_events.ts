@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ServiceRecord } from "../../plugin.ts";
 import { failureOf as engineFailureOf } from "../../runtime/engine_support/errors.ts";
 import { ANY_BROKER, type LetterList, stuckSince } from "../../runtime/model/event.ts";
 import { withOtherBrokers } from "../../runtime/service/mesh_warnings.ts";
@@ -27,7 +28,7 @@ const BEHIND = 900_000;
 const EVENTS: Subject = { kind: "events" };
 
 /** Returns the services with defaults that are meant for one host. */
-export function checkDefaults({ registered: records }: Survey): readonly Finding[] {
+export function checkDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
   const finding = (warning: string) => (service: string): Finding => {
     const [what, next] = warning.split("; ");
     return { ok: "warn", what: `${service}: ${what}`, next: next! };
@@ -39,7 +40,7 @@ export function checkDefaults({ registered: records }: Survey): readonly Finding
 }
 
 /** Returns a finding if services use different brokers. */
-export function checkBrokers({ registered: records }: Survey): readonly Finding[] {
+export function checkBrokers(records: readonly ServiceRecord[]): readonly Finding[] {
   const brokers = withOtherBrokers(records, "");
   if (brokers.size < 2) return [];
   const groups = Array.from(brokers, ([broker, services]) => `${broker} (${[...services].join(", ")})`);

@@ -206,7 +206,7 @@ describe("the first screen of the dashboard", { skip: without("chromium", "nginx
     @Service("acme.shop.parcels")
     class Parcels {
       @Workflow()
-      async ship() {
+      ship() {
         fail();
       }
     }
