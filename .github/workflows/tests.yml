@@ -108,6 +108,8 @@ jobs:
       - run: apt-get update -qq && apt-get install -y -qq --no-install-recommends maven procps python3-venv
       - if: matrix.group == 'platforms'
         run: apt-get install -y -qq --no-install-recommends wine wine64 binutils-mingw-w64-x86-64
+      - if: matrix.group == 'others'
+        run: apt-get install -y -qq --no-install-recommends prometheus
       - run: .ci/setup
       # Few files at a time, because many of them start a cluster.
       - run: npx -y deno@2.9.6 task test:long --group=${{ matrix.group }} --jobs=2

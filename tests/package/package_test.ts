@@ -159,6 +159,7 @@ describe("the installed package", () => {
     for (const page of ["README.md", "docs/README.md", "SECURITY.md", "llms.txt"]) {
       assert.ok(pages.includes(page), page);
     }
+    assert.ok(files.has("docs/alerts.yml"), "the guide to metrics names this path");
     const dead: string[] = [];
     for (const page of pages) {
       for (const { path } of targetsOf(page, await readFile(join(home, page), "utf8"))) {

@@ -17,6 +17,7 @@ import { MEMCACHED } from "./memcached.ts";
 import { natsWebSocket } from "./nats_websocket.ts";
 import { nsqd, nsqlookupd } from "./nsq.ts";
 import { OPENSEARCH } from "./opensearch.ts";
+import { PROMETHEUS } from "./prometheus.ts";
 import { pubSub } from "./pubsub.ts";
 import { rabbitMq } from "./rabbitmq.ts";
 import { DNS } from "./dns.ts";
@@ -128,6 +129,7 @@ export const SERVERS = {
   denokv: DENOKV,
   memcached: MEMCACHED,
   kubernetes: KUBERNETES,
+  prometheus: PROMETHEUS,
   zipkin: ZIPKIN,
   zookeeper: ZOOKEEPER,
   nsq: nsqd(),
