@@ -128,11 +128,17 @@ test("no redirect is followed", async () => {
   await assert.rejects(w.start(), /returns HTTP 302$/);
 });
 
-test("the secret of a service still needs TLS", async () => {
+test("a service logs in at that origin, and sends its secret to no other origin without TLS", async () => {
   await using w = await withoutTls({ auth_id: "orders", auth_secret: "s" });
+  w.pages["/token"] = { access_token: w.token, token_type: "Bearer", expires_in: 300 };
+  await w.mesh.use(osCredentials)({ service: "shop" });
+  assert.equal(w.fetches("/token"), 1);
+
+  await using other = await withoutTls({ auth_id: "orders", auth_secret: "s" });
+  other.pages[METADATA].token_endpoint = "http://login.example:8081/token";
   await assert.rejects(
-    w.mesh.use(osCredentials)({ service: "shop" }),
+    other.mesh.use(osCredentials)({ service: "shop" }),
     /token_endpoint of \S+ must be an https/,
   );
-  assert.equal(w.fetches("/token"), 0);
+  assert.equal(other.fetches("/token"), 0);
 });

@@ -121,14 +121,20 @@ export class Issuer {
     return this.#latest;
   }
 
+  /**
+   * Returns a URL of the issuer's metadata.
+   *
+   * @throws {TypeError} Unless it is `https:`, or `http:` on loopback or at the issuer's own origin.
+   */
+  endpoint(metadata: Published["metadata"], name: "jwks_uri" | "token_endpoint"): URL {
+    // The constructor has accepted this origin. That of the option may belong to another issuer.
+    return secureUrl(metadata[name], `The ${name} of ${this.name}`, { httpOrigin: this.#url.origin });
+  }
+
   async #load(): Promise<Published> {
     const { isKeySet, system: { clock } } = this.#options;
     const metadata = isKeySet ? {} : await this.#discover();
-    // The constructor has accepted this origin. That of the option may belong to another issuer.
-    const httpOrigin = this.#url.origin;
-    const set = await this.#read(
-      isKeySet ? this.#url : secureUrl(metadata.jwks_uri, `The jwks_uri of ${this.name}`, { httpOrigin }),
-    );
+    const set = await this.#read(isKeySet ? this.#url : this.endpoint(metadata, "jwks_uri"));
     if (!Array.isArray(set.keys) || !set.keys.every(isPlainObject)) {
       throw this.#misconfigured("it publishes no keys");
     }

@@ -7,7 +7,7 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
-import { fetcher, secureUrl } from "../fetch.ts";
+import { fetcher } from "../fetch.ts";
 import {
   type Account,
   audience,
@@ -148,7 +148,7 @@ export class OidcAuth implements AuthProvider {
     const methods = metadata.token_endpoint_auth_methods_supported;
     const basic = !Array.isArray(methods) || methods.includes("client_secret_basic");
     const { status, body } = await fetcher(this.#options.system)(
-      secureUrl(metadata.token_endpoint, `The token_endpoint of ${issuer.name}`),
+      issuer.endpoint(metadata, "token_endpoint"),
       {
         method: "POST",
         headers: {
