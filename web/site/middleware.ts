@@ -151,7 +151,9 @@ export class Middleware {
     const { trustedProxies = 0 } = this.#options;
     const stopping = this.#stoppingFor(connection);
     const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
-    bindings[ROUTE_REQUEST] = (): RouteRequest => forRoutes;
+    // V8 creates a function that is assigned straight to a property in its old space, where it keeps the whole request alive.
+    const routeRequest = (): RouteRequest => forRoutes;
+    bindings[ROUTE_REQUEST] = routeRequest;
     if (connection === undefined) return Object.assign(bindings, connectionBindings(peer), environment);
     connection.addBindings(bindings, request);
     return bindings;
