@@ -73,6 +73,27 @@ const HTTP_ORIGIN_HELP =
 
 const CONCURRENCY_HELP = "Most events that are posted at once (default: 64 for each topic)";
 
+/** The last line that a change of a config prints, by file and line, and the config that no service uses there. */
+const CHANGED_CONFIGS = [
+  ["config.txt", 7, "shop    1        mail.password  [redacted]  ada", "shop"],
+  ["config.txt", 13, "shop    2        zones.eu.west  true        bob", "shop"],
+  ["config.txt", 17, "shop    3        discount  0.2    ada", "shop"],
+  ["config.txt", 30, "shop    4        mail.password  [redacted]  ada", "shop"],
+  ["config.txt", 86, "chat    1        version  1.1                    ada", "chat"],
+  ["config.txt", 90, "shop@staging  1        discount  0.9    bob", "shop@staging"],
+  ["config.txt", 103, "shop@staging  1        discount  0.8    bob", "shop@staging"],
+  ["config.txt", 110, "shop    1        open     true   bob", "shop"],
+  ["real/other_backends.txt", 9, "other   1        a        1      bob", "other"],
+  ["store.txt", 3, "shop    1        open     true   ada", "shop"],
+  ["store.txt", 21, "cart    1        size     1      ada", "cart"],
+  ["store.txt", 80, "posts   1        size     5      ada", "posts"],
+] as const;
+
+/** The field `recent` in the statistics of a node. */
+function recentStats(calls: string): string {
+  return `"recent":{"calls":[${calls}],"events":[],"jobs":[],"ignoredConfigs":[]}`;
+}
+
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [
   ...([["api.txt", 85], ["api_auth.txt", 2]] as const).map(([file, line]): AcceptedLine => ({
@@ -84,6 +105,33 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     kind: "text of a message",
     reason: "The error names the flag that allows the URL.",
   })),
+  ...CHANGED_CONFIGS.map(([file, line, was, config]): AcceptedLine => ({
+    file,
+    line,
+    was,
+    now: [
+      was,
+      ...[
+        `No running service uses the config ${config}`,
+        "    → muon get SERVICE shows the configs of a service",
+      ]
+        .map((note) => file.startsWith("real/") ? note : `2> ${note}`),
+    ],
+    kind: "text of a message",
+    reason: "A change of settings says on stderr what the services make of it.",
+  })),
+  {
+    file: "doctor.txt",
+    line: 48,
+    was: "! order.placed has 1 dead letter",
+    now: [
+      "! shop.mailer on order.placed: 1 of 1 deliveries failed in the last minute",
+      "    → muon trace",
+      "! order.placed has 1 dead letter",
+    ],
+    kind: "text of a message",
+    reason: "doctor also warns of the failures that only the dashboard showed.",
+  },
   {
     file: "help.txt",
     line: 487,
@@ -183,4 +231,25 @@ export const ACCEPTED_LINES: readonly AcceptedLine[] = [
     kind: "text of a message",
     reason: "Each new project has a README and a .gitignore.",
   })),
+  ...([
+    ["},{", '{"endpoint":"Payments.Refund","requests":1,"errors":0,"timeouts":0,"refused":0,"slow":0}'],
+    ["}]", ""],
+  ] as const).map(([end, calls]): AcceptedLine => ({
+    file: "stats.txt",
+    line: 10,
+    was: `"handled":[]}${end}`,
+    isPart: true,
+    now: [`"handled":[]},${recentStats(calls)}${end}`],
+    kind: "private detail",
+    reason: "The statistics have a further field, for muon doctor.",
+  })),
+  {
+    file: "trace.txt",
+    line: 29,
+    was: "1 of 1 calls failed",
+    isPart: true,
+    now: ["1 of 1 calls failed through mistakes of their callers in the last minute"],
+    kind: "text of a message",
+    reason: "The finding says whose fault the failures are, and when they happened.",
+  },
 ];
