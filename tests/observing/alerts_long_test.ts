@@ -171,8 +171,9 @@ test("no alert fires in a rolling deployment, and each incident fires its own", 
   await untilFired();
   await subscriber.ready(/lonely has no working node/);
 
-  // Whether the bad node fails enough of all calls depends on how soon its caller ejects it.
-  const isIncidental = (alert) => /^Muon(Outgoing)?CallsFail shop Shop\.Buy$/.test(alert);
+  // Whether the bad node fails enough of all calls depends on how soon its caller ejects it. And muon keeps a slow
+  // count of a queue for 20 times its duration, so a stall of two seconds can look like a backlog at this speed.
+  const isIncidental = (alert) => /CallsFail shop Shop\.Buy$|QueueIsBehind sold$/.test(alert);
   for (const job of JOBS) {
     assert.deepEqual((await fired(job)).filter((alert) => !isIncidental(alert)), expected.sort(), job);
   }
