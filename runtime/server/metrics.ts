@@ -59,7 +59,7 @@ export function serverMetrics({ services, unknown, debug, ready }: Scraped): str
       name: "process_start_time_seconds",
       help: "Start of the service, in seconds since the epoch.",
     }, [{ labels: {}, value: debug.started / 1_000 }]),
-    // Not `process_…`, because prom-client has those names.
+    // prom-client has the usual names, which begin with `process_`.
     gauge(
       { name: "muon_process_resident_memory_bytes", help: "Resident memory of the process." },
       measured(() => debug.memory?.()),

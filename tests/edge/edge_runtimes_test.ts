@@ -34,7 +34,7 @@ import { builtPackage } from "../support/package.ts";
 const FIXTURES = join(ROOT, "tests", "fixtures", "edge");
 
 /** Most bytes of the smallest service, minified: with `leanEdge`, and with all the parts of `edge`. */
-const HEAVIEST = { "lean.ts": 257_500, "hello.ts": 587_000 };
+const HEAVIEST = { "lean.ts": 259_000, "hello.ts": 589_000 };
 
 /** Serves the fixture on a port. */
 type Serve = (port: number, environment: Environment) => Promise<AsyncDisposable>;

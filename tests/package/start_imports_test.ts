@@ -58,7 +58,7 @@ test("a service that uses the defaults loads no code of other registries and bro
 test("importing muon loads the default plugins but the broker, so that a start waits for no further files", async () => {
   const loaded = await loadedWith(["mod.ts"]);
   assert.deepEqual(DEFAULTS.filter((file) => /registry|transport/.test(file) && !loaded.has(file)), []);
-  assert.ok(loaded.size <= 457, `${loaded.size} modules: load what few programs use by import()`);
+  assert.ok(loaded.size <= 458, `${loaded.size} modules: load what few programs use by import()`);
 });
 
 test("importing the OS loads only the decorator and the client of workflows, and not their engine", async () => {

@@ -18,7 +18,7 @@ import {
 import { BUILT_IN as AUTH } from "../../../os/auth/provider.ts";
 import { KIND as DB } from "../../../os/db/databases.ts";
 import { KV } from "../../../os/kv/kinds.ts";
-import { event, Every, kv } from "../../../os/mod.ts";
+import { config, event, Every, kv } from "../../../os/mod.ts";
 import { serveOs } from "../../../os/services.ts";
 import type { System } from "../../../plugin.ts";
 import { BUILT_IN } from "../../../preset.ts";
@@ -161,7 +161,7 @@ async function addService(list: List): Promise<void> {
   await addBacklogMetrics(list);
 }
 
-/** Runs a service with a queue, a job, and events for later. */
+/** Runs a service with a queue, a job, a config, and events for later. */
 async function addBacklogMetrics(list: List): Promise<void> {
   const { system, clock } = machine(list);
   const settle = async <T>(work: PromiseLike<T>): Promise<T> =>
@@ -175,7 +175,15 @@ async function addBacklogMetrics(list: List): Promise<void> {
     @Every(60_000)
     sweep(): void {}
   }
-  const service = createService({ ...IN_MEMORY, system, settings: { kv: "memory:" } })
+  // A virtual machine knows neither.
+  const platform = Object.assign(system.platform, { memory: () => 1, cpuTime: () => 1 });
+  const uses = [config("shop", schema)];
+  const service = createService({
+    ...IN_MEMORY,
+    system: { ...system, platform },
+    settings: { kv: "memory:" },
+    uses,
+  })
     .handle(Jobs).subscribe(due, () => {}, { queue: "queue" });
   await settle(service.start());
   await settle(service.publish(due, 1, { delay: 60_000 }));
