@@ -10,6 +10,7 @@ import type { AddressInfo, Server, Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
+import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import { captureContext as captureOnNode } from "../machine/async_context.ts";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import { renewalAge } from "../../runtime/system/connection_times.ts";
@@ -127,7 +128,7 @@ class NetHost implements Host {
   #closed = false;
   #idle: (() => void) | undefined;
 
-  constructor(options: HostOptions, clock: Clock, captureContext: () => RunInContext) {
+  constructor(options: SiteHostOptions, clock: Clock, captureContext: () => RunInContext) {
     this.#options = options;
     this.#clock = clock;
     this.#report = reporter(options);
@@ -136,6 +137,7 @@ class NetHost implements Host {
     // muon's clients try another node after status 503, but browsers and proxies do not.
     const refuses = (): boolean => this.#draining && options.exposed !== true;
     const { limits, connectionTimes, tls } = options;
+    const inStartContext = options.keepsContext ? captureContext() : undefined;
     this.#http2 = new NetHttp2({
       clock,
       limits,
@@ -145,19 +147,23 @@ class NetHost implements Host {
       mounts: this.#mounts,
       report: this.#report,
       draining: refuses,
-    }, captureContext);
-    this.#http1 = new NetHttp1({
-      clock,
-      secure: tls !== undefined,
-      mounts: this.#mounts,
-      report: this.#report,
-      connections: this.#connections,
-      keepAlive: KEEP_ALIVE,
-      maxMessage: options.maxMessage ?? LIMITS.maxMessage,
-      draining,
-      refuses,
-      leaving: () => this.#leaving,
-    }, captureContext);
+    }, () => inStartContext ?? captureContext());
+    this.#http1 = new NetHttp1(
+      {
+        clock,
+        secure: tls !== undefined,
+        mounts: this.#mounts,
+        report: this.#report,
+        connections: this.#connections,
+        keepAlive: KEEP_ALIVE,
+        maxMessage: options.maxMessage ?? LIMITS.maxMessage,
+        draining,
+        refuses,
+        leaving: () => this.#leaving,
+      },
+      captureContext,
+      inStartContext,
+    );
   }
 
   listensOn(server: Server): void {

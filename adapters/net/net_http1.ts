@@ -71,14 +71,17 @@ export class NetHttp1 {
   readonly #options: NetHttp1Options;
   readonly #fastPath: FastPathHost;
   readonly #upgrades: Upgrades;
-  readonly #inOwnContext: RunInContext;
+  readonly #inStartContext: RunInContext | undefined;
   #http: HttpServer | undefined;
 
-  /** @param captureContext Keeps the requests of a connection apart. */
-  constructor(options: NetHttp1Options, captureContext: () => RunInContext) {
+  /**
+   * @param captureContext Keeps the requests of a connection apart.
+   * @param inStartContext Gives requests their async context. By default, they have that of their socket's events.
+   */
+  constructor(options: NetHttp1Options, captureContext: () => RunInContext, inStartContext?: RunInContext) {
     const { mounts, report, keepAlive } = this.#options = options;
     this.#upgrades = new Upgrades(options);
-    this.#inOwnContext = captureContext();
+    this.#inStartContext = inStartContext;
     this.#fastPath = {
       asOwnRequest: separatingRequests(captureContext),
       get draining(): boolean {
@@ -107,8 +110,8 @@ export class NetHttp1 {
         connection.fastPath = undefined;
         if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
         const http = this.#http ??= this.#makeHttp();
-        // The requests of a server have the async context in which it began to listen. A socket's events may have none.
-        this.#inOwnContext(() => http.emit("connection", socket));
+        if (this.#inStartContext === undefined) http.emit("connection", socket);
+        else this.#inStartContext(() => http.emit("connection", socket));
       },
     });
     socket.emit("data", first);

@@ -18,9 +18,7 @@ export class NetHttp2 {
   #leaving = false;
 
   constructor(options: Omit<Http2ServerOptions, "platform">, captureContext: () => RunInContext) {
-    // The requests of a server have the async context in which it began to listen. A socket's events may have none.
-    const inOwnContext = captureContext();
-    this.#options = { ...options, platform: { endOfTurn, captureContext: () => inOwnContext } };
+    this.#options = { ...options, platform: { endOfTurn, captureContext } };
   }
 
   /** Serves a connection. `first`: bytes that were already read from it. */

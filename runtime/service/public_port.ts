@@ -83,6 +83,7 @@ export async function servePublic(
     const listening: SiteHostOptions = {
       ...address,
       native,
+      keepsContext: options.withScope !== undefined && options.web !== undefined,
       exposed: true,
       upgrades: routes.some(({ upgrade }) => upgrade !== undefined),
       maxMessage: limits.maxMessage,

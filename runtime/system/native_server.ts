@@ -22,6 +22,13 @@ export interface NativeOptions {
 export interface SiteHostOptions extends HostOptions {
   /** Selects `Bun.serve` or `Deno.serve`, which give every request to `fetch`. Node ignores it. @default {none} */
   readonly native?: NativeOptions | undefined;
+  /**
+   * Whether muon's own server begins each request in the async context in which it began to listen. The scopes of a
+   * site have the values of the start, and a tracer's span.
+   *
+   * @default {false}
+   */
+  readonly keepsContext?: boolean;
 }
 
 /** A host on the runtime's own server. */

@@ -74,6 +74,16 @@ test("a request's scope has the values of the start, over HTTP/1.1 and HTTP/2", 
   }
 });
 
+test("on Node, a request without withScope does not get the values of the start", async () => {
+  const user = new AsyncLocalStorage<string>();
+  const app = new Hono().get("/page", (c) => c.text(user.getStore() ?? "none"));
+  await using site = await user.run("admin", () => publicDoor([Shop], { web: defineWeb({ app }) }));
+  const seen = (await site.send("GET /page")).text;
+  // Bun and Deno give the context of a server to the events of its sockets.
+  if (!("Bun" in globalThis || "Deno" in globalThis)) assert.equal(seen, "none");
+  else assert.match(seen, /^(none|admin)$/);
+});
+
 test("each request to a route of service.app runs in the span of a tracer", async () => {
   using _ = instrumentHttp();
   await using service = createService({ ...IN_PROCESS, name: "own", publicAddress: "127.0.0.1:0" })
