@@ -253,6 +253,8 @@ func options(c *Command) []client.CallOption {
 		timeout := time.Duration(c.Timeout) * time.Millisecond
 		options = append(options, client.WithRequestTimeout(timeout), func(o *client.CallOptions) {
 			o.ConnectionTimeout = timeout
+			// Thousands of connections at once take longer than the default of 5 s on a busy machine.
+			o.DialTimeout = max(o.DialTimeout, timeout)
 		})
 	}
 	return options
