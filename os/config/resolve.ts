@@ -102,7 +102,9 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
     const suspects = result.issues.map(pathOf).flatMap((path) =>
       path === "" ? [...given.values()] : sourceOf(path) ?? []
     );
-    const advice = layers.filter(({ source }) => suspects.some((one) => one.startsWith(source))).flatMap((
+    const advice = layers.filter(({ source }) =>
+      suspects.some((one) => one === source || one.startsWith(`${source},`))
+    ).flatMap((
       layer,
     ) => layer.advice ?? []);
     const missing = result.issues.slice(0, 5).map(pathOf).filter((path) => path !== "" && !sourceOf(path));

@@ -15,6 +15,7 @@ import { untilAborted } from "../../runtime/util/async.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { LOCKS } from "../store/fence.ts";
 import { Documents } from "../kv/documents.ts";
+import { lastRunNote } from "./last_run.ts";
 import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";
 import type { Lease, Lock } from "./sync.ts";
@@ -102,9 +103,7 @@ export class Schedule implements Scheduler, RunsOnDemand {
       return {
         name,
         value: due < Infinity ? `next run ${isoTime(due)}` : "no further run",
-        note: last === undefined
-          ? "no run yet"
-          : `last run ${isoTime(last.began)} on ${last.node}: ${last.status}`,
+        note: last === undefined ? "no run yet" : lastRunNote(last),
       };
     }));
   }

@@ -45,6 +45,8 @@ export interface JobsOptions {
 export interface JobStats {
   /** Its service and method. */
   readonly labels: Readonly<Record<"service" | "method", string>>;
+  /** As {@link Job.name}. */
+  readonly name: string;
   /** Its runs by status. */
   readonly runs: CallStats;
   /** Its last run: when it ended, in ms since the epoch, and `ok` or the status of its error. @default {none} */
@@ -137,10 +139,15 @@ export function hostedJob(
     recorder,
     inScope,
   };
-  const stats: JobStats = { labels: { service: definition.name, method: member }, runs: new CallStats() };
+  const name = `${definition.name}/${storedNameOf(job)}`;
+  const stats: JobStats = {
+    labels: { service: definition.name, method: member },
+    name,
+    runs: new CallStats(),
+  };
   if (workflow === undefined) options.stats.push(stats);
   return {
-    name: `${definition.name}/${storedNameOf(job)}`,
+    name,
     stopping,
     host,
     run: scoped(inScope, runner(host, member, stats)),

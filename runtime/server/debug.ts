@@ -100,8 +100,8 @@ export interface DebugRecords {
   later(input: unknown): Promise<LaterList>;
   /** Makes the event `{ topic, id }` due now. Returns whether there was one. */
   deliverNow(input: unknown): Promise<boolean>;
-  /** Returns the state of the resources that a service uses. */
-  resources(service: ServiceDefinition): Promise<readonly ResourceReport[]>;
+  /** Returns the state of the resources that a service uses; with `only`, of those whose names begin with one of its texts. */
+  resources(service: ServiceDefinition, only?: readonly string[]): Promise<readonly ResourceReport[]>;
 }
 
 /** Calls that a process made, and events that it published and handled. */
@@ -210,8 +210,16 @@ export interface RecentStats {
   readonly calls: readonly (RecentTotals & { readonly endpoint: string })[];
   /** The deliveries of about the last minute. */
   readonly events: readonly (RecentTotals & { readonly topic: string })[];
-  /** The last run of each job on this node: its end in ms since the epoch, and `ok` or the status of its error. */
-  readonly jobs: readonly { readonly method: string; readonly time: number; readonly status: string }[];
+  /**
+   * Each job by its method and its name in the store. If it has run on this node: the end of its last run in ms since
+   * the epoch, and `ok` or the status of its error.
+   */
+  readonly jobs: readonly {
+    readonly method: string;
+    readonly name: string;
+    readonly time?: number;
+    readonly status?: string;
+  }[];
   /** The configs of the process that ignore a change. */
   readonly ignoredConfigs: readonly string[];
 }
@@ -283,9 +291,15 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
     DeliverNow: async (input, context) => ({
       delivered: await (await recordsFor(context, { service, info })).deliverNow(input),
     }),
-    Resources: async (_, context) => {
+    Resources: async (input, context) => {
       const records = await recordsFor(context, { service, info });
-      return { resources: await records.resources(service.definition) };
+      const { only } = Object(input);
+      return {
+        resources: await records.resources(
+          service.definition,
+          Array.isArray(only) ? only.map(String) : undefined,
+        ),
+      };
     },
     Routes: async (_, context) => {
       // The path of a webhook may be its secret.

@@ -135,11 +135,12 @@ export class Records implements DebugRecords {
     );
   }
 
-  async resources(service: ServiceDefinition): Promise<readonly ResourceReport[]> {
+  async resources(service: ServiceDefinition, only?: readonly string[]): Promise<readonly ResourceReport[]> {
     const { mesh, uses, checkTimeout: timeout, system: { clock } } = this.#options;
     const { reportResources } = await outsideOfTime(clock, import("./resource_reports.ts"));
     return await reportResources(mesh.resources, {
       listed: [...service.uses ?? [], ...uses],
+      only,
       clock,
       timeout,
     });

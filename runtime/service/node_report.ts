@@ -71,8 +71,8 @@ function recentStatsOf(parts: ServiceParts, { definition: { name }, endpoints }:
       const totals = service === name ? recent.totals(now) : undefined;
       return totals === undefined ? [] : [{ topic, ...totals }];
     }),
-    jobs: parts.jobStats.flatMap(({ labels: { service, method }, last }) =>
-      service === name && last !== undefined ? [{ method, ...last }] : []
+    jobs: parts.jobStats.flatMap((job) =>
+      job.labels.service === name ? [{ method: job.labels.method, name: job.name, ...job.last }] : []
     ),
     ignoredConfigs: parts.mesh.resources.ignoredChanges.flatMap(({ config, count }) =>
       count > 0 ? [config] : []

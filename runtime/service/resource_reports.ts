@@ -21,15 +21,18 @@ const MOST = { resources: 100, facts: 200, characters: 500 };
  */
 export async function reportResources(
   resources: Resources,
-  { listed, clock, timeout = CHECK_TIMEOUT }: {
+  { listed, only = [""], clock, timeout = CHECK_TIMEOUT }: {
     readonly listed: readonly AnyResource[];
+    /** The beginnings of the names that are wanted. Other resources are not asked. */
+    readonly only?: readonly string[] | undefined;
     readonly clock: Clock;
     readonly timeout?: number | undefined;
   },
 ): Promise<readonly ResourceReport[]> {
   using deadline = deadlineIn(clock, timeout);
   const actual = listed.map((resource) => resources.actual(resource));
-  const all = [...new Set([...actual, ...resources.opened.filter(({ report }) => report !== undefined)])];
+  const all = [...new Set([...actual, ...resources.opened.filter(({ report }) => report !== undefined)])]
+    .filter(({ name }) => only.some((start) => name.startsWith(start)));
   const reports = await Promise.all(
     all.slice(0, MOST.resources).map(async (resource): Promise<ResourceReport> => {
       // A resource that is not ready may still know why: its address, for example.

@@ -1,5 +1,5 @@
 /**
- * Findings about work that fails now: calls, deliveries of events, and jobs.
+ * Findings about work that fails now: calls, and deliveries of events.
  *
  * @module
  */
@@ -10,10 +10,11 @@ import { type Counted, recentOf } from "../dashboard/stats.ts";
 import type { Finding, Survey } from "./findings.ts";
 import type { NodeAnswer } from "./nodes.ts";
 import { memberOf, methodsOf } from "./services.ts";
-import { ago } from "./view/duration.ts";
 
 /** Share of failed or slow calls from which a method is reported. */
 const FAILING = 0.01;
+/** Fewer slow calls than this are not reported: the first call of a process often opens its connections. */
+const LEAST_SLOW = 3;
 /**
  * Share of refused calls from which a method is reported. Callers make mistakes all day, so a page that stays open
  * needs more of them than somebody who asks once.
@@ -37,7 +38,7 @@ export function checkCalls(survey: Survey): readonly Finding[] {
     const { requests, refused, slow } = sumOfTotals(rows);
     const failure = failureIn(rows, { survey, noun: "calls" });
     const isRefusing = refused >= Math.max(least, share * requests);
-    if (failure === undefined && !isRefusing && slow < FAILING * requests) return [];
+    if (failure === undefined && !isRefusing && slow < Math.max(LEAST_SLOW, FAILING * requests)) return [];
     const method = methodsOf([record]).find((one) => one.name === name);
     const who = `${record.name} ${method === undefined ? name : memberOf(method)}`;
     const about = { kind: "failure", service: record.name, name } as const;
@@ -65,26 +66,6 @@ export function checkDeliveries(survey: Survey): readonly Finding[] {
       about: { kind: "failure", service: record.name, name },
     };
   });
-}
-
-/** Returns the jobs whose last run has failed. */
-export function checkJobs({ line, answers }: Survey): readonly Finding[] {
-  const runs = answers.flatMap(({ record, value }) =>
-    (value?.recent?.jobs ?? []).map((run) => ({ ...run, service: record.name }))
-  );
-  const latest = new Map(
-    runs.sort((a, b) => a.time - b.time).map((run) => [`${run.service} ${run.method}`, run]),
-  );
-  const now = line.system.clock.wall();
-  return [...latest].filter(([, { status }]) => status !== "ok").map((
-    [job, { service, method, time, status }],
-  ) => ({
-    ok: "warn",
-    isUrgent: true,
-    what: `${job}: the job's last run failed with ${status}, ${ago(Math.max(0, now - time) / 1_000)} ago`,
-    next: `muon logs ${service} --level error, and after the fix: muon job ${job}`,
-    about: { kind: "failure", service, name: method },
-  }));
 }
 
 /** Returns the services without a node, to which calls have failed. */
@@ -145,7 +126,7 @@ function failureIn(
   const [ofBad, ofGood, all] = [sumOfTotals(bad), sumOfTotals(good), sumOfTotals(rows)];
   const finding = { ok: "warn", isUrgent: true } as const;
   // Callers avoid a bad node, so its failures can be a tiny share of all calls.
-  if (ofGood.requests * shareOf(ofBad) >= CONTRAST) {
+  if (isRecent && ofGood.requests * shareOf(ofBad) >= CONTRAST) {
     return {
       ...finding,
       what: `${text(ofBad)} ${

@@ -16,6 +16,8 @@ import { Every } from "../../os/mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { Monitor } from "../dashboard/monitor.ts";
+import { readStats } from "../dashboard/stats.ts";
+import { checkCalls } from "./check_calls.ts";
 import { readCommandLine } from "../process/command_line.ts";
 
 /** A mesh on a virtual clock. */
@@ -184,6 +186,58 @@ test("a job is found while its last run has failed, also long after that run", a
   isBroken = false;
   await world.clock.advance(600_000);
   await assertFinds(world, []);
+});
+
+test("the last run of a job is found after its node has stopped, and is forgotten after a run on another node", async () => {
+  const reports = (run) => {
+    @Service("reports")
+    class Reports {
+      @Every(600_000)
+      send() {
+        run();
+      }
+    }
+    return Reports;
+  };
+  await using world = await openMesh();
+  const first = await world.start(reports(fail));
+  await world.clock.advance(600_000);
+  await world.finished(first.stop());
+  await world.start(reports(() => {}));
+  await assertFinds(world, [/^reports send: the job's last run failed/]);
+  await world.clock.advance(600_000);
+  await assertFinds(world, []);
+});
+
+test("neither doctor nor the dashboard asks a resource of the program for its report", async () => {
+  let reports = 0;
+  const database = { name: "database", open: () => ({}), report: () => (reports++, []) };
+  @Service("reports", { uses: [database] })
+  class Reports {
+    @Every(600_000)
+    send() {}
+  }
+  await using world = await openMesh();
+  await world.start(Reports);
+  await assertFinds(world, []);
+  assert.equal(reports, 0);
+});
+
+test("a node that counts only since its start is reported, but not blamed beside one that counts a minute", () => {
+  const answer = (id, stats) => ({
+    record: { name: "payments", version: id, endpoints: [] },
+    node: { id, address: id },
+    value: readStats(stats),
+  });
+  const answers = [
+    answer("old", { endpoints: { Charge: { requests: 40, errors: 20 } } }),
+    answer("new", { recent: { calls: [{ endpoint: "Charge", requests: 60 }] } }),
+  ];
+  assert.deepEqual(checkCalls({ answers }).map(({ what }) => what), [
+    "payments Charge: 20 of 100 calls failed",
+  ]);
+  const earlier = new Map([["old", answers[0].value]]);
+  assert.deepEqual(checkCalls({ answers, watching: { earlier } }), []);
 });
 
 test("a subscription whose handler fails is found", async () => {

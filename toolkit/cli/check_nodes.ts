@@ -82,7 +82,9 @@ export async function checkHealth(
 }
 
 /** Returns the configs whose last change is ignored. One node of each is asked for the reason. */
-export function checkSettings({ line, answers, records, signal }: Survey): Promise<readonly Finding[]> {
+export function checkSettings(
+  { line, answers, records, signal, watching }: Survey,
+): Promise<readonly Finding[]> {
   const ignoring = answers.flatMap((answer) =>
     Array.from(new Set(answer.value?.recent?.ignoredConfigs), (config) => ({ ...answer, config }))
   );
@@ -90,14 +92,17 @@ export function checkSettings({ line, answers, records, signal }: Survey): Promi
     Array.from(Map.groupBy(ignoring, ({ config }) => config), async ([config, all]): Promise<Finding> => {
       const services = [...new Set(all.map(({ record }) => record.name))];
       const asked = records.find(({ nodes }) => all.some(({ node }) => nodes.includes(node)));
-      const { resources = [] } = asked === undefined ? {} : await readUsage(line, asked, signal);
+      const { resources = [] } = asked === undefined
+        ? {}
+        : await readUsage(line, asked, signal, [`config ${config}`]);
       const reason = resources.filter(({ name }) => name === `config ${config}`).flatMap(({ facts }) => facts)
         .find(({ name }) => name === IGNORED_FACT)?.value;
       return {
         ok: "warn",
         what: `a change of the config ${config} is ignored by ${services.join(", ")}${
-          reason === undefined ? "" : `: ${reason}`
+          reason === undefined || watching !== undefined ? "" : `: ${reason}`
         }`,
+        cause: reason,
         next: `muon get ${services[0]}`,
         about: { kind: "service", service: services[0]! },
       };

@@ -5,11 +5,14 @@
  */
 
 import { withRules } from "../../os/auth/authenticator.ts";
+import { BUCKET } from "../../os/auth/layout.ts";
 import { ruleProblem, scopeProblem } from "../../os/auth/rule_check.ts";
 import { matches, parseRule, type Rule } from "../../os/auth/rules.ts";
+import { stores } from "../../os/kv/stores.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { authOf } from "../../web/access/tokens.ts";
+import { defaultFile } from "../inspect/backlog.ts";
 import { readUsage } from "../inspect/resources.ts";
 import type { Finding, Survey } from "./findings.ts";
 
@@ -21,7 +24,12 @@ export async function checkRules(
   if (records.length === 0) return [];
   let rules: readonly Rule[];
   try {
-    rules = await authOf(await line.mesh()).rules.list();
+    const mesh = await line.mesh();
+    // Reading the rules would create the default store.
+    if (mesh.use(stores).urlOf(BUCKET) === "sqlite:" && await defaultFile(line, "kv.db") === undefined) {
+      return [];
+    }
+    rules = await authOf(mesh).rules.list();
   } catch (error) {
     signal.throwIfAborted();
     // The default store does not exist on each runtime.
@@ -46,7 +54,7 @@ export async function checkRules(
     [...Map.groupBy(responding, ({ name }) => name)].map(async ([name, [record]]): Promise<Finding[]> => {
       const rule = denials.find(({ service }) => service !== "*" && matches(service, name));
       if (rule === undefined) return [];
-      const { node, resources } = await readUsage(line, record!, signal);
+      const { node, resources } = await readUsage(line, record!, signal, [withRules.name]);
       return node === undefined || resources.some((one) => one.name === withRules.name) ? [] : [{
         ok: "warn",
         what: `the rule "${rule.id}" denies calls of ${name}, which has no allow() that would ask it`,

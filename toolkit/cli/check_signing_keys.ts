@@ -30,7 +30,10 @@ interface KeyUser {
  */
 export async function checkSigningKeys({ line, records, signal }: Survey): Promise<readonly Finding[]> {
   const nodes = await askEach(placesOf(records), async ({ record, node }) => {
-    const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal);
+    const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal, [
+      authenticator.name,
+      withRules.name,
+    ]);
     // A node on another host may not show its resources, so it is unknown whether it uses tokens.
     const store = error === undefined ? storeOfNode(node, resources) : storeInMetadata(node);
     return { name: record.name, node, store };

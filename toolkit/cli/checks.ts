@@ -4,8 +4,9 @@
  * @module
  */
 
-import { checkCalls, checkDeliveries, checkJobs, checkMissingServices } from "./check_calls.ts";
+import { checkCalls, checkDeliveries, checkMissingServices } from "./check_calls.ts";
 import { checkBrokers, checkDefaults, checkKeptEvents } from "./check_events.ts";
+import { checkJobs } from "./check_jobs.ts";
 import { checkHealth, checkNodes, checkSettings } from "./check_nodes.ts";
 import { checkRegistry, checkRoutes, checkVersions } from "./check_records.ts";
 import { checkRules } from "./check_rules.ts";
@@ -18,8 +19,8 @@ export interface Check {
   /** Returns its findings. */
   readonly find: (survey: Survey) => readonly Finding[] | Promise<readonly Finding[]>;
   /**
-   * `free`: it needs only the survey. `asks`: it calls nodes or reads a store. `deployed`: it may run checks of users'
-   * resources, and its result changes with a deployment.
+   * `free`: it needs only the survey. `asks`: it calls nodes or reads a store. `deployed`: it asks each node about its
+   * resources or compares all routes, and its result changes with a deployment.
    */
   readonly cost: "free" | "asks" | "deployed";
 }
@@ -33,7 +34,7 @@ export const CHECKS: readonly Check[] = [
   { find: checkMissingServices, cost: "free" },
   { find: checkCalls, cost: "free" },
   { find: checkDeliveries, cost: "free" },
-  { find: checkJobs, cost: "free" },
+  { find: checkJobs, cost: "asks" },
   { find: checkSettings, cost: "asks" },
   { find: checkHealth, cost: "asks" },
   { find: checkRules, cost: "deployed" },

@@ -97,14 +97,17 @@ async function effectsIn(
   const { clock } = line.system;
   const began = clock.now();
   const resource = `config ${config}`;
-  const { node: responding, resources } = await readUsage(line, record, signal);
-  const uses = responding === undefined
-    ? (await describeRecord(line, record, signal)).describe?.uses
-    : resources.map(({ name }) => name);
-  if (!uses?.includes(resource)) return [];
+  const { node: responding, resources, error } = await readUsage(line, record, signal, [resource]);
+  const described = responding === undefined
+    ? (await describeRecord(line, record, signal)).describe
+    : undefined;
+  if (described === null && error !== undefined) {
+    return [{ what: `could not be asked: ${error}`, next: "muon doctor", service: record.name, node: "" }];
+  }
+  if (!(described?.uses ?? resources.map(({ name }) => name)).includes(resource)) return [];
   const effects = await askEach(placesOf([record]), async ({ node }) => {
     for (;; await sleep(clock, WAIT.pause, { signal })) {
-      const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal);
+      const { resources, error } = await readUsage(line, { ...record, nodes: [node] }, signal, [resource]);
       const reports = resources.filter(({ name }) => name === resource);
       const facts = reports.flatMap(({ facts }) => facts);
       const waited = clock.now() - began;
@@ -138,6 +141,12 @@ function effectsOf(
   const settings = facts.filter(({ name }) => name !== IGNORED_FACT && name !== STORE_FACT);
   const isFromStore = ({ note }: Facts[number]): boolean =>
     note === source || note?.startsWith(`${source},`) === true;
+  if (
+    versions === undefined && change.layer.includes("@") && ignored === undefined &&
+    !settings.some(isFromStore)
+  ) {
+    return [{ what: "uses nothing of this environment, and does not tell its own", next }];
+  }
   const effects = change.paths.flatMap((path): Effect[] => {
     const used = settings.filter(({ name }) => isWithin(name, path) || isWithin(path, name));
     const isStored = change.stored.includes(path);

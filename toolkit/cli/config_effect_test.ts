@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import * as z from "zod";
-import { createService, Method, Service, SILENT, system } from "../../mod.ts";
+import { connect, createService, Method, Service, SILENT, system } from "../../mod.ts";
 import { config } from "../../os/config/config.ts";
 import { assertGolden, runMuon } from "../../tests/support/command.ts";
 
@@ -46,6 +46,7 @@ async function startShipping(nodes, settings = config("shipping", schema, { secr
     await cleanup.use(createService({ ...codeOf("ada", variables), log: SILENT }).handle(Shipping)).start();
   }
   return {
+    code: codeOf("ada"),
     /** Returns what the command prints below its table. */
     async muon(line, user = "ada") {
       const output = await runMuon(`config ${line} --author ada --timeout 30s`, { code: codeOf(user) });
@@ -83,6 +84,28 @@ test("a change says that the nodes of another user do not show their settings", 
     await shipping.muon("set shipping rate=2", "bob"),
     /^shipping does not show its settings: Only the user/m,
   );
+});
+
+test("a change does not take a service that cannot be reached for one without the config", async () => {
+  await using shipping = await startShipping([]);
+  await using mesh = await connect(shipping.code);
+  const node = { id: "shipping-1", address: "127.0.0.1:1", metadata: { server: "muon", muon: "ws" } };
+  await mesh.registry.register({
+    name: "shipping",
+    version: "1",
+    metadata: {},
+    endpoints: [],
+    nodes: [node],
+  }, { ttl: 60_000 });
+  assert.match(await shipping.muon("set shipping rate=2"), /^shipping could not be asked: /m);
+});
+
+test("the advice for a wrong setting of an environment names only that environment", async () => {
+  await using shipping = await startShipping([{ MUON_ENVIRONMENT: "staging" }]);
+  const output = await shipping.muon("set shipping@staging zip=1");
+  assert.deepEqual(output.match(/run muon config set \S+( --shared)?/g), [
+    "run muon config set shipping@staging",
+  ]);
 });
 
 test("a change waits for a node whose schema takes a while, and gives up on one that takes long", async () => {

@@ -44,12 +44,17 @@ export class LiveFindings {
     this.#keepCounts(seen);
     const survey: Survey = { ...seen, watching: { ...read, earlier: this.earlier } };
     const deployment = survey.registered.flatMap(({ nodes }) => nodes.map(({ id }) => id)).join(" ");
+    // Asked about one resource, a node of an earlier release would run the checks of all its resources.
+    const current = new Set(
+      seen.answers.flatMap(({ node, value }) => value?.recent === undefined ? [] : [node]),
+    );
+    const ofCurrent = { ...survey, records: seen.records.filter(({ nodes }) => current.has(nodes[0]!)) };
     for (const [check, result] of this.#results) {
       if (result.due > this.#clock.now() || (check.cost === "deployed" && result.deployment === deployment)) {
         continue;
       }
       result.deployment = deployment;
-      void this.#run(check, { result, survey });
+      void this.#run(check, { result, survey: check.cost === "deployed" ? ofCurrent : survey });
     }
     return [...this.#results.values()].flatMap(({ findings }) => findings).filter(({ ok }) => ok !== true);
   }

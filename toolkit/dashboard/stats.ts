@@ -115,8 +115,8 @@ function readRecent({ calls, events, jobs, ignoredConfigs }: Readonly<Record<str
   return {
     calls: totals(calls, "endpoint"),
     events: totals(events, "topic"),
-    jobs: list(jobs).map(fields).map(({ method, time, status }) => (
-      { method: text(method), time: count(time), status: text(status) }
+    jobs: list(jobs).map(fields).map(({ method, name, time, status }) => (
+      { method: text(method), name: text(name), time: count(time), status: text(status) || "ok" }
     )),
     ignoredConfigs: list(ignoredConfigs).map(text),
   };

@@ -156,7 +156,8 @@ async function leftBehind(line: Line, { name }: Broker): Promise<Backlog["left"]
   return queues.length === 0 ? undefined : { path, queues };
 }
 
-async function defaultFile(line: Line, name: string): Promise<string | undefined> {
+/** Returns the path of a file of the default store or broker, if that file exists. */
+export async function defaultFile(line: Line, name: string): Promise<string | undefined> {
   const [{ platform }, { namespace }] = [line.system, (await line.mesh()).registry];
   const path = fileIn(namespace, `${platform.stateDirectory}/muon/${name}`);
   return await platform.files?.stat(path) === undefined ? undefined : path;

@@ -22,11 +22,17 @@ export interface Usage {
   readonly error?: string;
 }
 
-/** Asks up to three nodes of a record, one after the other, until one responds. Nodes of Go Micro use nothing. */
+/**
+ * Asks up to three nodes of a record, one after the other, until one responds. Nodes of Go Micro use nothing.
+ *
+ * @param only The beginnings of the wanted resources' names, so that the checks of other resources do not run. Nodes of
+ * earlier releases ignore it.
+ */
 export async function readUsage(
   line: Pick<CommandLine, "caller" | "system">,
   record: ServiceRecord,
   signal: AbortSignal,
+  only?: readonly string[],
 ): Promise<Usage> {
   const access = { caller: await line.caller(), system: line.system };
   const { version } = record;
@@ -34,7 +40,7 @@ export async function readUsage(
   const nodes = record.nodes.filter((node) => node.metadata.server === "muon" && !isOnEdge(node));
   for (const node of nodes.slice(0, 3)) {
     try {
-      const call = { endpoint: "Debug.Resources", signal };
+      const call = { endpoint: "Debug.Resources", input: only && { only }, signal };
       const { resources } = await callAsOwner<Usage>(access, { record, node }, call);
       return { version, node: node.id, resources: resources.map(asReport) };
     } catch (error) {

@@ -27,7 +27,7 @@ export function insightsOf(state) {
     const isVictim = about?.kind === "failure" && failsWithOthers(state, about.service ?? "");
     // The many methods of one service must not push another incident off the screen.
     const key = `${isBroken} ${about?.kind ?? what} ${about?.service}`;
-    const rank = (seen.has(key) ? 4 : 0) + (isBroken ? 0 : 2) + Number(isVictim);
+    const rank = (isBroken ? 0 : 4) + (seen.has(key) ? 2 : 0) + Number(isVictim);
     seen.add(key);
     return { rank, insight: { title: what, cause, next, isBroken, ...linkOf(state, about) } };
   }).sort((a, b) => a.rank - b.rank).map(({ insight }) => insight);

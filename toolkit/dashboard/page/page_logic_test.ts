@@ -192,7 +192,7 @@ test("findings begin where a failure began, and one service does not crowd out t
       failure("pay", "b"),
     ],
   });
-  assert.deepEqual(insightsOf(state).map(({ title }) => title), ["pay a", "shop buy", "versions", "pay b"]);
+  assert.deepEqual(insightsOf(state).map(({ title }) => title), ["pay a", "shop buy", "pay b", "versions"]);
 });
 
 test("names keep their common beginning hidden beside muon os, whose names stay whole", () => {
