@@ -16,6 +16,6 @@ export function lastRunNote(
 /** Reads a note of {@link lastRunNote}. `time` is the start of the run, in ms since the epoch. */
 export function lastRunIn(note: string = ""): { readonly time: number; readonly status: string } | undefined {
   const [, began = "", status] = /^last run (\S+) on .*: (\w+)$/.exec(note) ?? [];
-  const time = Date.parse(began);
+  const time = new Date(began).getTime();
   return status === undefined || Number.isNaN(time) ? undefined : { time, status };
 }
