@@ -42,7 +42,7 @@ export interface ProgramDescription {
   readonly subscriptions: Readonly<Record<string, string>>;
   /** Most events that it gets at once, of all topics. `undefined`: only the broker limits each topic. */
   readonly concurrency: number | undefined;
-  /** Is told of the events and calls that it gets from the sidecar. */
+  /** Tracks the events and calls that the sidecar sends to the program. */
   readonly workload: Workload;
 }
 
