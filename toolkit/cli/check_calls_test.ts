@@ -51,12 +51,16 @@ async function openMesh() {
     },
     calls: (count, call) => finished(Promise.allSettled(Array.from({ length: count }, call))),
     /** Returns the warnings of `muon doctor`, after checking its exit code, and that a dashboard finds the same. */
-    async findings() {
+    async findings(ofDashboard = {}) {
       const output = await finished(runMuon("doctor --json", { code: code() }));
       assert.doesNotMatch(output, /^exit/m);
       const warnings = JSON.parse(output).filter(({ ok }) => ok !== true);
       const { system, ...options } = code();
-      await using line = await readCommandLine([], { flags: {}, system, code: options });
+      await using line = await readCommandLine([], {
+        flags: {},
+        system,
+        code: { ...options, ...ofDashboard },
+      });
       const monitor = new Monitor(line);
       let shown;
       monitor.listen((update) => shown = JSON.parse(update).findings ?? shown);
@@ -156,7 +160,9 @@ test("slow calls are found, and the mistakes of callers reach the dashboard only
     if (ms === undefined) throw new MuonError("invalid_argument", "no amount");
     return new Promise<void>((end) => world.clock.after(ms, end));
   }));
-  await world.calls(3, charge(world, 1_200));
+  await world.calls(2, charge(world, 1_200));
+  await assertFinds(world, []);
+  await world.calls(1, charge(world, 1_200));
   await assertFinds(world, [/^payments charge: 3 of 3 calls took 1 s or longer/]);
   await world.clock.advance(70_000);
   await world.calls(1, charge(world));
@@ -221,6 +227,16 @@ test("neither doctor nor the dashboard asks a resource of the program for its re
   await world.start(Reports);
   await assertFinds(world, []);
   assert.equal(reports, 0);
+});
+
+test("an open dashboard does not make the nodes run their checks", async () => {
+  await using world = await openMesh();
+  await world.start(payments(() => {}));
+  const asked = [];
+  const noting = (next) => (call) => (asked.push(call.endpoint), next(call));
+  await world.findings({ callInterceptors: [noting] });
+  assert.ok(asked.includes("Debug.Health"));
+  assert.ok(!asked.includes("Debug.Ready"));
 });
 
 test("a node that counts only since its start is reported, but not blamed beside one that counts a minute", () => {

@@ -206,6 +206,13 @@ test("behind a proxy that replaces Host, only the dashboard takes its named page
   assert.equal(await status(dashboard, { ...page, "content-type": "text/plain" }), 415);
 });
 
+test("the web apps beside the dashboard do not take such a page", async () => {
+  const section = { matches: () => true, fetch: () => new Response("app"), types: ["*"] };
+  await using server = await serve({ hosts: ["ops.example"], isDashboard: true, section });
+  const { status } = await send(server, { method: "POST", headers: { origin: "http://ops.example:8080" } });
+  assert.equal(status, 403);
+});
+
 test("the dashboard signs a browser in below the path that only the browser knows", async () => {
   await using server = await serve({ token: TOKEN, isDashboard: true });
   const { headers } = await send(server, { path: `/?token=${encodeURIComponent(TOKEN)}` });
