@@ -82,7 +82,12 @@ export function readFields(
   const text = typeof encoded === "string" ? encoded : byteText(encoded);
   const read = charsetReader(charset ?? NAMED_CHARSET.exec(text)?.[1]);
   const fields: Field[] = [];
-  for (const [pair] of text.matchAll(/[^&]+/g)) {
+  // `split` would allocate before the limit is checked, and `matchAll` is slow.
+  for (let start = 0; start < text.length;) {
+    const end = text.indexOf("&", start);
+    const pair = text.slice(start, end < 0 ? text.length : end);
+    start += pair.length + 1;
+    if (pair === "") continue;
     if (fields.length === maxFields) throw overLimit("maxFields", maxFields);
     const mark = pair.indexOf("=");
     const name = decoded(mark < 0 ? pair : pair.slice(0, mark), read);

@@ -12,9 +12,11 @@ import { utf8 } from "../util/bytes.ts";
 const DESCRIBE = `${RESERVED_HANDLER}.Describe`;
 
 /** Whether a call asks only for the options of methods. */
-export function asksForOptions({ head, body }: IncomingCall): boolean {
+export function asksForOptions(call: IncomingCall): boolean {
+  const { head } = call;
+  // The body comes last, because reading it makes an HTTP call encode its fields.
   return head.endpoint === DESCRIBE && head.metadata.has(ONLY_OPTIONS) &&
-    head.contentType === "application/json" && body !== undefined;
+    head.contentType === "application/json" && call.body !== undefined;
 }
 
 /**

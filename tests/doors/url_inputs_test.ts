@@ -29,3 +29,13 @@ test("muon's codec parses no JSON for the fields of a URL, but a date is still c
   assert.deepEqual(parsed.filter((text) => text.includes("kettle")), []);
   assert.equal((await door.send("GET /orders?since=1970-01-01T00:00:01.000Z")).text, "1000");
 });
+
+test("the fields of a URL are not encoded as JSON on their way to the method", async () => {
+  await using door = await publicDoor([Shop], { web: defineWeb() });
+  const { stringify } = JSON;
+  const encoded = [];
+  JSON.stringify = (value, ...rest) => (encoded.push(value), stringify(value, ...rest));
+  using _ = { [Symbol.dispose]: () => JSON.stringify = stringify };
+  assert.equal((await door.send("GET /orders/kettle?limit=3")).text, '["kettle",3]');
+  assert.deepEqual(encoded.filter((value) => value?.id === "kettle"), []);
+});
