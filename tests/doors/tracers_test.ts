@@ -8,6 +8,7 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { createService, Method, Service } from "../../mod.ts";
+import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
@@ -83,6 +84,23 @@ test("on Node, a request without withScope does not get the values of the start"
   if (!("Bun" in globalThis || "Deno" in globalThis)) assert.equal(seen, "none");
   else assert.match(seen, /^(none|admin)$/);
 });
+
+test(
+  "on Deno, a native site has the values of its start, and none of another server's request",
+  ifApplicable(async () => {
+    if (!("Deno" in globalThis)) notApplicable("only Deno.serve shares one context among its servers");
+    const user = new AsyncLocalStorage<string>();
+    const app = new Hono().get("/page", (c) => c.text(user.getStore() ?? "none"));
+    const web = defineWeb({ app, server: "native" });
+    await using site = await user.run("start", () => publicDoor([Shop], { web }));
+    await using other = Deno.serve({ hostname: "127.0.0.1", port: 0, onListen() {} }, () => {
+      user.enterWith("ann");
+      return new Response("logged in");
+    });
+    await (await fetch(`http://127.0.0.1:${other.addr.port}`)).text();
+    assert.equal((await site.send("GET /page")).text, "start");
+  }),
+);
 
 test("each request to a route of service.app runs in the span of a tracer", async () => {
   using _ = instrumentHttp();

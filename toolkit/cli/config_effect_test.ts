@@ -108,6 +108,18 @@ test("the advice for a wrong setting of an environment names only that environme
   ]);
 });
 
+test("a node of an earlier release, which reports no version, is not blamed for a change of another environment", async () => {
+  const current = config("shipping", schema);
+  const report = async (live) =>
+    (await current.report(live)).map((fact) =>
+      fact.name === "config store" ? { ...fact, note: undefined } : fact
+    );
+  await using shipping = await startShipping([{}], { ...current, report });
+  const output = await shipping.muon("set shipping@staging rate=2");
+  assert.match(output, /^shipping uses nothing of this environment/m);
+  assert.doesNotMatch(output, /not the stored value/);
+});
+
 test("a change waits for a node whose schema takes a while, and gives up on one that takes long", async () => {
   let pause = 0;
   const slow = schema.refine(() => new Promise((resolve) => setTimeout(resolve, pause, true)));

@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, readdir, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -53,6 +53,22 @@ test("muon call and muon doctor name the rules that have no effect", async () =>
     await runMuon("call muon.auth Rule.Update id=typo priority=1", { code }),
     /warning {2}The rule may have no effect: guarded has no endpoint refunds/,
   );
+});
+
+test("muon doctor creates no default store, but reads the rules of one that exists", async () => {
+  const stateDirectory = await mkdtemp(join(tmpdir(), "muon-doctor-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(stateDirectory, { recursive: true, force: true }) };
+  const real = await system();
+  const own = { ...real, platform: { ...real.platform, stateDirectory } };
+  const code = { registry: "memory", broker: "memory", log: SILENT, system: own } as const;
+  await using service = createService(code).handle(withRoute("open"));
+  await service.start();
+  assert.match(await runMuon("doctor --timeout 30s", { code }), /1 of 1 nodes answer/);
+  const files = await readdir(stateDirectory, { recursive: true });
+  assert.deepEqual(files.filter((file) => file.includes("kv.db")), []);
+  const rule = { id: "typo", service: "open", endpoint: "lists", scope: "", access: "denied", priority: 0 };
+  await service.use(auth).setRule(rule);
+  assert.match(await runMuon("doctor --timeout 30s", { code }), /the rule "typo" matches nothing/);
 });
 
 test("muon doctor names the node that looks for signing keys in the default store", async () => {
