@@ -54,7 +54,10 @@ export class Workload {
     let timer = wait();
     signal?.addEventListener("abort", abort);
     try {
-      return await check(timeout.signal);
+      const problem = await check(timeout.signal);
+      // An idle and healthy program does not hang, even if its last request got no response.
+      if (problem === undefined && this.#requests.size === 0) this.#silentSince = undefined;
+      return problem;
     } finally {
       timer.cancel();
       signal?.removeEventListener("abort", abort);

@@ -54,3 +54,25 @@ test("a busy program that reports a problem fails its check", async () => {
   workload.begin();
   assert.equal(await workload.check(() => Promise.resolve("HTTP 503")), "HTTP 503");
 });
+
+test("an old request without a response is forgotten once the idle program passes a check", async () => {
+  const clock = new VirtualClock();
+  const workload = new Workload(clock);
+  for (const [problem, seconds] of [[undefined, 12], ["HTTP 503", 2], [undefined, 12]]) {
+    workload.begin().end({ answered: false });
+    await clock.advance(60_000);
+    await workload.check(() => Promise.resolve(problem));
+    const request = workload.begin();
+    assert.equal(await secondsToFail(workload, clock), seconds);
+    request.end({ answered: false });
+  }
+});
+
+test("a check that passes beside an open request leaves that request its time", async () => {
+  const clock = new VirtualClock();
+  const workload = new Workload(clock);
+  workload.begin();
+  await clock.advance(4_000);
+  await workload.check(() => Promise.resolve(undefined));
+  assert.equal(await secondsToFail(workload, clock), 8);
+});
