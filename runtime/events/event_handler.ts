@@ -17,7 +17,7 @@ import type { OpenSpan, SpanEnd, SpanRecorder } from "../model/span.ts";
 import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import { joinSpan } from "../server/call_span.ts";
 import { BEFORE_INTERCEPTORS, type InterceptorNeeds } from "../server/interceptor_needs.ts";
-import { ServerCall, type ServerCallHost } from "../server/server_call.ts";
+import { contextBehind, ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import { withCauses } from "../system/causes.ts";
 import type { EventResult, SubscriptionStats } from "./event_stats.ts";
@@ -84,8 +84,8 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
   const intercepted: Handler = intercept(
     interceptors,
     input === undefined
-      ? (invocation) => method(invocation.input, invocation.context!)
-      : async (invocation) => await method(await checked(invocation.input, input), invocation.context!),
+      ? (invocation) => method(invocation.input, contextBehind(invocation))
+      : async (invocation) => await method(await checked(invocation.input, input), contextBehind(invocation)),
   );
   for (const one of interceptors) one.joinSubscription?.(subscription, definition.name);
   const handle: Handler = (call) => {

@@ -10,6 +10,7 @@
 
 import { type Context, valueKey } from "../model/context.ts";
 import type { Interceptor } from "../model/interceptor.ts";
+import { contextBehind } from "./server_call.ts";
 
 /** Name of the trailer. Its value is `true` or `false`. */
 export const HANDLER_STARTED = "muon-handler-started";
@@ -28,8 +29,7 @@ export function reportHandlerStart(context: Pick<Context, "values" | "setTrailer
 
 function marking(isBeforeHandler: boolean): Interceptor {
   return (next) => (call) => {
-    // An interceptor may pass on a copy of the call, which lacks the getters of its class.
-    (call.values ?? call.context!.values).set(IS_BEFORE_HANDLER, isBeforeHandler);
+    (call.values ?? contextBehind(call).values).set(IS_BEFORE_HANDLER, isBeforeHandler);
     return next(call);
   };
 }

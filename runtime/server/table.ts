@@ -23,7 +23,7 @@ import { accepts, type AnySchema, jsonSchema, validate } from "../model/schema/s
 import type { Context } from "../model/context.ts";
 import type { Platform } from "../system/platform.ts";
 import { trackingHandlerStart } from "./handler_start.ts";
-import type { ServerCall } from "./server_call.ts";
+import { contextBehind, type ServerCall } from "./server_call.ts";
 import type { WithOutermost } from "./shortcuts.ts";
 import { streamInput } from "./stream_input.ts";
 
@@ -175,10 +175,10 @@ function checked(
       : checkOutput(result, context);
   };
 
-  if (input === undefined) return (invocation) => run(invocation.input, invocation.context!);
+  if (input === undefined) return (invocation) => run(invocation.input, contextBehind(invocation));
   let takesNothing: boolean | undefined;
   return (invocation: Invocation) => {
-    const context = invocation.context!;
+    const context = contextBehind(invocation);
     if (isStream(invocation.input)) {
       const items = new MappedStream(invocation.input, (item) => validate(input, item, inputName));
       return run(takesStream ? items : streamInput(items, endpoint.name), context);

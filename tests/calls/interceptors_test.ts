@@ -13,6 +13,7 @@ import {
   Subscribe,
 } from "../../mod.ts";
 import { edge } from "../../edge.ts";
+import { allow } from "../../os/mod.ts";
 import { z } from "zod";
 
 const options = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
@@ -201,4 +202,58 @@ describe("interceptors", () => {
       /subscribe to "x": interceptors\[0\]/,
     );
   });
+});
+
+test("a method, a stream and a subscriber get their input and context through a copy of the invocation", async () => {
+  const doubling = (next) => (invocation) => next({ ...invocation, input: invocation.input * 2 });
+  const interceptors = [doubling, doubling];
+  const event = Promise.withResolvers();
+  @Service("copies")
+  class Copies {
+    @Method({ interceptors })
+    unary(n, ctx) {
+      return [n, ctx.metadata.get("user")];
+    }
+
+    @Method({ input: z.number(), interceptors })
+    async *stream(n, ctx) {
+      yield [n, ctx.metadata.get("user")];
+    }
+
+    @Subscribe("copied", { interceptors })
+    handle(n, ctx) {
+      event.resolve([n, ctx?.metadata.get("user")]);
+    }
+  }
+  await using service = createService(options).handle(Copies);
+  await service.start();
+  const copies = service.client<Copies>("copies");
+  const asAda = { metadata: { user: "ada" } };
+  assert.deepEqual(await copies.unary(1, asAda), [4, "ada"]);
+  assert.deepEqual(await Array.fromAsync(copies.stream(1, asAda)), [[4, "ada"]]);
+  await service.publish("copied", 1, asAda);
+  assert.deepEqual(await event.promise, [4, "ada"]);
+});
+
+test("the metadata of a copy reaches the handler, and a guard behind a copy admits no stranger", async () => {
+  const hiding = (next) => (call) => next({ ...call, metadata: call.metadata.without("role") });
+  const roles = [];
+  @Service("copies")
+  class Copies {
+    @Method({ interceptors: [hiding] })
+    open(_, ctx) {
+      roles.push(ctx.metadata.get("role") ?? "none");
+    }
+
+    @Method({ interceptors: [hiding, allow("*")] })
+    guarded() {
+      roles.push("guarded");
+    }
+  }
+  await using service = createService({ ...options, settings: { kv: "memory:" } }).handle(Copies);
+  await service.start();
+  const copies = service.client<Copies>("copies");
+  await copies.open(undefined, { metadata: { role: "admin" } });
+  await assert.rejects(copies.guarded());
+  assert.deepEqual(roles, ["none"]);
 });

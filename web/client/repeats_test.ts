@@ -75,6 +75,11 @@ class Shop {
   refusedLate() {
     runs++;
   }
+
+  @Method({ interceptors: [refusingAfterwards, (next) => (call) => next({ ...call })] })
+  refusedAfterPlainCopy() {
+    runs++;
+  }
 }
 
 for (const transport of ["memory", "ws", "http"]) {
@@ -94,6 +99,7 @@ for (const transport of ["memory", "ws", "http"]) {
       behindOnce: refused,
       behindCache: refused,
       refusedLate: refused,
+      refusedAfterPlainCopy: refused,
     };
     for (const [method, expected] of Object.entries(table)) {
       runs = 0;
