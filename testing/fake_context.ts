@@ -165,5 +165,6 @@ function forward(name: string, { from, to }: { readonly from: object; readonly t
 }
 
 function missing(what: string, option: keyof FakeContextOptions): never {
-  throw new TypeError(`The handler uses ${what}: provide it with fakeContext({ ${option} })`);
+  const exception = option === "resources" ? ". A transaction takes no fakes, and needs inMemory()" : "";
+  throw new TypeError(`The handler uses ${what}: provide it with fakeContext({ ${option} })${exception}`);
 }

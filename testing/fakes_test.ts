@@ -31,6 +31,7 @@ test("a fake context has only the resources and services that a test provides", 
   assert.equal(fakeContext({ resources: [[sql, "fake"]] }).use(sql), "fake");
   const ctx = fakeContext();
   assert.throws(() => ctx.use(sql), /resource "sql": provide it with fakeContext\({ resources }\)/);
+  assert.throws(() => ctx.use(sql), /A transaction takes no fakes.*inMemory\(\)/);
   assert.throws(() => ctx.client("shop"), /fakeContext\({ client }\)/);
   assert.throws(() => ctx.call("shop", "Shop.Buy"), /fakeContext\({ call }\)/);
   assert.throws(() => ctx.read(placed), /fakeContext\({ read }\)/);

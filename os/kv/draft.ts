@@ -44,7 +44,7 @@ export class Draft {
     throw new MuonError(
       "failed_precondition",
       `A transaction needs one store, but ${first} is in ${this.store.url} and ${name} in another, ${store.url}. ` +
-        "Choose one database for both with --kv, and without --db",
+        "Choose one database for both with --kv, and without --db. In a Worker, set MUON_KV",
       { id: "muon.kv" },
     );
   }

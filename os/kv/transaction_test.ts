@@ -95,7 +95,7 @@ const FAILURES = {
     /event for paid/,
   ],
   "has too large a value": [(own) => own.set("b", 123_456), /takes at most 5/],
-  "uses two stores": [(_, tx) => tx.use(users).get("1"), /cents is in memory: and users in another/],
+  "uses two stores": [(_, tx) => tx.use(users).get("1"), /cents is in memory: and users in another.*MUON_KV/],
   "reads too much": [async (own) => {
     for (let n = 0;; n++) await own.get(`${n}`);
   }, /at most 3 keys/],

@@ -161,7 +161,7 @@ await denoDeploy([${namesOf(name).type}], { namespace: project.namespace, web })
         fmt: { exclude: config.exclude },
         lint: { exclude: config.exclude },
         test: { exclude: config.exclude },
-        unstable: ["kv", "cron"],
+        unstable: ["kv", "no-legacy-abort", "cron"],
         tasks: {
           ...config.tasks,
           start: "deno run -A deploy.ts",
