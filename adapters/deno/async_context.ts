@@ -18,10 +18,7 @@ interface Core {
  * than `node:async_hooks`, which is used only if a version does not have them.
  */
 export function captureContext(): RunInContext {
-  const { internal } = Deno as unknown as { readonly internal?: symbol };
-  const { core } =
-    (internal === undefined ? undefined : (Deno as unknown as Record<symbol, { core?: Core }>)[internal]) ??
-      {};
+  const core = coreOfDeno();
   const get = core?.getAsyncContext;
   const set = core?.setAsyncContext;
   if (typeof get !== "function" || typeof set !== "function") return captureWithNode();
@@ -35,4 +32,19 @@ export function captureContext(): RunInContext {
       set(before);
     }
   };
+}
+
+/**
+ * Returns a function that makes the current context active again, for the rest of a socket's event. Deno gives those
+ * events the context of the latest `import()`, which may be that of another user's request.
+ */
+export function contextResetter(): () => void {
+  const core = coreOfDeno();
+  const held = core?.getAsyncContext?.();
+  return () => core?.setAsyncContext?.(held);
+}
+
+function coreOfDeno(): Core | undefined {
+  const { internal } = Deno as unknown as { readonly internal?: symbol };
+  return internal && (Deno as unknown as Record<symbol, { core?: Core }>)[internal]?.core;
 }

@@ -8,7 +8,7 @@ import { messageOf } from "../../runtime/model/errors.ts";
 import { leftoversOf } from "../../runtime/system/clock.ts";
 import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import { captureContext } from "./async_context.ts";
+import { captureContext, contextResetter } from "./async_context.ts";
 import { machineClock } from "../machine/clock.ts";
 import {
   ignoresHangup,
@@ -72,7 +72,8 @@ export function createSystem(options: SystemOptions = {}): System {
       if (host.native) return new (await import("./native_host.ts")).DenoNativeHost(host, clock);
       if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
       await prepareWs();
-      return (await import("../net/net_host.ts")).serveNet(host, { clock, captureContext });
+      const { serveNet } = await import("../net/net_host.ts");
+      return serveNet(host, { clock, captureContext, resetContext: contextResetter() });
     },
     // The package `ws` is loaded after the start, to keep startup fast.
     dialWebSocket: async (url, dial) => {

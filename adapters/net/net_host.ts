@@ -17,7 +17,7 @@ import { renewalAge } from "../../runtime/system/connection_times.ts";
 import { LAST_REQUESTS } from "../../runtime/system/hand_over.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
 import { ProtocolRouter } from "../../runtime/system/protocol_router.ts";
-import type { Platform, RunInContext } from "../../runtime/system/platform.ts";
+import type { Platform } from "../../runtime/system/platform.ts";
 import { LIMITS, limitsOf } from "../../runtime/model/policy.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { Arrivals, pollUntil } from "../web/arrivals.ts";
@@ -25,7 +25,7 @@ import { BACKLOG, HANDOVER } from "../web/bounds.ts";
 import { type Report, reporter } from "../web/report.ts";
 import { addBackpressure } from "../../runtime/util/tls_backpressure.ts";
 import { peekVersion } from "./peek.ts";
-import { type Connection, NetHttp1 } from "./net_http1.ts";
+import { type Connection, NetHttp1, type NetHttp1Options } from "./net_http1.ts";
 import { NetHttp2 } from "./net_http2.ts";
 import { machineClock } from "../machine/clock.ts";
 import { machineRandom } from "../machine/random.ts";
@@ -53,6 +53,9 @@ export const SWEEP = 30_000;
 /** During shutdown, maximum wait for the first request of a new connection, in ms. */
 const NEWCOMER = 250;
 
+/** What the net host needs of its runtime. */
+type NetRuntime = Pick<Platform, "captureContext"> & Pick<NetHttp1Options, "clock" | "resetContext">;
+
 /**
  * Listens with the net host.
  *
@@ -69,15 +72,13 @@ const NEWCOMER = 250;
  */
 export async function serveNet(
   options: HostOptions = {},
-  { clock, captureContext = captureOnNode }: Pick<Platform, "captureContext"> & { readonly clock: Clock } = {
-    clock: machineClock,
-  },
+  runtime: NetRuntime = { clock: machineClock },
 ): Promise<Host> {
   const { hostname = "127.0.0.1", port = 0, reusePort = false, tls } = options;
   if (reusePort) await (await import("./shared_port.ts")).checkPortSharing();
   // Node 22 never repeats a failed import. If the first caller took the last free file, no caller would get through.
   if (process.versions.node.startsWith("22.")) importWs().catch(() => {});
-  const host = new NetHost(options, clock, captureContext);
+  const host = new NetHost(options, runtime);
   const server = tls === undefined
     ? createNetServer({ noDelay: true, allowHalfOpen: true }, (socket) => host.accept(socket))
     : process.getBuiltinModule("node:tls").createServer({
@@ -128,7 +129,7 @@ class NetHost implements Host {
   #closed = false;
   #idle: (() => void) | undefined;
 
-  constructor(options: SiteHostOptions, clock: Clock, captureContext: () => RunInContext) {
+  constructor(options: SiteHostOptions, { clock, captureContext = captureOnNode, resetContext }: NetRuntime) {
     this.#options = options;
     this.#clock = clock;
     this.#report = reporter(options);
@@ -137,7 +138,7 @@ class NetHost implements Host {
     // muon's clients try another node after status 503, but browsers and proxies do not.
     const refuses = (): boolean => this.#draining && options.exposed !== true;
     const { limits, connectionTimes, tls } = options;
-    const inStartContext = options.keepsContext ? captureContext() : undefined;
+    const inStartContext = options.keepsContext || resetContext !== undefined ? captureContext() : undefined;
     this.#http2 = new NetHttp2({
       clock,
       limits,
@@ -160,6 +161,7 @@ class NetHost implements Host {
         draining,
         refuses,
         leaving: () => this.#leaving,
+        resetContext,
       },
       captureContext,
       inStartContext,

@@ -5,7 +5,7 @@
  * @module
  */
 
-import type { IncomingMessage, Server as HttpServer, ServerResponse } from "node:http";
+import type { IncomingMessage, Server as HttpServer, ServerOptions, ServerResponse } from "node:http";
 import process from "node:process";
 import type { Duplex } from "node:stream";
 import type { Clock } from "../../runtime/system/clock.ts";
@@ -64,6 +64,8 @@ export interface NetHttp1Options extends UpgradesOptions {
   readonly leaving: () => boolean;
   /** Whether new requests get status 503. */
   readonly refuses: () => boolean;
+  /** Enters the async context of the start. @default {the events of sockets never have another request's context} */
+  readonly resetContext?: (() => void) | undefined;
 }
 
 /** Reads the requests of connections, and passes them to the mounted protocols. */
@@ -72,6 +74,7 @@ export class NetHttp1 {
   readonly #fastPath: FastPathHost;
   readonly #upgrades: Upgrades;
   readonly #inStartContext: RunInContext | undefined;
+  readonly #asOwnRequest: FastPathHost["asOwnRequest"];
   #http: HttpServer | undefined;
 
   /**
@@ -82,8 +85,10 @@ export class NetHttp1 {
     const { mounts, report, keepAlive } = this.#options = options;
     this.#upgrades = new Upgrades(options);
     this.#inStartContext = inStartContext;
+    this.#asOwnRequest = separatingRequests(captureContext);
     this.#fastPath = {
-      asOwnRequest: separatingRequests(captureContext),
+      // No tracer sees these requests, so they need nothing of their event's context.
+      asOwnRequest: options.resetContext === undefined ? this.#asOwnRequest : captureContext(),
       get draining(): boolean {
         return options.draining();
       },
@@ -126,10 +131,10 @@ export class NetHttp1 {
       maxHeaderSize: LONGEST_HEAD,
       // By default, only the first of two `authorization` headers is kept. All other hosts join them.
       joinDuplicateHeaders: true,
-      ...ignoringOffers(this.#options.mounts),
+      ...beforeEachRequest(ignoringOffers(this.#options.mounts), this.#options.resetContext),
     };
     const request = (message: IncomingMessage, response: ServerResponse): void =>
-      void this.#fastPath.asOwnRequest(() => this.#answer(message, response));
+      void this.#asOwnRequest(() => this.#answer(message, response));
     const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
       continueUnlessRefused(response);
       request(message, response);
@@ -203,4 +208,16 @@ function sendRefusal(refusal: Refusal, response: ServerResponse): void {
   } catch {
     response.destroy();
   }
+}
+
+/** Lets a server call a function when it creates a request. A listener would run only after a tracer has opened its span. */
+function beforeEachRequest(options: ServerOptions, prepare: (() => void) | undefined): ServerOptions {
+  if (prepare === undefined) return options;
+  class Message extends (options.IncomingMessage ?? process.getBuiltinModule("node:http").IncomingMessage) {
+    constructor(...args: ConstructorParameters<typeof IncomingMessage>) {
+      prepare!();
+      super(...args);
+    }
+  }
+  return { ...options, IncomingMessage: Message };
 }

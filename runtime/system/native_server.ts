@@ -24,7 +24,7 @@ export interface SiteHostOptions extends HostOptions {
   readonly native?: NativeOptions | undefined;
   /**
    * Whether muon's own server begins each request in the async context in which it began to listen. The scopes of a
-   * site have the values of the start, and a tracer's span.
+   * site have the values of the start, and a tracer's span. On Deno, the server always does this.
    *
    * @default {false}
    */

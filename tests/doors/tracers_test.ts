@@ -80,9 +80,9 @@ test("on Node, a request without withScope does not get the values of the start"
   const app = new Hono().get("/page", (c) => c.text(user.getStore() ?? "none"));
   await using site = await user.run("admin", () => publicDoor([Shop], { web: defineWeb({ app }) }));
   const seen = (await site.send("GET /page")).text;
-  // Bun and Deno give the context of a server to the events of its sockets.
+  // On Bun and Deno, a request has the context in which its server began to listen.
   if (!("Bun" in globalThis || "Deno" in globalThis)) assert.equal(seen, "none");
-  else assert.match(seen, /^(none|admin)$/);
+  else assert.equal(seen, "admin");
 });
 
 test(
@@ -101,6 +101,37 @@ test(
     assert.equal((await site.send("GET /page")).text, "start");
   }),
 );
+
+test("a request that imports a module leaves its values to no later request", async () => {
+  const user = new AsyncLocalStorage<string>();
+  let imports = 0;
+  @Service("lazy")
+  class Lazy {
+    @Method({ http: "GET /who" })
+    async who() {
+      const seen = user.getStore() ?? "nobody";
+      await user.run("ann", () => import(`data:text/javascript,export default ${++imports}`));
+      return seen;
+    }
+  }
+  const app = new Hono().use((_, next) => next());
+  const seen = [];
+  const web = defineWeb({ app });
+  for (const options of [{}, { web: defineWeb() }, { web }, { web, withScope: (begin) => begin() }]) {
+    await using site = await publicDoor([Lazy], options);
+    const session = connect(`http://${site.address}`);
+    using _ = { [Symbol.dispose]: () => session.destroy() };
+    // The second round reuses the connections of `fetch` and of the session.
+    for (let round = 0; round < 2; round++) {
+      seen.push(
+        (await site.send("GET /who")).text,
+        await (await fetch(`http://${site.address}/who`)).text(),
+        await text(session.request({ ":path": "/who" })),
+      );
+    }
+  }
+  assert.deepEqual(seen, Array(24).fill('"nobody"'));
+});
 
 test("each request to a route of service.app runs in the span of a tracer", async () => {
   using _ = instrumentHttp();
