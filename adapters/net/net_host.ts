@@ -107,6 +107,7 @@ class NetHost implements Host {
   addresses: readonly string[] = [];
   readonly #options: HostOptions;
   readonly #clock: Clock;
+  readonly #resetContext: NetRuntime["resetContext"];
   readonly #random = machineRandom();
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
@@ -132,6 +133,7 @@ class NetHost implements Host {
   constructor(options: SiteHostOptions, { clock, captureContext = captureOnNode, resetContext }: NetRuntime) {
     this.#options = options;
     this.#clock = clock;
+    this.#resetContext = resetContext;
     this.#report = reporter(options);
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved, raw: true });
     const draining = () => this.#draining;
@@ -241,6 +243,8 @@ class NetHost implements Host {
       this.#connections.delete(socket);
       if (this.#connections.size === 0) this.#idle?.();
     });
+    // These events abort calls, and so run the listeners of their signals.
+    this.#resetContextAt(socket, ["end", "error", "close"]);
     socket.setNoDelay(true);
     if (this.#options.tls !== undefined && process.versions.deno !== undefined) addBackpressure(socket);
     const { raw } = this.#mounts;
@@ -265,10 +269,18 @@ class NetHost implements Host {
     const { socket } = connection;
     peekVersion(socket, (http2, first) => {
       connection.detached = http2;
-      if (http2) return void this.#http2.accept(socket, connection.peer, first);
+      if (http2) {
+        this.#http2.accept(socket, connection.peer, first);
+        return this.#resetContextAt(socket, ["data"]);
+      }
       this.#limitAge(connection);
       this.#http1.accept(connection, first);
     });
+  }
+
+  #resetContextAt(socket: Socket, events: readonly string[]): void {
+    if (this.#resetContext === undefined) return;
+    for (const event of events) socket.prependListener(event, this.#resetContext);
   }
 
   #limitAge(connection: Connection): void {

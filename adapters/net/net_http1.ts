@@ -148,7 +148,12 @@ export class NetHttp1 {
     // Deno's `node:http` closes connections after the response if its server is not listening.
     Object.defineProperty(http, "listening", { get: () => !this.#options.draining() });
     http.on("upgrade", (message, socket, head) => {
-      const connection = this.#options.connections.get(socket);
+      const { connections, resetContext } = this.#options;
+      if (resetContext !== undefined) {
+        resetContext();
+        socket.prependListener("data", resetContext);
+      }
+      const connection = connections.get(socket);
       if (connection === undefined) socket.destroy();
       else this.#upgrades.serve(message, connection, head);
     });

@@ -2,13 +2,15 @@
 // test: every runtime
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
-import { Server } from "node:http";
-import { connect } from "node:http2";
+import { once } from "node:events";
+import { get, Server } from "node:http";
+import { connect, constants } from "node:http2";
 import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { Hono } from "hono";
 import { createService, Method, Service } from "../../mod.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
 
@@ -131,6 +133,54 @@ test("a request that imports a module leaves its values to no later request", as
     }
   }
   assert.deepEqual(seen, Array(24).fill('"nobody"'));
+});
+
+test("the values of an import reach neither a method's WebSocket nor a listener for the end of a call", async () => {
+  const user = new AsyncLocalStorage<string>();
+  const seen = [];
+  const note = () => seen.push(user.getStore() ?? "nobody");
+  let imports = 0;
+  const load = () => user.run("ann", () => import(`data:text/javascript,export const n = ${++imports}`));
+  @Service("feed")
+  class Feed {
+    @Method({ http: "GET /feed" })
+    async *watch(_, { signal }) {
+      note();
+      signal.addEventListener("abort", note);
+      const aborted = once(signal, "abort");
+      yield 1;
+      await aborted;
+    }
+  }
+  const web = defineWeb({ app: new Hono().use((_, next) => next()) });
+  await using site = await publicDoor([Feed], { web });
+  const session = connect(`http://${site.address}`);
+  using _ = { [Symbol.dispose]: () => session.destroy() };
+  // Each begins a call, and returns the function that ends the call.
+  const clients = [
+    () => {
+      const socket = new WebSocket(`ws://${site.address}/feed`);
+      socket.onopen = () => socket.send("{}");
+      return () => socket.close();
+    },
+    () => {
+      const request = get(`http://${site.address}/feed`, { agent: false }).on("error", () => {});
+      return () => request.destroy();
+    },
+    () => {
+      const stream = session.request({ ":path": "/feed" }).on("error", () => {});
+      return () => stream.close(constants.NGHTTP2_CANCEL);
+    },
+  ];
+  for (const begin of [...clients, ...clients]) {
+    await load();
+    const end = begin();
+    await until(() => seen.length % 2 === 1);
+    await load();
+    end();
+    await until(() => seen.length % 2 === 0);
+  }
+  assert.deepEqual(seen, Array(12).fill("nobody"));
 });
 
 test("each request to a route of service.app runs in the span of a tracer", async () => {
