@@ -1,6 +1,7 @@
 /** Interceptors of a process, a class, a method and a subscription: which of them run, and in which order. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
+import { inspect } from "node:util";
 import {
   connect,
   createService,
@@ -256,4 +257,23 @@ test("the metadata of a copy reaches the handler, and a guard behind a copy admi
   await copies.open(undefined, { metadata: { role: "admin" } });
   await assert.rejects(copies.guarded());
   assert.deepEqual(roles, ["none"]);
+});
+
+test("a printed copy does not show the input that it has replaced, and a proxy is asked for no symbol", async () => {
+  let printed;
+  const watching = (next) => (call) => {
+    printed = inspect({ ...call, input: "hidden" }, { depth: 5 });
+    return next(new Proxy(call, { get: (target, key) => target[`${key}`] }));
+  };
+  @Service("copies")
+  class Copies {
+    @Method({ interceptors: [watching] })
+    echo(text) {
+      return text;
+    }
+  }
+  await using service = createService(options).handle(Copies);
+  await service.start();
+  const echoed = await service.client<Copies>("copies").echo("s3cret").catch((error) => error.message);
+  assert.deepEqual([echoed, printed.match(/hidden|s3cret|Circular/g)], ["s3cret", ["hidden"]]);
 });
