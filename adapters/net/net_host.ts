@@ -244,7 +244,8 @@ class NetHost implements Host {
       if (this.#connections.size === 0) this.#idle?.();
     });
     // These events abort calls, and so run the listeners of their signals.
-    this.#resetContextAt(socket, ["end", "error", "close"]);
+    const reset = this.#resetContext;
+    if (reset !== undefined) socket.on("end", reset).on("error", reset).on("close", reset);
     socket.setNoDelay(true);
     if (this.#options.tls !== undefined && process.versions.deno !== undefined) addBackpressure(socket);
     const { raw } = this.#mounts;
@@ -271,16 +272,12 @@ class NetHost implements Host {
       connection.detached = http2;
       if (http2) {
         this.#http2.accept(socket, connection.peer, first);
-        return this.#resetContextAt(socket, ["data"]);
+        if (this.#resetContext !== undefined) socket.prependListener("data", this.#resetContext);
+        return;
       }
       this.#limitAge(connection);
       this.#http1.accept(connection, first);
     });
-  }
-
-  #resetContextAt(socket: Socket, events: readonly string[]): void {
-    if (this.#resetContext === undefined) return;
-    for (const event of events) socket.prependListener(event, this.#resetContext);
   }
 
   #limitAge(connection: Connection): void {
