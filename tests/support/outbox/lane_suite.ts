@@ -287,7 +287,9 @@ export function sharedLimitTests(create: CreateStorage): void {
     await using world = await start(create);
     await leaveAs(world, "media", ["large 1", "1", "large 2", "2"]);
     const strict = await world.process("a", refusesLarge, { service: "strict" });
-    await world.until(async () => strict.heard.length === 2 && (await strict.state()).refused === 2);
+    await world.until(() => world.logged(/cannot publish an event of another service/) > 0);
+    // With large steps, the relay would forget that the service is away while it waits for a slow server.
+    await world.until(async () => strict.heard.length === 2 && (await strict.state()).refused === 2, 1);
     const timesOf = (word: string) => strict.tried.filter((one) => one.word === word).map(({ time }) => time);
     assert.ok(timesOf("large 1").at(-1)! - timesOf("large 1")[0]! >= 3_000);
     assert.equal(timesOf("large 2").length, 1);
