@@ -11,13 +11,7 @@ interface Correction {
   readonly lines: RegExp;
 }
 
-const CORRECTIONS: readonly Correction[] = [
-  // Bun's server dropped the length of a static file.
-  {
-    sent: /GET \S*\/images\//,
-    lines: /^- transfer-encoding: chunked\n(?<between>(?:.*\n)*?)\+ content-length: \d+\n/m,
-  },
-];
+const CORRECTIONS: readonly Correction[] = [];
 
 /** Returns the differences of a conversation without those of a correction. */
 export function withoutCorrections(differences: readonly string[], steps: readonly string[]): string[] {
