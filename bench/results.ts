@@ -12,6 +12,7 @@ import process from "node:process";
 import { binaryOf, ROOT, type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { natsServer } from "./peers/nats_server.ts";
 import type { Variant } from "./question.ts";
+import { resultsJson } from "./results_json.ts";
 import type { Outcome } from "./run.ts";
 
 /** One question on one runtime. */
@@ -56,8 +57,7 @@ export async function keepResult(question: string, result: Result): Promise<void
   const all = { ...await readResult(question), ...result };
   const ordered = Object.fromEntries(RUNTIMES.filter((name) => all[name]).map((name) => [name, all[name]]));
   await mkdir(join(ROOT, "bench", "results"), { recursive: true });
-  await writeFile(pathOf(question), `${JSON.stringify(ordered, rounded, 2)}\n`);
-  format(pathOf(question));
+  await writeFile(pathOf(question), resultsJson(JSON.parse(JSON.stringify(ordered, rounded)), 3));
 }
 
 /** Formats a file that was written, as `deno task ok` wants it. */

@@ -9,7 +9,8 @@ import type { Variant } from "../../tests/network/deployment.ts";
 import type { Figures } from "../../tests/network/figures.ts";
 import type { Row } from "../../tests/network/rows.ts";
 import { ROOT } from "../../tools/runtimes.ts";
-import { commit, format, machine } from "../results.ts";
+import { commit, machine } from "../results.ts";
+import { resultsJson } from "../results_json.ts";
 
 /** One run of a row. */
 export interface Measurement extends Pick<Variant, "servers" | "caller"> {
@@ -49,8 +50,7 @@ export function keepFigures(row: Row, variant: Variant, { errors: _, ...figures 
   const measurement = { date, commit: commit(), machine: machine(), versions, servers, caller, figures };
   const results = readResults();
   results[row.name] = sorted({ ...results[row.name], [columnOf(variant)]: measurement });
-  writeFileSync(PATH, `${JSON.stringify(sorted(results), null, 2)}\n`);
-  format(PATH);
+  writeFileSync(PATH, resultsJson(sorted(results), 2));
 }
 
 /** Rows end in any order, which must not show in the file. */
