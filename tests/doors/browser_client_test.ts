@@ -16,6 +16,7 @@ import { ownSystem } from "../support/own_adapter.ts";
 import { cached } from "../../os/mod.ts";
 import { without } from "../../tools/programs.ts";
 import { binaryOf, ROOT } from "../../tools/runtimes.ts";
+import { assertSize } from "../releases/sizes.ts";
 import { launchChromium } from "../support/chromium.ts";
 import { startMuon } from "../support/command.ts";
 import { builtPackage } from "../support/package.ts";
@@ -39,10 +40,10 @@ before(async () => {
 });
 after(() => rm(app, { recursive: true, force: true }));
 
-test("it has less than 6.6 kB, minified and gzipped", () => {
+test("it stays small, minified and gzipped", () => {
   // At its default level, Bun's library compresses less than the program gzip does.
   const { length } = gzipSync(script, { level: 9 });
-  assert.ok(length < 6_600, `${length} bytes`);
+  assertSize("browser client: gzipped bytes", length);
 });
 
 test("its types need only those of a browser", async () => {

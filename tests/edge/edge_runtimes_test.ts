@@ -28,13 +28,11 @@ import { ownSystem } from "../support/own_adapter.ts";
 import { type Clock, type Environment, type Greeter, serve } from "../fixtures/edge/greeter.ts";
 import { ShopService } from "../fixtures/proto_shop.ts";
 import { GOOD_VISIT, visitShop } from "../fixtures/shop_page.ts";
+import { assertSize } from "../releases/sizes.ts";
 import { spawnProgram } from "../support/processes.ts";
 import { builtPackage } from "../support/package.ts";
 
 const FIXTURES = join(ROOT, "tests", "fixtures", "edge");
-
-/** Most bytes of the smallest service, minified: with `leanEdge`, and with all the parts of `edge`. */
-const HEAVIEST = { "lean.ts": 259_000, "hello.ts": 589_000 };
 
 /** Serves the fixture on a port. */
 type Serve = (port: number, environment: Environment) => Promise<AsyncDisposable>;
@@ -370,7 +368,7 @@ if (currentRuntime() === "node") {
         (await bundleFromPackage(`export { defineWeb, ${names} } from "@muon/muon/web";`)).output.text;
       const [plain, withPage] = [await bundleWith("staticFiles"), await bundleWith("staticFiles, docsPage")];
       assert.deepEqual([plain, withPage].map((text) => text.includes("shared.js")), [false, true]);
-      assert.ok(withPage.length - plain.length < 100_000);
+      assertSize("edge: bytes that docsPage adds", withPage.length - plain.length);
     });
 
     test("from the package has the endpoints of withAdmin only if it imports that function", async () => {
@@ -414,7 +412,7 @@ if (currentRuntime() === "node") {
           const imports =
             `import { leanEdge } from "@muon/muon/edge"; import { Method, Service } from "${from}";`;
           const bytes = await fromPackage(lean.replace(/^import .*/m, imports));
-          assert.ok(bytes <= HEAVIEST["lean.ts"], `with ${from}, it has ${bytes} bytes`);
+          assertSize(`edge: bytes of lean.ts with the decorators of ${from}`, bytes);
         }
       },
     );
@@ -424,15 +422,15 @@ if (currentRuntime() === "node") {
       const [greeter = "", worker = ""] = Array.from(guide.matchAll(/```ts\n(.*?)```/gs), ([, code]) => code);
       await writeFile(join(folder, "greeter.ts"), greeter);
       const bytes = await fromPackage(worker);
-      assert.ok(bytes <= 646_000, `it has ${bytes} bytes`);
+      assertSize("edge: bytes of the greeter with zod", bytes);
       const site = await fromPackage(`${worker}\nexport { browserCalls, defineWeb } from "@muon/muon/web";`);
-      assert.ok(site - bytes < 72_000, `web adds ${site - bytes} bytes`);
+      assertSize("edge: bytes that web adds", site - bytes);
     });
 
-    for (const [fixture, most] of Object.entries(HEAVIEST)) {
+    for (const fixture of ["lean.ts", "hello.ts"]) {
       test(`of ${fixture} stays small`, async () => {
         const { bytes } = await bundle(fixture, { outfile: join(folder, "b.js"), minify: true });
-        assert.ok(bytes <= most && bytes > most * 0.7, `it has ${bytes} bytes, and the limit is ${most}`);
+        assertSize(`edge: bytes of ${fixture}`, bytes);
       });
     }
   });

@@ -6,6 +6,7 @@ import { readFile } from "node:fs/promises";
 import { join, posix } from "node:path";
 import { test } from "node:test";
 import { ROOT } from "../../tools/runtimes.ts";
+import { assertSize } from "../releases/sizes.ts";
 
 /** Import and export declarations from relative paths, except of types alone. */
 const IMPORTS = /^(?:import|export)\s(?!type\s)[^;"']*?\sfrom\s+"(\.[^"]+)";|^import\s+"(\.[^"]+)";/gm;
@@ -58,7 +59,7 @@ test("a service that uses the defaults loads no code of other registries and bro
 test("importing muon loads the default plugins but the broker, so that a start waits for no further files", async () => {
   const loaded = await loadedWith(["mod.ts"]);
   assert.deepEqual(DEFAULTS.filter((file) => /registry|transport/.test(file) && !loaded.has(file)), []);
-  assert.ok(loaded.size <= 458, `${loaded.size} modules: load what few programs use by import()`);
+  assertSize("source: modules that mod.ts loads", loaded.size);
 });
 
 test("importing the OS loads only the decorator and the client of workflows, and not their engine", async () => {

@@ -8,6 +8,7 @@ import { after, before, describe, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import type { Browser, Page } from "puppeteer-core";
 import { until } from "../../testing/conformance/real_time.ts";
+import { assertSize } from "../../tests/releases/sizes.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { z } from "zod";
 import { createService } from "../../mod.ts";
@@ -292,7 +293,6 @@ describe("the page of muon web", { skip }, () => {
   });
 });
 
-test("the bundled page has at most 44 kB, compressed", async () => {
-  const source = await bundlePage();
-  assert.ok(gzipSync(source).length < 44_000, `${gzipSync(source).length} bytes`);
+test("the bundled page stays small", async () => {
+  assertSize("dashboard: gzipped bytes", gzipSync(await bundlePage()).length);
 });

@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { promisify } from "node:util";
+import { assertSize } from "../../tests/releases/sizes.ts";
 import { spawnOn } from "../../tests/support/processes.ts";
 import { builtPackage } from "../../tests/support/package.ts";
 import { binaryOf, currentRuntime, ROOT } from "../runtimes.ts";
@@ -134,7 +135,8 @@ describe("the built package", () => {
     const [{ files, unpackedSize }] = JSON.parse(stdout) as [
       { files: { path: string }[]; unpackedSize: number },
     ];
-    assert.ok(unpackedSize < 9.335e6 && files.length < 990, `${unpackedSize} bytes in ${files.length} files`);
+    assertSize("package: bytes", unpackedSize);
+    assertSize("package: files", files.length);
     const paths = files.map(({ path }) => path);
     for (
       const path of ["package.json", "README.md", "LICENSE", "CHANGELOG.md", "dist/mod.js", "dist/mod.d.ts"]
@@ -170,8 +172,8 @@ describe("the built package", () => {
       const imports = code.matchAll(/(?:^import|\sfrom) "(\.[^"]+\.js)";$/gm);
       for (const [, path] of imports) loaded.add(join(dirname(file), path!));
     }
-    assert.ok(loaded.size > 1 && loaded.size <= 13, `${loaded.size} files of JavaScript`);
-    assert.ok(bytes < 1.465e6, `${bytes} bytes of JavaScript`);
+    assertSize("package: files that mod.js loads", loaded.size);
+    assertSize("package: bytes that mod.js loads", bytes);
   });
 
   test("creates no error and looks up no node:fs while it loads on Deno, where both delay the start", async () => {

@@ -30,6 +30,7 @@ import { REWORDED_HELP } from "./reworded_help.ts";
 import { MOVED } from "./moved.ts";
 import { type ReleasedRunner, runnerIn } from "./runner.ts";
 import { type PublicTest, publicTestsIn } from "./selection.ts";
+import { writeSizeLimits } from "./size_limits.ts";
 import { entriesIn, replaceSource } from "./tree.ts";
 import { unacceptedFailures, withFailingTests } from "./verdict.ts";
 
@@ -131,6 +132,7 @@ async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] 
   if (unknown !== undefined) {
     throw new Error(`${LAST_RELEASE} has no test file of public behaviour at ${unknown.file}.`);
   }
+  await writeSizeLimits(root);
   const harmful = ACCEPTED.filter(({ endsProcess }) => endsProcess);
   for (const [file, entries] of Map.groupBy(harmful, ({ file }) => file)) {
     const source = await readFile(join(root, file), "utf8");
