@@ -18,8 +18,9 @@ import { Uploads } from "./uploads.ts";
 export class DenoNativeHost extends NativeHost {
   readonly addresses: readonly string[];
   protected readonly stop: GracefulStop = new GracefulStop({
+    prepare: () => this.#uploads.watchBodies(),
     // A shutdown would cut these bodies, and the calls on these sockets.
-    canClosePort: () => this.#uploads.count === 0 && !this.#listener.hasSocketsInUse,
+    canClosePort: () => this.#uploads.isEmpty && !this.#listener.hasSocketsInUse,
     // Without a pause, even the first requests could wait unnoticed.
     waitsForPause: true,
     closePort: () => void this.#listener.shutdown().catch(() => {}).then(() => this.#isIdle = true),
@@ -48,7 +49,7 @@ export class DenoNativeHost extends NativeHost {
     const { remoteAddr } = info;
     if (request.method !== "GET" && request.method !== "HEAD") {
       if (this.stop.hasBegun) this.#uploads.readAhead(request, info);
-      else this.#uploads.add(info);
+      else this.#uploads.add(request, info);
     }
     return this.respond(request, { address: addressOf(remoteAddr) }, {
       addBindings(env) {

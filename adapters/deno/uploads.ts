@@ -4,35 +4,56 @@
  * @module
  */
 
+import process from "node:process";
 import type { Info } from "./listener.ts";
 
-/** Counts the requests that may still need their bodies from Deno. */
+/** The requests that may still need their bodies from Deno. */
 export class Uploads {
-  /** How many there are. */
-  count: number = 0;
+  readonly #requests = new Set<Request>();
   readonly #limit: number;
-  readonly #ended = (): void => void this.count--;
 
   /** @param limit The most memory that one body may take before its handler reads it, in bytes. */
   constructor(limit: number) {
     this.#limit = limit;
   }
 
-  /** Counts a request until its response is sent: a streamed response may still read the body. */
-  add({ completed }: Info): void {
-    this.count++;
-    completed.then(this.#ended, this.#ended);
+  /** Whether there are none. */
+  get isEmpty(): boolean {
+    return this.#requests.size === 0;
+  }
+
+  /** Keeps a request until its response is sent, or until {@link Uploads.watchBodies} sees the end of its body. */
+  add(request: Request, { completed }: Info): void {
+    this.#keep(request, completed);
+  }
+
+  /** Forgets each present request once its handler has read the body. Watching all requests would slow them down. */
+  watchBodies(): void {
+    for (const request of this.#requests) {
+      const forget = (): void => void this.#requests.delete(request);
+      try {
+        if (request.body === null || request.headers.get("content-length") === "0") forget();
+        else process.getBuiltinModule("node:stream").finished(request.body as never, forget);
+      } catch {
+        // Deno has closed the request, because its response is on the way. That response may still read the body.
+      }
+    }
   }
 
   /**
-   * Reads a body into the request's own buffer, and counts the request only until then. Under load, some handler is
+   * Reads a body into the request's own buffer, and keeps the request only until then. Under load, some handler is
    * always running, so the port could otherwise never close.
    */
   readAhead(request: Request, { completed }: Info): void {
     if (request.body === null) return;
-    this.count++;
     const read = fitsIn(this.#limit, request.clone().body!).then((fits) => fits ? undefined : completed);
-    Promise.race([read, completed]).then(this.#ended, this.#ended);
+    this.#keep(request, Promise.race([read, completed]));
+  }
+
+  #keep(request: Request, end: Promise<void>): void {
+    const forget = (): void => void this.#requests.delete(request);
+    this.#requests.add(request);
+    end.then(forget, forget);
   }
 }
 

@@ -18,6 +18,8 @@ const HEAD_START = 10;
 
 /** What differs between the servers. */
 export interface StoppableServer {
+  /** Called once, when the stop begins. */
+  prepare?(): void;
   /** Whether the running work would survive `closePort`. @default {it always does} */
   canClosePort?(): boolean;
   /** Whether to wait for a pause between requests before the port closes. @default {if any request has arrived} */
@@ -70,7 +72,7 @@ export class GracefulStop {
 
   /** As `Host.handOver`, but the port stays open meanwhile: closing it would close the idle connections, too. */
   async handOver(signal: AbortSignal, isBrief?: boolean): Promise<void> {
-    if (!this.hasBegun) this.#state = "leaving";
+    this.#begin();
     // These servers do not tell how many connections they have, so any earlier client may still be connected.
     await pollUntil(() => this.#arrivals.count === 0, {
       signal,
@@ -84,6 +86,7 @@ export class GracefulStop {
 
   /** As `Host.drain`. */
   async drain(signal: AbortSignal): Promise<void> {
+    this.#begin();
     this.#state = "draining";
     const mayClose = (): boolean => signal.aborted || this.#canClose();
     while (this.#isPortOpen) {
@@ -92,6 +95,12 @@ export class GracefulStop {
     }
     if (signal.aborted) await pollUntil(() => this.#late === 0, { longest: OVERTIME });
     await pollUntil(() => this.#server.isIdle(), { signal });
+  }
+
+  #begin(): void {
+    if (this.hasBegun) return;
+    this.#state = "leaving";
+    this.#server.prepare?.();
   }
 
   #canClose(): boolean {

@@ -77,3 +77,15 @@ test("a trigger only logs a failure, and the next trigger publishes the event", 
   await shop.trigger();
   assert.equal(played.other.taken, 1);
 });
+
+test("a trigger passes over a copy of an outbox that opens another value", async () => {
+  const { ready: _ready, close: _close, bind: _bind, ...declared } = outbox({ name: "sql", open() {} });
+  @Service("shop", { uses: [{ ...declared, open: () => ({}) }] })
+  class Shop {
+    @Method()
+    ping() {}
+  }
+  using played = new PlayedCloudflare(Shop);
+  await played.app.scheduled({}, played.environment);
+  assert.equal(played.logged(/cannot open an outbox/), 0);
+});

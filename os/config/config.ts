@@ -67,7 +67,10 @@ export function config<S extends StandardSchemaV1>(
     open: (context) => new LiveConfig(context, { name, schema, secrets }),
     ready: (live: LiveConfig) => live.ready(),
     report: (live: LiveConfig) => live.report(),
-    ...{ [IGNORED_CHANGES]: (live: LiveConfig) => ({ config: name, count: live.ignoredChanges.length }) },
+    ...{
+      [IGNORED_CHANGES]: (opened: unknown) =>
+        opened instanceof LiveConfig ? { config: name, count: opened.ignoredChanges.length } : undefined,
+    },
     bind: (live: LiveConfig, call): Config<unknown> =>
       counted({
         get: () => live.get(),

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as v from "valibot";
 import { z } from "zod";
-import { type Context, Method, Service } from "../../mod.ts";
+import { type Context, createService, Method, Service, SILENT } from "../../mod.ts";
 import { system } from "../../preset.ts";
 import { message } from "../../protobuf/mod.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
@@ -340,4 +340,16 @@ test("livePolicy takes the timeouts of calls from the config muon.calls", async 
   const policy = livePolicy();
   const prepared = await world.serve((one) => one.handle(Shop), { policy, uses: [policy] });
   assert.equal(await prepared.client<Shop>("shop").remaining(), 600);
+});
+
+test("the metrics count a config, and pass over a copy of a config that opens another value", async () => {
+  const schema = z.object({ discount: z.number().default(0) });
+  const { ready: _ready, bind: _bind, report: _report, ...declared } = config("fixed", schema);
+  const uses = [{ ...declared, open: () => ({}) }, { ...config("shop", schema) }];
+  await using service = createService({ name: "shop", log: SILENT, uses });
+  await service.start();
+  const metrics = await (await fetch(`http://${service.address}/metrics`)).text();
+  assert.deepEqual(metrics.match(/^muon_config_ignored_changes.*/gm), [
+    'muon_config_ignored_changes{config="shop"} 0',
+  ]);
 });

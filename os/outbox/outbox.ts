@@ -207,7 +207,7 @@ export function outbox(
     ready: (events) => events.store.ready(),
     close: (events) => events.close(),
     bind: (events, context) => counted(events.within(context as ServerCall), context),
-    ...{ [RELAY_DUE]: (events: Events): Promise<void> => events.caughtUp() },
+    ...{ [RELAY_DUE]: (opened: unknown) => opened instanceof Events ? opened.caughtUp() : undefined },
   };
   return resource;
 }

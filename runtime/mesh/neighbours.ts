@@ -15,8 +15,11 @@ import type { System } from "../system/platform.ts";
 import type { CallHandler, Connection, Listener, Transport } from "../transport/transport.ts";
 import { until } from "./phases.ts";
 
-/** Work for other processes. When a process stops, it finishes calls first, then events. */
-export type Work = "calls" | "events";
+/**
+ * Work for other processes. When a process stops, it finishes calls first, then events. `calls` include the requests
+ * of routes, and `methods` do not.
+ */
+export type Work = "methods" | "calls" | "events";
 
 /** A handler may publish an event whose handler publishes the next. A stop waits for at most this many in a row. */
 const CHAIN = 3;
@@ -69,6 +72,7 @@ export class Neighbour implements AsyncDisposable {
   isStarting = true;
   /** Resolves for each kind of work when that is finished. */
   readonly progress: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
+    methods: Promise.withResolvers(),
     calls: Promise.withResolvers(),
     events: Promise.withResolvers(),
   };
@@ -122,7 +126,10 @@ export class Neighbour implements AsyncDisposable {
   /** Reports finished work. Resolves when all stopping services have finished theirs, or the signal is aborted. */
   async finished(work: Work, signal: AbortSignal): Promise<void> {
     this.progress[work].resolve();
-    const all = [...this.#options.neighbours.stopping].map((neighbour) => neighbour.progress[work].promise);
+    // An older copy of muon does not report `methods`.
+    const all = [...this.#options.neighbours.stopping].map(({ progress }) =>
+      (progress[work] ?? progress.calls).promise
+    );
     await until(signal, Promise.all(all)).catch(() => {});
   }
 

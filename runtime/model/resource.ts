@@ -36,10 +36,13 @@ export const ONLY_BOUND: unique symbol = Symbol.for("muon.resource.onlyBound");
 /** The key under which an entry of `uses` has the resource that it replaces. */
 export const REPLACES: unique symbol = Symbol.for("muon.resource.replaces");
 
-/** The key under which an SQL outbox has a function that publishes what is due. The function gets the opened outbox. */
+/**
+ * The key under which an SQL outbox has a function that publishes what is due. The function gets the opened value, which
+ * can be anything: a program may copy a resource and replace its `open`.
+ */
 export const RELAY_DUE: unique symbol = Symbol.for("muon.resource.relayDue");
 
-/** The key under which a config has a function that counts its sources with an ignored change. It gets the opened config. */
+/** As {@link RELAY_DUE}, for the function of a config that counts its sources with an ignored change. */
 export const IGNORED_CHANGES: unique symbol = /* @__PURE__ */ Symbol.for("muon.resource.ignoredChanges");
 
 /** Whether a resource has the mark {@link ONLY_BOUND}. */

@@ -5,6 +5,7 @@
  */
 
 import { SERVICE_DEFAULTS } from "../config/options.ts";
+import type { Work } from "../mesh/neighbours.ts";
 import { deadlineIn, Phases, until } from "../mesh/phases.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
@@ -50,7 +51,10 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
       await mesh.waited(signal);
     });
     const routes = ports.drainPublic(signal);
-    await untilHandlersDone(parts, Promise.all([calls, routes]), signal);
+    // The events of a stored queue wait for another node, so a slow route is no reason to take more of them.
+    void untilHandlersDone(parts, { work: "methods", done: calls }, signal)
+      .then(() => parts.subscriptions.leaveStoredQueues(signal));
+    await untilHandlersDone(parts, { work: "calls", done: Promise.all([calls, routes]) }, signal);
     await Promise.all([
       calls,
       phases.do("events handled", () => parts.subscriptions.drain(signal)),
@@ -82,13 +86,13 @@ async function handOver(parts: ServiceParts, signal: AbortSignal): Promise<void>
  */
 async function untilHandlersDone(
   parts: ServiceParts,
-  calls: Promise<unknown>,
+  { work, done }: { readonly work: Work; readonly done: Promise<unknown> },
   signal: AbortSignal,
 ): Promise<void> {
   using half = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 2);
   const either = AbortSignal.any([signal, half.signal]);
-  await until(either, calls).catch(() => {});
-  await parts.neighbour?.finished("calls", either);
+  await until(either, done).catch(() => {});
+  await parts.neighbour?.finished(work, either);
   await parts.neighbour?.handled(either);
 }
 

@@ -42,6 +42,8 @@ interface Open {
   readonly stats: SubscriptionStats;
   /** Its queue, if the broker stores the events of that queue. */
   readonly work: SharedWork | undefined;
+  /** Resolves when it has ended, if a stop has ended it before the others. */
+  drained?: Promise<void>;
   /** Why it has ended by itself. */
   ended?: Error | undefined;
   /** Whether the log says that it cannot receive events. */
@@ -281,7 +283,17 @@ export class Subscriptions {
   /** Ends the subscriptions, and waits until all events that have arrived are handled, or for the signal. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#timer?.cancel();
-    await drainAll(this.#open.splice(0).map(({ made }) => made), signal);
+    const all = this.#open.splice(0).map(({ made, drained }) => drained ? { drain: () => drained } : made);
+    await drainAll(all, signal);
+  }
+
+  /** Begins to end the subscriptions whose events the broker stores. {@link Subscriptions.drain} waits for them. */
+  leaveStoredQueues(signal: AbortSignal): void {
+    for (const open of this.#open) {
+      if (open.work === undefined) continue;
+      open.drained = drainAll([open.made], signal);
+      open.drained.catch(() => {});
+    }
   }
 
   /** Whether there are subscriptions that were not drained. */

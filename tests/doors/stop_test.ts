@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Hono } from "hono";
 import { WebSocket } from "ws";
 import { z } from "zod";
-import { Method, Service, Subscribe, system } from "../../mod.ts";
+import { connect, createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
@@ -109,6 +109,33 @@ for (const [name, options] of Object.entries(HOSTS)) {
     for (let probe = 0; probe < 10; probe++) await untilDraining(doorAt(host.addresses[0]));
     socket.write("x".repeat(4_000));
     assert.equal((await response).bytes.length, 8_000);
+    await drained;
+  });
+
+  test(`${name} closes its port once the bodies have arrived, although their handlers still run`, async () => {
+    const { promise: released, resolve: release } = Promise.withResolvers();
+    let begun = 0;
+    await using host = await hostWith(options, async (request) => {
+      if (request.method === "GET") return new Response(null, { status: 503 });
+      begun++;
+      // An empty body need not be read.
+      const body = request.headers.get("content-length") === "0" ? "" : await request.text();
+      await released;
+      return new Response(body);
+    });
+    using _ = { [Symbol.dispose]: release };
+    const sockets = [`${postHead(0)}`, `${postHead(2)}ok`, `${postHead(4)}la`].map((sent) => {
+      const socket = socketTo(host.addresses[0]);
+      return socket.write(sent), socket;
+    });
+    const responses = sockets.map((socket) => responseOn(socket).finally(() => socket.destroy()));
+    await until(() => begun === 3);
+    const drained = host.drain(NEVER);
+    for (let probe = 0; probe < 10; probe++) await untilDraining(doorAt(host.addresses[0]));
+    sockets[2].write("te");
+    await untilClosed(doorAt(host.addresses[0]));
+    release();
+    assert.deepEqual((await Promise.all(responses)).map(({ bytes }) => `${bytes}`), ["", "ok", "late"]);
     await drained;
   });
 
@@ -226,6 +253,57 @@ for (const server of HAS_NATIVE_SERVER ? [undefined, "native"] : [undefined]) {
     await Promise.all([door.service.stop(), once(socket, "close")]);
   });
 }
+
+test("a stop leaves its stored queues while a route runs, but not while a neighbour's method runs", async () => {
+  const [route, method] = [Promise.withResolvers(), Promise.withResolvers()];
+  const seen = [];
+  const app = new Hono().get("/export", async (c) => (seen.push("route"), c.text(await route.promise)));
+  @Service("uploads")
+  class Uploads {
+    @Method()
+    async add() {
+      seen.push("method");
+      await method.promise;
+    }
+  }
+  const options = { log: SILENT, stopTimeout };
+  const web = defineWeb({ app });
+  await using videos = createService({ ...options, name: "videos", publicAddress: "127.0.0.1:0", web })
+    .subscribe("uploaded", (n) => void seen.push(`queue ${n}`), { queue: "encode" })
+    .subscribe("uploaded", (n) => void seen.push(`node ${n}`));
+  await using uploads = createService(options).handle(Uploads);
+  await Promise.all([videos.start(), uploads.start()]);
+  await using other = await connect({ log: SILENT });
+  using _ = { [Symbol.dispose]: () => (route.resolve("done"), method.resolve()) };
+  const exported = doorAt(videos.publicAddress).send("GET /export");
+  const added = other.client("uploads").add();
+  await until(() => seen.length === 2);
+
+  const stopped = Promise.all([videos.stop(), uploads.stop()]);
+  await untilClosed(doorAt(videos.publicAddress));
+  await other.publish("uploaded", 0);
+  await until(() => seen.includes("queue 0"));
+  method.resolve();
+  await added;
+  // Each round gives the queue the time in which the other subscription gets two events.
+  let last = 0;
+  await until(async () => {
+    for (const n of [++last, ++last]) {
+      await other.publish("uploaded", n);
+      await until(() => seen.includes(`node ${n}`));
+    }
+    return !seen.includes(`queue ${last - 1}`);
+  });
+  route.resolve("done");
+  await stopped;
+  assert.equal((await exported).text, "done");
+  assert.ok(!seen.includes(`queue ${last}`));
+
+  await using next = createService({ ...options, name: "videos" })
+    .subscribe("uploaded", (n) => void seen.push(`next ${n}`), { queue: "encode" });
+  await next.start();
+  await until(() => seen.includes(`next ${last}`));
+});
 
 function denoTest(name, body) {
   test(
