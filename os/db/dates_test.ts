@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import * as v from "valibot";
 import { z } from "zod";
-import { connect, jsonLogger, SILENT } from "../../mod.ts";
+import { connect, SILENT } from "../../mod.ts";
 import { inMemory } from "../../testing.ts";
 import { kv, rewrite, table, transaction } from "../mod.ts";
 
@@ -82,34 +83,233 @@ test("a value that needs no conversion keeps a form that needs none, so earlier 
   await using mesh = await open();
   const at = z.union([z.date(), z.number().transform((ms) => new Date(ms))]);
   const stored = () => mesh.use(kv("lines", z.any())).get("1");
-  await mesh.use(table("lines", z.object({ at, due: z.date().default(day(1)) }), { unique: ["at"] })).set(
-    "1",
-    { at: 5 },
-  );
-  assert.deepEqual([(await stored()).at, (await stored()).due], [5, undefined]);
+  const Line = z.object({ at, due: z.coerce.date().default(day(1)) });
+  await mesh.use(table("lines", Line, { unique: ["at"] })).set("1", { at: 5 });
+  assert.deepEqual([(await stored()).at, (await stored()).due], [5, day(1).toJSON()]);
   await rewrite(mesh.use(table("lines", z.object({ at, note: z.string().default("") }))));
   assert.deepEqual([(await stored()).at, (await stored()).note], [5, ""]);
-  await rewrite(mesh.use(table("lines", z.object({ at: z.coerce.string(), due: z.date().default(day(1)) }))));
-  assert.deepEqual([(await stored()).at, (await stored()).due], ["5", undefined]);
 });
 
-test("a default date that is not stored gets one warning, which names the cure", async () => {
-  const lines = [];
-  const log = jsonLogger((line) => lines.push(line), { level: "warn" });
-  await using mesh = await connect({ ...inMemory({ isolated: true }), log });
-  const rowsWith = (name, at) => mesh.use(table(name, z.object({ n: z.int(), at })));
-  const [now, computed] = [() => new Date(), z.int().optional().transform(() => day(1))];
-  for (const key of ["1", "2"]) {
-    await rowsWith("written", z.date().default(now)).set(key, { n: 1 });
-    await rowsWith("rewritten", z.any().optional()).set(key, { n: 1 });
-    await rowsWith("cured", z.coerce.date().default(now)).set(key, { n: 1 });
-    await rowsWith("given", z.date().default(now)).set(key, { n: 1, at: day(1) });
-    await rowsWith("computed", computed).set(key, { n: 1 });
+test("the default of a date is stored by a write and by rewrite, at any depth and beside a transform", async () => {
+  await using mesh = await open();
+  let days = 0;
+  const created = z.date().default(() => day(++days));
+  const besides = { plain: z.string(), doubled: z.string().transform((text) => text + text) };
+  for (const [name, title] of Object.entries(besides)) {
+    await mesh.use(table(name, z.any())).set("old", { title: "a", meta: {} });
+    const posts = mesh.use(table(name, z.object({ title, created, meta: z.object({ created }) })));
+    assert.deepEqual(await rewrite(posts), { read: 1, written: 1, invalid: 0 });
+    assert.deepEqual(await rewrite(posts), { read: 1, written: 0, invalid: 0 });
+    await posts.set("new", { title: "b", meta: {} });
+    for (const key of ["old", "new"]) {
+      const post = await posts.get(key);
+      assert.deepEqual(await posts.get(key), post);
+      assert.equal(await keys(posts.find({ where: { created: post.created } })), key);
+    }
   }
-  await rewrite(rowsWith("rewritten", z.date().default(now)), undefined, { dryRun: true });
-  assert.deepEqual(lines.map((line) => JSON.parse(line).bucket), ["written", "rewritten"]);
-  assert.match(lines[0], /z\.coerce\.date\(\).*"field":"at"/);
-  assert.equal(await rowsWith("cured", z.coerce.date()).count({ where: { at: { from: new Date(0) } } }), 2);
+  const links = mesh.use(
+    table("links", z.object({ url: z.string().transform((url) => new URL(url)), created })),
+  );
+  await links.set("1", { url: "file:///a" });
+  assert.equal(await links.count({ where: { created: (await links.get("1")).created } }), 1);
+});
+
+const Open = z.object({ cents: z.int() });
+const Paid = Open.extend({ paid: z.date() });
+const caught = z.date().nullable().catch(null);
+const paid = { cents: 1, paid: day(1) };
+const asJson = (value) => JSON.parse(JSON.stringify(value));
+
+test("a union or a catch keeps a date", async () => {
+  await using mesh = await open();
+  const either = z.union([z.object({ at: z.date() }), z.looseObject({})]);
+  const email = z.preprocess((text) => text.toLowerCase(), z.string());
+  const parsed = z.preprocess((text) => new Date(text.trim()), z.date());
+  for (
+    const [schema, value] of [
+      [z.union([Paid, Open]), paid],
+      [z.union([Paid, Open]).refine(() => Promise.resolve(true)), paid],
+      [Open.extend({ paid: caught }), paid],
+      [Paid.catch({ cents: 0 }), paid],
+      [z.record(z.string(), z.array(z.union([Paid, Open]))), { all: [paid, { cents: 2 }] }],
+      [z.date().or(z.literal("never").catch("never")), day(1)],
+      [z.object({ paid: caught, either }), { paid: day(1), either: { at: day(2).toJSON() } }],
+      [z.object({ paid: caught, email, parsed }), { paid: day(1), email: "a", parsed: day(2) }],
+    ]
+  ) {
+    const rows = mesh.use(kv("invoices", schema));
+    await rows.set("1", value);
+    assert.deepEqual(await rows.get("1"), value);
+    assert.deepEqual(await mesh.use(kv("invoices", z.any())).get("1"), asJson(value));
+  }
+});
+
+test("a value that fits only without its date is refused by a write, but a stored one still opens", async () => {
+  await using mesh = await open();
+  const Unpaid = z.union([Paid, Open]).refine((row) => !("paid" in row));
+  for (const schema of [Unpaid, Unpaid.and(z.object({ cents: z.preprocess((n) => n, z.int()) }))]) {
+    const rows = mesh.use(kv("invoices", schema));
+    await assert.rejects(rows.set("1", paid), { status: "invalid_argument" });
+    await mesh.use(kv("invoices", z.any())).set("1", paid);
+    assert.deepEqual(await rows.get("1"), { cents: 1 });
+  }
+});
+
+test("a text stays a text if any option of a union takes it", async () => {
+  await using mesh = await open();
+  const text = day(1).toJSON();
+  const At = z.object({ at: z.date() });
+  const tagged = (kind, at) => z.object({ kind, at });
+  for (
+    const [date, other, value] of [
+      [z.date(), z.string(), text],
+      [z.date(), z.literal(text), text],
+      [z.date(), z.custom(() => true), text],
+      [At, z.object({ at: z.iso.datetime() }), { at: text }],
+      [At, z.looseObject({}), { at: text }],
+      [At, z.record(z.string(), z.string()), { at: text }],
+      [At, z.looseRecord(z.string().regex(/^x/), z.int()), { at: text }],
+      [z.array(At), z.any(), [{ at: text }]],
+      [z.tuple([z.date()]), z.array(z.string()), [text]],
+      [z.array(z.date()), z.tuple([z.string()]), [text]],
+      [tagged(z.literal("a"), z.date()), tagged(z.literal("b").catch("a"), z.string()), {
+        kind: "a",
+        at: text,
+      }],
+    ]
+  ) {
+    for (const options of [[date, other], [other, date]]) {
+      const rows = mesh.use(kv("lines", z.union(options)));
+      await rows.set("1", value);
+      assert.deepEqual(await rows.get("1"), value);
+    }
+  }
+});
+
+test("a library whose JSON Schema may hide what it takes gets the text first", async () => {
+  await using mesh = await open();
+  const standard = v.union([v.object({ at: v.date() }), v.looseObject({})])["~standard"];
+  const input = () => ({ anyOf: [{ properties: { at: { "x-type": "Date" } } }, { properties: {} }] });
+  const rows = mesh.use(
+    kv("lines", { "~standard": { ...standard, vendor: "other", jsonSchema: { input } } }),
+  );
+  await rows.set("1", { at: day(1) });
+  assert.deepEqual(await rows.get("1"), { at: day(1).toJSON() });
+});
+
+test("a row of a plain schema is parsed and validated once", async (t) => {
+  await using mesh = await open();
+  for (const Row of [Paid, z.union([Paid, Open]), Open.extend({ paid: caught })]) {
+    const schema = Row.clone();
+    const validate = t.mock.method(schema["~standard"], "validate");
+    const rows = mesh.use(table("invoices", schema));
+    await rows.set("1", paid);
+    assert.equal(validate.mock.callCount(), 1);
+    const [row] = await Array.fromAsync(rows.find({ order: "paid" }));
+    assert.deepEqual([row.value, await rows.get("1"), validate.mock.callCount()], [paid, paid, 3]);
+  }
+  await using onDisk = await connect({
+    ...inMemory({ isolated: true }),
+    log: SILENT,
+    settings: { db: "sqlite::memory:" },
+  });
+  const rows = onDisk.use(table("invoices", Paid));
+  await rows.set("1", paid);
+  const parse = t.mock.method(JSON, "parse");
+  const [row] = await Array.fromAsync(rows.find({ order: "paid" }));
+  assert.equal(parse.mock.calls.filter((call) => call.arguments[0] === JSON.stringify(paid)).length, 1);
+  assert.equal(Object.getOwnPropertyDescriptor(row, "cursor").value, row.cursor);
+});
+
+test("the defaults of a schema without dates run only for a value that lacks the field", async () => {
+  await using mesh = await open();
+  let last = 0;
+  const rows = mesh.use(table("lines", z.object({ n: z.int().default(() => ++last), at: z.string() })));
+  await rows.set("1", { at: day(1).toJSON() });
+  assert.equal(await rows.count({ where: { at: "2030-01-01T00:00Z" } }), 0);
+  assert.deepEqual([(await rows.get("1")).n, last], [1, 1]);
+});
+
+test("so do the defaults of a schema whose dates need no conversion", async () => {
+  await using mesh = await open();
+  const parsed = z.preprocess((text) => new Date(text), z.date());
+  for (const [at, given] of [[z.coerce.date(), day(1)], [parsed, day(1)], [z.date().optional(), undefined]]) {
+    let last = 0;
+    const rows = mesh.use(kv("lines", z.object({ n: z.int().default(() => ++last), at })));
+    await rows.set("1", { at: given });
+    assert.deepEqual([(await rows.get("1")).n, last], [1, 1]);
+  }
+});
+
+test("a schema that creates a new schema for each level is read", async () => {
+  await using mesh = await open();
+  const tree = () => z.object({ at: z.coerce.date(), next: z.lazy(tree).optional() });
+  const rows = mesh.use(kv("trees", tree()));
+  await rows.set("1", { at: day(1), next: { at: day(2) } });
+  assert.deepEqual(await rows.get("1"), { at: day(1), next: { at: day(2) } });
+});
+
+test("a preprocess gets the text first, and the date only if the schema refuses the text", async () => {
+  await using mesh = await open();
+  const got = [];
+  const rows = mesh.use(kv("lines", z.preprocess((row) => (got.push(row.paid), row), Paid)));
+  await rows.set("1", paid);
+  got.length = 0;
+  assert.deepEqual([await rows.get("1"), got], [paid, [day(1).toJSON(), day(1)]]);
+});
+
+test("an invalid value is invalid_argument, also if a preprocess throws for a date", async () => {
+  await using mesh = await open();
+  const strict = (text) => typeof text === "string" ? new Date(text) : assert.fail("no text");
+  for (const parse of [(text) => new Date(text.trim()), strict]) {
+    const rows = mesh.use(table("lines", Open.extend({ paid: z.preprocess(parse, z.date()) })));
+    await assert.rejects(rows.set("1", { ...paid, cents: "x" }), {
+      status: "invalid_argument",
+      message: /cents/,
+    });
+  }
+  const german = z.preprocess((text) => new Date(text.split(".").reverse().join("-")), z.date());
+  await assert.rejects(mesh.use(kv("days", german)).set("1", day(1)), { status: "invalid_argument" });
+  const away = z.preprocess((row) => row, Paid).refine(() => assert.fail("away"));
+  await assert.rejects(mesh.use(kv("lines", away)).set("1", paid), /away/);
+});
+
+test("in where, a text with a time and a zone means that time if the field is a date", async () => {
+  await using mesh = await open();
+  const codec = z.codec(z.iso.datetime(), z.date(), { decode: (text) => new Date(text), encode: String });
+  for (const at of [z.date(), z.coerce.date(), caught, z.date().or(z.literal("never")), codec]) {
+    const rows = mesh.use(table("bookings", z.object({ at })));
+    await rows.set("1", { at: new Date("2030-01-01T10:00Z") });
+    for (
+      const [condition, count] of [
+        ["2030-01-01T10:00:00Z", 1],
+        [{ in: ["2030-01-01 12:00+02"] }, 1],
+        [{ from: "2030-01-01T10:00:00Z", to: "2030-01-01T05:00:00-05:00" }, 1],
+        [{ from: "2030-01-01T09:00:00-02:00" }, 0],
+        [{ to: "2030-01-01T11:00:00+02:00" }, 0],
+        // These texts are no times, or none that sorts, so they are compared as texts.
+        [{ from: "2030-01", to: "2030-01-01T10:01" }, 1],
+        [{ to: "9999-12-31T23:00-05:00" }, 1],
+      ]
+    ) assert.equal(await rows.count({ where: { at: condition } }), count, JSON.stringify(condition));
+    await rows.set("1", { at: day(1) });
+    assert.equal(await rows.count({ where: { at: "2030-01-01" } }), 0);
+  }
+});
+
+test("equality also matches the given text, and a field of texts is compared as text", async () => {
+  await using mesh = await open();
+  const given = "2030-01-01T01:00+01:00";
+  const rowsWith = (at) => mesh.use(table("bookings", z.object({ at, other: z.date().optional() })));
+  await rowsWith(z.string()).set("given", { at: given });
+  await rowsWith(z.string()).set("utc", { at: day(1) });
+  assert.equal(await keys(rowsWith(z.date()).find({ where: { at: given } })), "given,utc");
+  const many = Array.from({ length: 1_000 }, (_, n) => `${2030 + n}${given.slice(4)}`);
+  assert.equal(await keys(rowsWith(z.date()).find({ where: { at: { in: many } } })), "given,utc");
+  for (const at of [z.string(), z.any(), z.date().or(z.string()), z.string().or(z.date())]) {
+    assert.equal(await keys(rowsWith(at).find({ where: { at: given } })), "given");
+    assert.equal(await keys(rowsWith(at).find({ where: { at: { from: given } } })), "given");
+  }
 });
 
 test("a schema that changes its input does so once, and a date may stand beside listed texts", async () => {

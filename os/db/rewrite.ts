@@ -11,7 +11,6 @@ import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { type BucketCore, coreOf, parse } from "../kv/bucket.ts";
 import type { Bucket, InvalidEntry } from "../kv/bucket_types.ts";
 import { type BucketOptions, checkWrite, commitWrite, fencesFor, isConflict } from "../kv/bucket_writes.ts";
-import { warnOfUnstoredDates } from "../kv/date_defaults.ts";
 import { checkInvalidDates, invalidDates, jsonFor } from "../kv/message_values.ts";
 import { isSame, type StoredValue } from "../kv/stored_value.ts";
 import type { StoreCall } from "../kv/stores.ts";
@@ -218,7 +217,6 @@ class Rewriter {
     let isSent = false;
     try {
       const value = await this.#newValue(entry);
-      if (value.isInput) warnOfUnstoredDates(value, this.#options);
       // `storedInput` may create an index.
       const row = value.isInput && !this.#isDry ? await this.#bucket.storedInput(key, value) : value;
       this.#bucket.checkValue(key, row.stored);

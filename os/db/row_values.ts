@@ -6,7 +6,6 @@
  */
 
 import { parseStored } from "../../runtime/model/schema/converted_json.ts";
-import { inputShapeOf } from "../../runtime/model/schema/json_input.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
@@ -18,6 +17,7 @@ import { MAX_INDEXED } from "../store/long_texts.ts";
 import { fieldOf, rowOf } from "../store/memory_search.ts";
 import { isField } from "../store/names.ts";
 import { isSearchable } from "../store/query.ts";
+import { takesDate } from "./date_fields.ts";
 import { type FieldParsers, ownParserOf, parsersOf, WHOLE_ROW } from "./field_parsers.ts";
 
 type Fields = Readonly<Record<string, unknown>>;
@@ -51,9 +51,10 @@ export async function comparableRow(
 ): Promise<StoredValue> {
   if (typeof row.stored !== "object" || row.stored === null || Array.isArray(row.stored)) return row;
   const read: Fields = Object(row.read);
+  const isDate = (field: string): boolean => read[field] instanceof Date && takesDate(schema, field);
   // With `$typeName`, earlier releases would take a protobuf message for complete.
   const defaults = Object.keys(read).filter((field) =>
-    field !== "$typeName" && !(field in Object(row.stored)) && fitsIndex(read[field])
+    field !== "$typeName" && !(field in Object(row.stored)) && (fitsIndex(read[field]) || isDate(field))
   );
   const changed = [...new Set([...defaults, ...unique])].filter((field) => !isStoredAsRead(row, field));
   if (changed.length === 0) return row;
@@ -73,20 +74,15 @@ export async function comparableRow(
   };
   for (const field of changed) {
     const value = read[field];
-    if ((value === undefined || fitsIndex(value)) && await change(field, value)) continue;
+    if ((value === undefined || fitsIndex(value) || defaults.includes(field)) && await change(field, value)) {
+      continue;
+    }
     if (!unique.includes(field) || (value ?? null) === null || !isField(digestFieldOf(field))) continue;
     // Any number of rows may leave a 64-bit field of a protobuf message out, as earlier releases have stored them.
     if (isMessage(read) && typeof value === "bigint" && !(field in Object(row.stored))) continue;
     await change(digestFieldOf(field), toHex(sha256(utf8(viewOf(value)))));
   }
   return best;
-}
-
-/** Whether a field may store the text of a date. A query with a `Date` would silently find nothing among numbers. */
-export function mayHaveDates(schema: StandardSchemaV1, field: string): boolean {
-  const shape = inputShapeOf(schema).field(field);
-  return shape === undefined || shape.isAny || shape.types.has("Date") ||
-    shape.types.has("string") && shape.members.every(({ format = "date-time" }) => format === "date-time");
 }
 
 /** Reads the stored rows of a table. */

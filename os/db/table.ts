@@ -18,6 +18,7 @@ import {
   checkSchema,
   type Entry,
   type ScanOptions,
+  tryParse,
   type WriteOptions,
 } from "../kv/bucket.ts";
 import type { BucketOptions } from "../kv/bucket_writes.ts";
@@ -33,14 +34,9 @@ import { type StoreCall, stores } from "../kv/stores.ts";
 import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
 import { databases, searchable } from "./databases.ts";
+import { dateFieldsOf } from "./date_fields.ts";
 import { countInParts, findInParts } from "./long_lists.ts";
-import {
-  comparableRow,
-  digestFieldOf,
-  isStoredAsRead,
-  mayHaveDates,
-  withParsedValues,
-} from "./row_values.ts";
+import { comparableRow, digestFieldOf, isStoredAsRead, withParsedValues } from "./row_values.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
 import type { Db, DbFilter, DbQuery, DbValue } from "../store/db.ts";
 import {
@@ -400,11 +396,12 @@ export class TableCore extends BucketCore {
         return found;
       });
       for (const entry of entries) {
-        after = positionOf(entry, compiled);
-        const row = await this.decodeOrSkip(entry, onInvalid);
+        const stored = tryParse(entry);
+        after = positionOf(entry, compiled, stored);
+        const row = await this.decodeOrSkip(entry, onInvalid, stored);
         if (row === undefined) continue;
         limit--;
-        yield { ...row, cursor: cursorOf(after, compiled) };
+        yield { key: row.key, value: row.value, revision: row.revision, cursor: cursorOf(after, compiled) };
         await this.#shared.store.loop.next();
       }
       if (entries.length < page.limit && bytesIn(entries) < PAGE_BYTES) return;
@@ -424,7 +421,7 @@ export class TableCore extends BucketCore {
 
   #compile(query: AnyQuery): DbQuery {
     const { name, schema } = this.#shared;
-    return compile(name, query, (field) => mayHaveDates(schema, field));
+    return compile(name, query, dateFieldsOf(schema));
   }
 
   #withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {

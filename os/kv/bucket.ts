@@ -29,7 +29,6 @@ import { LOCKS } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, keyIn } from "../store/names.ts";
 import { checkInvalidDates, invalidDates, jsonFor } from "./message_values.ts";
-import { warnOfUnstoredDates } from "./date_defaults.ts";
 import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
 import { type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
@@ -256,7 +255,6 @@ export class BucketCore implements Bucket<unknown> {
       checked = isPromise(checking) ? await checking : checking;
       checkInvalidDates(dates, checked.read, full);
       if (isUpdate) checkReadsBack(json, checked, full);
-      if (checked.isInput) warnOfUnstoredDates(checked, this.#options);
       row = checked.isInput ? await this.storedInput(key, checked) : checked;
       this.checkValue(key, row.stored);
     } catch (error) {
@@ -368,9 +366,10 @@ export class BucketCore implements Bucket<unknown> {
   async decodeOrSkip(
     entry: KvEntry,
     onInvalid: ScanOptions["onInvalid"],
+    stored?: unknown,
   ): Promise<Entry<unknown> | undefined> {
     try {
-      return await this.decode(entry);
+      return await this.decode(entry, stored);
     } catch (cause) {
       if (onInvalid === undefined) throw cause;
       await onInvalid(this.invalidEntry(entry, cause));
@@ -380,20 +379,20 @@ export class BucketCore implements Bucket<unknown> {
 
   /** Returns an entry as `onInvalid` gets it. */
   invalidEntry(entry: KvEntry, cause: unknown): InvalidEntry {
-    let value: unknown;
-    try {
-      value = JSON.parse(text(entry.value));
-    } catch {
-      // The error says so.
-    }
     const key = entry.key.slice(this.#options.name.length + 1);
-    return { key, value, revision: entry.revision, error: MuonError.from(cause) };
+    return { key, value: tryParse(entry), revision: entry.revision, error: MuonError.from(cause) };
   }
 
-  /** Parses and checks an entry of the store. */
-  decode({ key, value, revision }: KvEntry): Entry<unknown> | Promise<Entry<unknown>> {
+  /**
+   * Parses and checks an entry of the store.
+   *
+   * @param stored Its value, if the caller has parsed that already. The schema may change it.
+   */
+  decode(
+    { key, value, revision }: KvEntry,
+    stored: unknown = parse(key, value),
+  ): Entry<unknown> | Promise<Entry<unknown>> {
     const { name, schema } = this.#options;
-    const stored = parse(key, value);
     // Earlier releases have not checked the fields of a message.
     const parsed = typeOf(schema)?.restore?.(stored) ??
       valueOfResult(
@@ -431,6 +430,15 @@ export class BucketCore implements Bucket<unknown> {
   /** Returns the key in the store. */
   #key(key: string): string {
     return keyIn(this.#options.name, key);
+  }
+}
+
+/** Returns the value of an entry, or `undefined` if that is not JSON. */
+export function tryParse({ key, value }: KvEntry): unknown {
+  try {
+    return parse(key, value);
+  } catch {
+    return undefined;
   }
 }
 

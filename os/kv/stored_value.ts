@@ -49,7 +49,9 @@ async function changedValue(forms: StoredForms, { json, stored, read }: StoredVa
     try {
       if (completesBeyondJson(stored, read)) break;
       const result = JSON.stringify(withMessagesAsJson(candidate));
-      const again = await forms.validate(decodedJson(result));
+      // The schema may have changed `stored`.
+      const isChecked = candidate === read && differsOnlyInDates(JSON.parse(json), read);
+      const again = isChecked ? read : await forms.validate(decodedJson(result));
       if (isSame(read, again)) {
         return { json: result, stored: JSON.parse(result), read, isInput: candidate !== read };
       }
@@ -58,6 +60,15 @@ async function changedValue(forms: StoredForms, { json, stored, read }: StoredVa
     }
   }
   return { json, stored, read, isInput: true };
+}
+
+/** Whether a value reads as it is stored, with dates for their texts. Its JSON then needs no further validation. */
+function differsOnlyInDates(stored: unknown, read: unknown): boolean {
+  if (read instanceof Date) return read.toJSON() === stored;
+  if (!isContainer(stored) || !isContainer(read)) return stored === read;
+  const names = Object.keys(stored);
+  return Array.isArray(stored) === Array.isArray(read) && names.length === Object.keys(read).length &&
+    names.every((name) => differsOnlyInDates(stored[name], read[name]));
 }
 
 /**

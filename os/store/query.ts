@@ -5,11 +5,13 @@
  */
 
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import { dateOf } from "../../runtime/model/schema/json_input.ts";
+import { isObject } from "../../runtime/model/record/record.ts";
 import { fromBase64Url, text, toBase64Url, utf8 } from "../../runtime/util/bytes.ts";
 import type { KvEntry } from "./kv.ts";
 import { isField, isKey } from "./names.ts";
 import type { DbCondition, DbItem, DbQuery, DbValue } from "./db.ts";
-import { fieldOf } from "./memory_search.ts";
+import { comparable, fieldOf } from "./memory_search.ts";
 
 type Scalar = string | number | boolean | null | undefined;
 
@@ -70,13 +72,21 @@ export type AnyQuery = Query<Record<string, Scalar>>;
 /** Maximum numbers of fields in `where`, and of values in `in`. */
 export const MAX = { fields: 16, values: 1_000 } as const;
 
+/** What is known of the dates in a table. */
+export interface DateFields {
+  /** Whether a field may be compared with a `Date`. */
+  mayBeDate(field: string): boolean;
+  /** Whether a text with a time and a zone means that time in a field. */
+  isDate(field: string): boolean;
+}
+
 /**
  * Checks a query, which may come from another process, and translates it for a store.
  *
- * @param mayHaveDates Whether a field may be compared with a `Date`. @default {none may}
+ * @param dates The fields with dates. @default {none}
  * @throws {MuonError} `invalid_argument`.
  */
-export function compile(table: string, query: AnyQuery, mayHaveDates?: (field: string) => boolean): DbQuery {
+export function compile(table: string, query: AnyQuery, dates?: DateFields): DbQuery {
   checkOptions("A query", query, ["where", "order", "limit", "after", "offset"]);
   const { where = {}, order, limit = Infinity, after, offset = 0 } = query;
   if (!isPlain(where) || Object.keys(where).length > MAX.fields) {
@@ -99,7 +109,7 @@ export function compile(table: string, query: AnyQuery, mayHaveDates?: (field: s
   return {
     table,
     where: fields.flatMap(([field, condition]) =>
-      isHas(condition) ? [] : conditionsOf(checkedField(field), condition, mayHaveDates)
+      isHas(condition) ? [] : conditionsOf(checkedField(field), condition, dates)
     ),
     order: sorted,
     after: after === undefined ? undefined : parseCursor(after, { table, order: sorted }),
@@ -126,9 +136,17 @@ export function decompile({ table, where, has = [], order, after, offset, limit 
 type Position = NonNullable<DbQuery["after"]>;
 type Sorting = Pick<DbQuery, "table" | "order">;
 
-/** Returns the position of an entry in the results of a query. */
-export function positionOf(entry: KvEntry, { order }: Sorting): Position {
-  return { key: entry.key, value: order === undefined ? null : fieldOf(entry, order.field) };
+/**
+ * Returns the position of an entry in the results of a query.
+ *
+ * @param row The value of the entry, if the caller has parsed that already.
+ */
+export function positionOf(entry: KvEntry, { order }: Sorting, row?: unknown): Position {
+  if (order === undefined) return { key: entry.key, value: null };
+  return {
+    key: entry.key,
+    value: isObject(row) ? comparable(row[order.field]) : fieldOf(entry, order.field),
+  };
 }
 
 /** Returns a position as a text that is safe in URLs. It stays valid if the entry is changed or deleted. */
@@ -171,22 +189,31 @@ function itemOf(field: string, condition: { readonly has: unknown }): DbItem {
 function conditionsOf(
   field: string,
   condition: unknown,
-  mayHaveDates?: (field: string) => boolean,
+  dates?: DateFields,
 ): DbCondition[] {
   const at = `where.${field}`;
   const stored = (at: string, value: unknown): DbValue =>
-    value instanceof Date && mayHaveDates?.(field) ? checkedDate(at, value) : checkedValue(at, value);
-  if (!isPlain(condition)) return [{ field, in: [stored(at, condition)] }];
+    value instanceof Date && dates?.mayBeDate(field) ? checkedDate(at, value) : checkedValue(at, value);
+  const meant = (value: DbValue): DbValue => {
+    const time = storedTimeOf(value);
+    return time !== undefined && time !== value && dates?.isDate(field) ? time : value;
+  };
+  // A row may have the given text, if it was written with another schema.
+  const equal = (values: readonly DbValue[]): DbCondition => ({
+    field,
+    in: [...values, ...values.map(meant).filter((time, at) => time !== values[at])],
+  });
+  if (!isPlain(condition)) return [equal([stored(at, condition)])];
   checkOptions(at, condition, ["from", "to", "in", "has"]);
   const conditions: DbCondition[] = [];
   if ("in" in condition) {
     if (!Array.isArray(condition.in) || condition.in.length > MAX.values) {
       throw invalid(`${at}.in must be an array of up to ${MAX.values} values`, condition.in);
     }
-    conditions.push({ field, in: Array.from(condition.in, (value) => stored(`${at}.in`, value)) });
+    conditions.push(equal(Array.from(condition.in, (value) => stored(`${at}.in`, value))));
   }
   const [from, to] = ["from", "to"].map((end) =>
-    end in condition ? stored(`${at}.${end}`, condition[end]) : undefined
+    end in condition ? meant(stored(`${at}.${end}`, condition[end])) : undefined
   );
   if (from === null || to === null || typeof (from ?? to) !== typeof (to ?? from)) {
     throw invalid(`from and to of ${at} must be both numbers or both texts`, condition);
@@ -199,6 +226,12 @@ function conditionsOf(
   if (type === "string") conditions.push({ field, from: from ?? "", ...(to === undefined ? {} : { to }) });
   if (conditions.length === 0) throw invalid(`${at} needs from, to or in`, condition);
   return conditions;
+}
+
+/** Returns what is stored for the time of an ISO text with a time and a zone, in the years 0 to 9999. */
+function storedTimeOf(value: DbValue): string | undefined {
+  const time = typeof value === "string" && value.includes(":") ? dateOf(value)?.toISOString() : undefined;
+  return time?.length === 24 ? time : undefined;
 }
 
 /** Whether all stores can search a text. PostgreSQL's JSON has no U+0000, and no half of a surrogate pair. */

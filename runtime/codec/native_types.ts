@@ -29,7 +29,8 @@ export function readingNativeTypes(
   return joinMarshals({ ...marshal, decode }, marshal);
 }
 
-function outputShapeOf(schema: AnySchema): Shape {
+/** Returns the shape of what a schema returns. */
+export function outputShapeOf(schema: AnySchema): Shape {
   if (!outputShapes.has(schema)) {
     const json = jsonSchema(schema, "output").schema;
     // A caller does not run the schema of an output, so nothing coerces there.

@@ -47,3 +47,11 @@ test("a schema that changes its input does so once", async () => {
   await until(() => service.got.length + service.deadLetters.total === 1);
   assert.deepEqual(service.got, [{ at: new Date("2030-01-05"), items: [100] }]);
 });
+
+test("a union or a catch keeps a date", async () => {
+  const Sold = z.union([z.object({ at: z.date(), paid: z.date().nullable().catch(null) }), z.object({})]);
+  await using service = await subscribed(Sold);
+  await service.publish("sold", { at: "2030-01-05", paid: "2030-01-06" });
+  await until(() => service.got.length + service.deadLetters.total === 1);
+  assert.deepEqual(service.got, [{ at: new Date("2030-01-05"), paid: new Date("2030-01-06") }]);
+});

@@ -11,6 +11,7 @@ import type { Entry } from "../../os/kv/bucket_types.ts";
 import { type Store, stores } from "../../os/kv/stores.ts";
 import { checkName, keyIn } from "../../os/store/names.ts";
 import { type AnyQuery, compile } from "../../os/store/query.ts";
+import { isStoredDate } from "../../runtime/model/schema/json_input.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { OpenedStores } from "../store/opened_stores.ts";
 import { countsIn, type OpenStore, type TransferContext } from "../store/transfer.ts";
@@ -86,7 +87,7 @@ export async function printRows(
   // A store that cannot search can still list a bucket.
   const rows: AsyncIterable<Entry<unknown>> = Object.keys(search).length === 0
     ? bucket.list()
-    : bucket.find({ ...search, limit: query.limit ?? LIMIT + 1 });
+    : (await withDateFields(bucket, { name, query })).find({ ...search, limit: query.limit ?? LIMIT + 1 });
   let count = 0;
   for await (const row of rows) {
     io.signal.throwIfAborted();
@@ -104,6 +105,26 @@ export async function printRows(
     writeNote(io, `These are the first ${LIMIT} rows`, `write a query with a limit, as in '{"limit":1000}'`);
   }
   return 0;
+}
+
+/** The command knows no schema, so a field counts as a date if a row has there what muon stores for a date. */
+async function withDateFields(
+  bucket: TableCore,
+  { name, query }: { readonly name: string; readonly query: AnyQuery },
+): Promise<TableCore> {
+  const withTimes = new Set<string>();
+  compile(name, query, { mayBeDate: () => false, isDate: (field) => (withTimes.add(field), false) });
+  const properties: Record<string, unknown> = {};
+  for (const field of withTimes) {
+    const where = { [field]: { from: "0000", to: "9999-13" } };
+    for await (const { value } of bucket.find({ where, limit: 1 })) {
+      if (isStoredDate(Object(value)[field])) properties[field] = { "x-type": "Date" };
+    }
+  }
+  // Only as an output, so that the rows are printed as they are stored.
+  const jsonSchema = { input: () => ({}), output: () => ({ properties }) };
+  const schema = { "~standard": { ...AS_STORED["~standard"], jsonSchema } };
+  return new TableCore({ ...bucket.binding().options, schema, index: [], indexed: true });
 }
 
 /** The command knows no declarations, so it seeks a name in the store of `--db`, and then in that of `--kv`. */

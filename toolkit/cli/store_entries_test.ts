@@ -31,7 +31,7 @@ async function setUp(t) {
     });
     return { ...result, code };
   }
-  return { folder, store };
+  return { folder, settings, store };
 }
 
 test("buckets, get and find show the data of --kv and of --db", async (t) => {
@@ -93,4 +93,25 @@ test("they leave the events of each store's outbox to the services", async (t) =
   await store("get carts ann");
   const urls = ({ calls }) => [...new Set(calls.map((call) => call.this.url))];
   assert.deepEqual([urls(left), urls(opened).length], [urls(opened), 2]);
+});
+
+test("find takes a text with a time and a zone for that time, if the field has dates", async (t) => {
+  const { settings, store } = await setUp(t);
+  await using mesh = await connect({ ...LOCAL, log: SILENT, settings });
+  const row = { at: new Date("2030-01-01T10:00Z"), text: "2030-01-01T12:00+02:00" };
+  await mesh.use(table("bookings", z.any())).set("1", row);
+  for (
+    const [query, isFound] of Object.entries({
+      "at=2030-01-01T10:00:00Z": true,
+      '{"where":{"at":{"from":"2030-01-01T11:00+02:00"}}}': true,
+      '{"where":{"at":{"to":"2030-01-01T11:00+02:00"}}}': false,
+      '{"where":{"text":{"to":"2030-01-01T12:00+02:00"}}}': true,
+    })
+  ) {
+    assert.equal(
+      (await store(`find bookings ${query}`)).out,
+      isFound ? `1  ${JSON.stringify(row)}\n` : "",
+      query,
+    );
+  }
 });

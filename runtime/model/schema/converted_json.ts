@@ -1,21 +1,23 @@
 /**
- * Validates a stored value or an event whose dates, bytes or bigints JSON has turned into texts. The schema first gets the
- * value as it is, because it may convert such a text itself. It may also change its input, so the second run gets a new copy.
+ * Validates a stored value or an event whose dates, bytes or bigints JSON has turned into texts. If the schema may take such a
+ * text itself, it first gets the value as it is. It may also change its input, so a second run gets a new copy.
  *
  * @module
  */
 
 import { isPromise } from "../../util/async.ts";
+import { dateUseOf, isPlainObject, withDates } from "./date_places.ts";
 import {
   DATES,
   inputShapeOf,
+  isStoredDate,
   LARGE_NUMBERS,
   NATIVE_TYPES,
   type Replacement,
   replaceScalars,
 } from "./json_input.ts";
 import { runBounded } from "./large_values.ts";
-import { type AnySchema, type StandardResult, valueOfResult } from "./schema.ts";
+import { type AnySchema, expectsDate, type StandardResult, valueOfResult } from "./schema.ts";
 
 type Result = StandardResult<unknown> | Promise<StandardResult<unknown>>;
 
@@ -30,6 +32,8 @@ export interface Decoded {
 interface Conversion {
   readonly replacements: readonly Replacement[];
   readonly run: (schema: AnySchema, value: unknown) => Result;
+  /** Whether a value is refused if it fits only without its dates. What is stored or published already must stay readable. */
+  readonly isWrite?: boolean;
 }
 
 const READ: Conversion = {
@@ -45,16 +49,17 @@ export function decodedJson(json: string): Decoded {
 
 /** Runs the schema of a bucket on a stored value. */
 export function parseStored(schema: AnySchema, stored: Decoded): Result {
-  return resultOf(schema, stored, READ);
+  return rowResult(schema, stored, READ);
 }
 
 /**
- * Validates a value that a bucket is about to store, and then the other forms that the bucket could store for it. Earlier
- * releases convert no dates, so a value that they can read must not get a form that needs a conversion.
+ * Validates a value that a bucket is about to store, and then the other forms that the bucket could store for it. Releases up to
+ * e686ddfc convert no dates, so a value that they can read gets a form that needs a conversion only to keep a default.
  */
 export class StoredForms {
-  /** Whether further forms may need a conversion. The first value decides. */
-  #hasDates: boolean | undefined;
+  #given: Decoded | undefined;
+  /** Whether a form has needed a conversion. */
+  #hasDates = false;
   readonly #schema: AnySchema;
   readonly #what: string;
 
@@ -66,14 +71,34 @@ export class StoredForms {
 
   /** Returns what a read would return, or throws as `validate` does. */
   validate(form: Decoded): unknown {
-    const replacements = this.#hasDates === false ? [] : READ.replacements;
-    let runs = 0;
+    const given = this.#given ??= form;
     const run = (schema: AnySchema, value: unknown): Result => {
-      this.#hasDates ||= ++runs > 1;
+      this.#hasDates ||= form === given && value !== form.value;
       return runBounded(schema, value);
     };
-    return valueOfResult(resultOf(this.#schema, form, { replacements, run }), this.#what, "invalid_argument");
+    const result = form === given || this.#hasDates || this.#addsDate(given, form)
+      ? rowResult(this.#schema, form, { ...READ, run, isWrite: true })
+      : run(this.#schema, form.value);
+    return valueOfResult(result, this.#what, "invalid_argument");
   }
+
+  #addsDate(given: Decoded, form: Decoded): boolean {
+    if (!dateUseOf(this.#schema).needsDates) return false;
+    const before = given.again();
+    return hasNew(before, form.value, (part) => typeof part === "string" && isStoredDate(part)) &&
+      hasNew(
+        before,
+        replaceScalars(inputShapeOf(this.#schema), form.again(), DATES),
+        (part) => part instanceof Date,
+      );
+  }
+}
+
+/** Whether a value has a certain part at a place where an earlier form of it has nothing. */
+function hasNew(before: unknown, now: unknown, isWanted: (part: unknown) => boolean): boolean {
+  if (isWanted(now)) return before === undefined;
+  return typeof now === "object" && now !== null &&
+    Object.entries(now).some(([key, part]) => hasNew(Object(before)[key], part, isWanted));
 }
 
 /** As `validate`, with the conversions that the JSON of a call's input gets. */
@@ -88,9 +113,7 @@ export function validateDelivered(schema: AnySchema, value: unknown, what: strin
 }
 
 function copyOf(value: unknown, copies: Map<unknown, unknown> = new Map()): unknown {
-  const isPlain = typeof value === "object" && value !== null &&
-    Object.getPrototypeOf(value) === Object.prototype;
-  if (!isPlain && !Array.isArray(value)) return value;
+  if (!isPlainObject(value) && !Array.isArray(value)) return value;
   if (copies.has(value)) return copies.get(value);
   const copy = Object(Array.isArray(value) ? [...value] : { ...value });
   copies.set(value, copy);
@@ -98,9 +121,29 @@ function copyOf(value: unknown, copies: Map<unknown, unknown> = new Map()): unkn
   return copy;
 }
 
-function resultOf(schema: AnySchema, { value, again }: Decoded, { replacements, run }: Conversion): Result {
-  const orConverted = (first: StandardResult<unknown>): Result => {
-    if (first?.issues === undefined) return first;
+/** Runs the schema once if it can take each text at the place of a date only as a date. */
+function rowResult(schema: AnySchema, row: Decoded, conversion: Conversion): Result {
+  const { run, isWrite } = conversion;
+  const { convertsFirst, hasPreprocess } = dateUseOf(schema);
+  const dated = convertsFirst && !hasPreprocess ? withDates(schema, row.value) : undefined;
+  if (dated === undefined || dated.hasDoubts) return resultOf(schema, row, conversion);
+  const result = run(schema, dated.value);
+  if (isWrite || dated.value === row.value) return result;
+  return after(result, (first) => isValid(first) ? first : validOr(run(schema, row.again()), first));
+}
+
+/** Runs the schema on the value as it is, and then with the conversions that may change the result. */
+function resultOf(schema: AnySchema, { value, again }: Decoded, conversion: Conversion): Result {
+  const { replacements, run, isWrite } = conversion;
+  const { convertsFirst, hasPreprocess } = dateUseOf(schema);
+  const hasDates = convertsFirst && withDates(schema, value).value !== value;
+  return after(run(schema, value), (first) => {
+    if (isValid(first)) {
+      if (!hasDates) return first;
+      // The schema cannot take these texts, so a union or a `catch` has dropped them.
+      const second = run(schema, withDates(schema, again()).value);
+      return isWrite ? second : validOr(second, first);
+    }
     let [converted, hasChanged] = [again(), false];
     for (const { where, replace } of replacements) {
       converted = replaceScalars(inputShapeOf(schema), converted, {
@@ -112,8 +155,27 @@ function resultOf(schema: AnySchema, { value, again }: Decoded, { replacements, 
         },
       });
     }
-    return hasChanged ? run(schema, converted) : first;
-  };
-  const first = run(schema, value);
-  return isPromise(first) ? Promise.resolve(first).then(orConverted) : orConverted(first);
+    if (!hasChanged) return first;
+    const second = run(schema, converted);
+    // An event that is reported as invalid gets no further attempt.
+    if (!isPromise(second) || !hasPreprocess || conversion === EVENT) return second;
+    // A `preprocess` that is written for texts throws for a date. zod returns what a function throws as a rejection.
+    return Promise.resolve(second).catch((error) => {
+      if (error instanceof TypeError || !first.issues!.every(expectsDate)) return first;
+      throw error;
+    });
+  });
+}
+
+function after(result: Result, next: (settled: StandardResult<unknown>) => Result): Result {
+  return isPromise(result) ? Promise.resolve(result).then(next) : next(result);
+}
+
+function validOr(result: Result, other: StandardResult<unknown>): Result {
+  return after(result, (settled) => isValid(settled) ? settled : other);
+}
+
+/** A result that is no object counts, too: `valueOfResult` reports it. */
+function isValid(result: StandardResult<unknown>): boolean {
+  return result?.issues === undefined;
 }

@@ -85,12 +85,14 @@ export const NATIVE_TYPES: Replacement = {
 /** Reads only dates. */
 export const DATES: Replacement = {
   where: (shape) => shape.types.has("Date") && NATIVE_TYPES.where(shape),
-  replace: (value, { shape: { members } }) =>
-    typeof value === "string" &&
-      !members.some((one) => valuesOf(one)?.includes(value) ?? typesOf(one).includes("string"))
-      ? dateOf(value) ?? value
-      : value,
+  replace: (value, { shape }) => typeof value === "string" ? dateOrText(shape, value) : value,
 };
+
+/** Returns the date of a text, unless the text is none, or a place takes it as it is. */
+export function dateOrText({ members }: Shape, text: string): Date | string {
+  const isTaken = members.some((one) => valuesOf(one)?.includes(text) ?? typesOf(one).includes("string"));
+  return isTaken ? text : dateOf(text) ?? text;
+}
 
 /** `JSON.stringify(1e20)` writes 21 digits, which are read as a bigint. Digits that a number would change stay one. */
 export const LARGE_NUMBERS: Replacement = {
@@ -104,10 +106,17 @@ export const LARGE_NUMBERS: Replacement = {
  * February 30, which `Date` reads as a day in March.
  */
 export function dateOf(text: string): Date | undefined {
+  const stored = isStoredDate(text) ? new Date(text) : undefined;
+  if (stored?.getUTCDate() === Number(text.slice(8, 10))) return stored;
   const [, day, time = "00:00", offsetHours = "+00", offsetMinutes = "00"] = ISO_TIME.exec(text) ?? [];
   if (day === undefined || !new Date(day).toJSON()?.startsWith(day)) return undefined;
   const date = new Date(`${day}T${time}${offsetHours}:${offsetMinutes}`);
   return Number.isNaN(date.getTime()) ? undefined : date;
+}
+
+/** Whether a text has the form in which JSON writes a date. */
+export function isStoredDate(text: string): boolean {
+  return /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/.test(text);
 }
 
 /** Whether {@link withNativeTypes} changes any value of this shape. */

@@ -26,12 +26,19 @@ test("a time is read in the forms that databases and other languages write", () 
       assert.equal(dateOf(text)?.getTime(), time, text);
     }
   }
+  assert.deepEqual(dateOf("2026-01-31T24:00:00.000Z"), new Date("2026-02-01"));
   assert.deepEqual(dateOf("2026-01-31"), new Date("2026-01-31T00:00:00Z"));
 });
 
 test("a time without an offset, or one that does not exist, is not read", () => {
   for (
-    const text of ["2026-01-31 12:00:00", "2026-02-30 12:00Z", "2026-01-31 25:00Z", "2026-01-31 12:00+000"]
+    const text of [
+      "2026-01-31 12:00:00",
+      "2026-02-30 12:00Z",
+      "2026-02-30T12:00:00.000Z",
+      "2026-01-31 25:00Z",
+      "2026-01-31 12:00+000",
+    ]
   ) {
     assert.equal(dateOf(text), undefined, text);
   }

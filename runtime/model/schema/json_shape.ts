@@ -44,6 +44,7 @@ export class Shape {
   #inner: { readonly others: Shape | undefined; readonly items: Shape | undefined } | undefined;
   #tags: readonly string[] | undefined;
   readonly #found = new Map<unknown, boolean>();
+  readonly #parts = new Map<string | number, Shape>();
 
   private constructor(members: readonly Schema[], document: Document) {
     this.members = members;
@@ -155,6 +156,17 @@ export class Shape {
     return own === undefined ? this.items ?? Shape.ANY : Shape.#at([own], this.#document);
   }
 
+  /** Returns all that any member allows in a field or an item, also a member that does not declare it. */
+  part(key: string | number): Shape {
+    let shape = this.#parts.get(key);
+    if (shape !== undefined) return shape;
+    const parts = this.members.map((member) => partOf(member, key));
+    shape = Shape.#at(this.members.length === 0 ? [ANYTHING] : parts, this.#document);
+    // Other keys come from values, so they have no bound.
+    if (typeof key === "string" && this.fields.has(key)) this.#parts.set(key, shape);
+    return shape;
+  }
+
   /** Whether it holds bytes, which are base64 in JSON. */
   get isBytes(): boolean {
     return this.types.has("Uint8Array") || this.members.some((one) => one.contentEncoding === "base64");
@@ -219,7 +231,19 @@ export function valuesOf(member: Schema): readonly unknown[] | undefined {
 
 function constantsOf({ properties }: Schema, name: string): readonly unknown[] | undefined {
   const field = isObject(properties) ? properties[name] : undefined;
-  return isObject(field) ? valuesOf(field) : undefined;
+  // A field with a fallback takes any value.
+  return isObject(field) && field["x-caught"] !== true ? valuesOf(field) : undefined;
+}
+
+/** Returns `false` if the member refuses or removes that part. An object with fields keeps others only if it says so. */
+function partOf(member: Schema, key: string | number): unknown {
+  const types = typesOf(member);
+  if (types.length === 0) return ANYTHING;
+  if (!types.includes(typeof key === "number" ? "array" : "object")) return false;
+  const { prefixItems, items, properties, patternProperties, additionalProperties } = member;
+  if (typeof key === "number") return Object(prefixItems)[key] ?? items ?? prefixItems === undefined;
+  if (isObject(properties) && Object.hasOwn(properties, key)) return properties[key];
+  return patternProperties !== undefined || (additionalProperties ?? properties === undefined);
 }
 
 function isBytes(shape: Shape): boolean {

@@ -7,6 +7,15 @@
  */
 
 import { isPromise } from "../../util/async.ts";
+import {
+  hasInner,
+  innerOf,
+  isZod,
+  type ZodContext,
+  type ZodPayload,
+  type ZodRun,
+  type ZodSchema,
+} from "./zod_parts.ts";
 
 /** What is used of Standard Schema, whose own file imports this one. */
 interface Validator {
@@ -94,20 +103,6 @@ function isValibot(schema: Validator): schema is Validator & ValibotSchema {
   return schema["~standard"].vendor === "valibot" && "~run" in schema;
 }
 
-interface ZodPayload {
-  value: unknown;
-  issues: unknown[];
-}
-
-/** What all schemas of one validation share. */
-interface ZodContext {
-  readonly async?: boolean;
-  /** Whether the value is large. In other validations, a watched schema does what it did before. */
-  [BOUNDED]?: true;
-}
-
-type ZodRun = (payload: ZodPayload, context: ZodContext) => ZodPayload | Promise<ZodPayload>;
-
 /** A check of a whole collection, such as `max`. */
 interface ZodCheck {
   readonly _zod: {
@@ -116,29 +111,9 @@ interface ZodCheck {
   };
 }
 
-/** A schema of zod 4. */
-interface ZodSchema {
-  readonly _zod: {
-    readonly def: Readonly<Record<string, unknown>>;
-    /** What a lazy schema stands for. */
-    readonly innerType?: unknown;
-    /** The values that it allows, if it lists them. */
-    readonly values?: unknown;
-    /** Checks the type and the parts. */
-    parse: ZodRun;
-    /** Calls `parse`, and then the checks of the whole, such as `min`. */
-    run: ZodRun;
-  };
-}
-
-function isZod(schema: unknown): schema is ZodSchema {
-  return typeof (schema as Partial<ZodSchema> | null | undefined)?._zod?.run === "function";
-}
-
-/** The members of a definition that hold other schemas. */
-const INNER = "element keyType valueType catchall rest items options left right innerType in out".split(" ");
 const ENOUGH = Symbol("enough issues");
 const AWAITS = Symbol("the schema is asynchronous");
+/** Marks the context of a large value. In other validations, a watched schema does what it did before. */
 const BOUNDED = Symbol("bounded");
 const watched = new WeakSet<ZodSchema>();
 /** The schema that is being started on a large value. */
@@ -160,9 +135,7 @@ function runZod(schema: Validator & ZodSchema, value: unknown): Result {
 function watch(schema: ZodSchema): void {
   const { _zod: zod } = schema;
   const { def, run } = zod;
-  if (watched.has(schema) || !(def.type === "lazy" || "shape" in def || INNER.some((key) => key in def))) {
-    return;
-  }
+  if (watched.has(schema) || !hasInner(schema)) return;
   watched.add(schema);
   const loops = ["element", "valueType", "catchall", "rest"].some((key) => isZod(def[key]));
   let entered = false;
@@ -171,8 +144,7 @@ function watch(schema: ZodSchema): void {
     else if (context[BOUNDED] !== true) return run(payload, context);
     // Not before: a function may create a new schema for each level.
     if (!entered) {
-      const inner = [zod.innerType, Object.values(def.shape ?? {}), ...INNER.map((key) => def[key])];
-      for (const one of inner.flat()) if (isZod(one)) watch(one);
+      for (const one of innerOf(schema)) watch(one);
       entered = true;
     }
     const collection = context.async === true ? collectionOf(schema, payload.value) : undefined;

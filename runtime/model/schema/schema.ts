@@ -142,7 +142,7 @@ const DATE_HINT =
   ". In JSON, a method takes a date as 2026-01-31, or with time and offset as 2026-01-31T12:00:00Z";
 
 /** zod and valibot name the type that they miss in the field `expected`. */
-function expectsDate(issue: object): boolean {
+export function expectsDate(issue: object): boolean {
   const { expected } = issue as { readonly expected?: unknown };
   return expected === "date" || expected === "Date";
 }
@@ -237,7 +237,7 @@ export const LENIENT = {
 };
 
 /** The same for valibot's converter. */
-const LENIENT_VALIBOT = {
+export const LENIENT_VALIBOT = {
   errorMode: "ignore",
   overrideSchema({ valibotSchema, jsonSchema }: {
     readonly valibotSchema: { readonly type: string; readonly class?: unknown };

@@ -9,7 +9,20 @@ import type { AcceptedLine } from "./golden.ts";
 import type { AcceptedFailure } from "./verdict.ts";
 
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
-export const ACCEPTED: readonly AcceptedFailure[] = [];
+export const ACCEPTED: readonly AcceptedFailure[] = [
+  {
+    file: "os/db/dates_test.ts",
+    test: "a default date that is not stored gets one warning, which names the cure",
+    kind: "corrected wrong result",
+    reason: "The default of z.date() is stored, so there is nothing to warn of.",
+  },
+  {
+    file: "os/db/dates_test.ts",
+    test: "a value that needs no conversion keeps a form that needs none, so earlier releases can read it",
+    kind: "corrected wrong result",
+    reason: "The test expects that the default of z.date() is not stored.",
+  },
+];
 
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [];

@@ -16,4 +16,6 @@
 import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
-export const MOVED: Moves = {};
+export const MOVED: Moves = {
+  "os/kv/date_defaults.ts": null,
+};
