@@ -33,8 +33,11 @@ interface DatePlaces {
   readonly accepted: Shape;
 }
 
-/** Number of parts after which a schema counts as endless. A function may create a new schema for each level. */
-const MAX_PARTS = 10_000;
+/**
+ * The size above which a schema counts as endless: a function may create a new schema for each level. zod later recurses through
+ * all levels that were created here.
+ */
+const MAX = { parts: 10_000, depth: 100 } as const;
 
 const uses = new WeakMap<AnySchema, DateUse>();
 const places = new WeakMap<AnySchema, DatePlaces>();
@@ -93,16 +96,17 @@ function acceptedShapeOf(schema: AnySchema): Shape {
 
 /** Returns none if the schema is endless, or if a lazy part throws. Such a schema has no JSON Schema either. */
 function definitionsIn(schema: ZodSchema, enters: (def: Definition) => boolean): Definition[] {
-  const parts = new Set([schema]);
+  const parts = new Map([[schema, 0]]);
   try {
-    for (const part of parts) {
-      if (parts.size > MAX_PARTS) return [];
-      if (enters(part._zod.def)) { for (const inner of innerOf(part)) parts.add(inner); }
+    for (const [part, depth] of parts) {
+      if (parts.size > MAX.parts || depth > MAX.depth) return [];
+      if (!enters(part._zod.def)) continue;
+      for (const inner of innerOf(part)) if (!parts.has(inner)) parts.set(inner, depth + 1);
     }
   } catch {
     return [];
   }
-  return Array.from(parts, (part) => part._zod.def);
+  return Array.from(parts.keys(), (part) => part._zod.def);
 }
 
 function isPreprocess({ in: first }: Definition): boolean {
