@@ -6,6 +6,7 @@
 
 import { typeOf } from "../../runtime/codec/codec.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
+import { runSchema } from "../../runtime/model/schema/rejections.ts";
 import {
   jsonSchema,
   type StandardIssue,
@@ -68,7 +69,7 @@ export async function resolve(layers: readonly Layer[], declaration: Declaration
     const input = mergeAll(all);
     if (tried === undefined || !isEqual(input, tried.input)) {
       // The schema gets a tree of its own, because some libraries write into their input.
-      tried = { input, result: await schema["~standard"].validate(mergeAll(all)) };
+      tried = { input, result: await runSchema(schema, mergeAll(all)) };
     }
     return { all, result: tried.result };
   };

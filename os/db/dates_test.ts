@@ -270,7 +270,7 @@ test("an invalid value is invalid_argument, also if a preprocess throws for a da
   }
   const german = z.preprocess((text) => new Date(text.split(".").reverse().join("-")), z.date());
   await assert.rejects(mesh.use(kv("days", german)).set("1", day(1)), { status: "invalid_argument" });
-  const away = z.preprocess((row) => row, Paid).refine(() => assert.fail("away"));
+  const away = z.preprocess((row) => row, Paid).refine(() => Promise.reject(new Error("away")));
   await assert.rejects(mesh.use(kv("lines", away)).set("1", paid), /away/);
 });
 

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { runSchema } from "../../runtime/model/schema/rejections.ts";
 import { accepts, type AnySchema, jsonSchema } from "../../runtime/model/schema/schema.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type Field, fields, oneOf } from "../service/fields.ts";
@@ -114,8 +115,10 @@ function described(build: (embed: Embed) => Json, checks?: AnySchema): AnySchema
     "~standard": {
       version: 1,
       vendor: "muon",
-      validate: checks?.["~standard"].validate ??
-        ((value) => value === undefined ? { issues: [{ message: "expected an object" }] } : { value }),
+      validate: (value) => {
+        if (checks !== undefined) return runSchema(checks, value);
+        return value === undefined ? { issues: [{ message: "expected an object" }] } : { value };
+      },
       jsonSchema: { input: jsonOf("input"), output: jsonOf("output") },
     },
   };

@@ -17,6 +17,7 @@ import {
   replaceScalars,
 } from "./json_input.ts";
 import { runBounded } from "./large_values.ts";
+import { runSchema } from "./rejections.ts";
 import { type AnySchema, expectsDate, type StandardResult, valueOfResult } from "./schema.ts";
 
 type Result = StandardResult<unknown> | Promise<StandardResult<unknown>>;
@@ -38,7 +39,7 @@ interface Conversion {
 
 const READ: Conversion = {
   replacements: [DATES],
-  run: (schema, value) => schema["~standard"].validate(value),
+  run: runSchema,
 };
 const EVENT: Conversion = { replacements: [NATIVE_TYPES, LARGE_NUMBERS], run: runBounded };
 

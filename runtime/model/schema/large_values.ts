@@ -7,6 +7,7 @@
  */
 
 import { isPromise } from "../../util/async.ts";
+import { runSchema } from "./rejections.ts";
 import {
   hasInner,
   innerOf,
@@ -47,11 +48,10 @@ const DEEPEST = 1_000;
 
 /** Runs a schema on a value from outside. */
 export function runBounded(schema: Validator, value: unknown): Result {
-  const standard = schema["~standard"];
-  if (weightOf(value) <= LARGE) return standard.validate(value);
+  if (weightOf(value) <= LARGE) return runSchema(schema, value);
   if (isZod(schema)) return runZod(schema, value);
   if (isValibot(schema)) return schema["~run"]({ value }, { abortEarly: true });
-  if (sizeOf(value, PIECE) <= PIECE) return standard.validate(value);
+  if (sizeOf(value, PIECE) <= PIECE) return runSchema(schema, value);
   return runInPieces(schema, { value, pieces: piecesOf(value, 0), found: 0 });
 }
 
@@ -125,7 +125,7 @@ function runZod(schema: Validator & ZodSchema, value: unknown): Result {
   const before = starting;
   starting = schema;
   try {
-    return schema["~standard"].validate(value);
+    return runSchema(schema, value);
   } finally {
     starting = before;
   }
@@ -257,7 +257,6 @@ function runInPieces(
   schema: Validator,
   state: { readonly value: unknown; readonly pieces: Iterator<unknown>; found: number },
 ): Result {
-  const standard = schema["~standard"];
   const refusal = (result: Settled | undefined) =>
     (state.found += result?.issues?.length ?? 0) > PIECE_ISSUES
       ? { issues: result!.issues!.slice(0, MAX_ISSUES).map(withoutPositions) }
@@ -265,7 +264,7 @@ function runInPieces(
   for (let piece = state.pieces.next(); piece.done !== true; piece = state.pieces.next()) {
     let result: Result | undefined;
     try {
-      result = standard.validate(piece.value);
+      result = runSchema(schema, piece.value);
     } catch {
       // A refinement may need what is in another piece.
     }
@@ -276,7 +275,7 @@ function runInPieces(
     const refused = refusal(result);
     if (refused !== undefined) return refused;
   }
-  return standard.validate(state.value);
+  return runSchema(schema, state.value);
 }
 
 /** Positions in a piece are not those in the whole. */

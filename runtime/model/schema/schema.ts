@@ -8,6 +8,7 @@ import { messageOf, MuonError, textOf } from "../errors.ts";
 import { ownError } from "../own_errors.ts";
 import { isPromise } from "../../util/async.ts";
 import { MAX_ISSUES, runBounded } from "./large_values.ts";
+import { runSchema } from "./rejections.ts";
 import { markingChecks } from "./text_checks.ts";
 
 /**
@@ -122,14 +123,14 @@ export function validate(
   what: string,
   status: "invalid_argument" | "internal" = "invalid_argument",
 ): unknown {
-  const result = status === "internal" ? schema["~standard"].validate(value) : runBounded(schema, value);
+  const result = status === "internal" ? runSchema(schema, value) : runBounded(schema, value);
   return valueOfResult(result, what, status);
 }
 
 /** Whether a schema accepts a value. False if the schema throws or is asynchronous. */
 export function accepts(schema: AnySchema, value: unknown): boolean {
   try {
-    const result = schema["~standard"].validate(value);
+    const result = runSchema(schema, value);
     if (!isPromise(result)) return result.issues === undefined;
     Promise.resolve(result).catch(() => {});
   } catch {

@@ -1,0 +1,179 @@
+/**
+ * Runs a schema so that a function in it that rejects fails only this validation. zod drops promises: it first tries a run
+ * without awaiting, a union ignores its earlier options once a later one fits, and checks are awaited one by one. A dropped
+ * promise that rejects ends the process. So the parts that call a program's functions hand zod only promises that never reject,
+ * and their errors go straight to the validation.
+ *
+ * @module
+ */
+
+import {
+  hasInner,
+  innerOf,
+  isZod,
+  type ZodContext,
+  type ZodPayload,
+  type ZodRun,
+  type ZodSchema,
+} from "./zod_parts.ts";
+
+/** What is used of Standard Schema, whose own file imports this one. */
+interface Validator<Result> {
+  readonly "~standard": { readonly vendor: string; readonly validate: (value: unknown) => Result };
+}
+
+/** One validation by muon. */
+interface Validation {
+  /** Rejects with the first error. It exists once zod has begun the run that awaits. */
+  failure?: PromiseWithResolvers<never>;
+}
+
+/** The key of {@link Validation.failure} in zod's context. A program's own `parseAsync` has none, and works as before. */
+const FAILURE = Symbol("failure");
+
+const prepared = new WeakSet<object>();
+const visited = new WeakSet<object>();
+const guarded = new WeakSet<object>();
+/** The validation that has called zod, until zod calls the schema. */
+let starting: Validation | undefined;
+
+/** As the `validate` of a schema, which muon must not call directly. */
+export function runSchema<Result>(schema: Validator<Result>, value: unknown): Result {
+  const standard = schema["~standard"];
+  if (standard.vendor !== "zod") return standard.validate(value);
+  if (!prepared.has(schema)) prepare(schema);
+  if (!isZod(schema)) return standard.validate(value);
+  const outer = starting;
+  const validation: Validation = starting = {};
+  try {
+    const result = standard.validate(value);
+    const { failure } = validation;
+    return failure === undefined ? result : Promise.race([failure.promise, result]) as Result;
+  } finally {
+    starting = outer;
+  }
+}
+
+function prepare(schema: object): void {
+  prepared.add(schema);
+  if (!isZod(schema)) return visitZod3(schema);
+  guard(schema);
+  visit(schema);
+}
+
+/** Guards a part if it calls functions, and the parts inside of it at its first run. A function may create endless levels. */
+function visit(schema: ZodSchema): void {
+  if (visited.has(schema)) return;
+  visited.add(schema);
+  const { _zod: zod } = schema;
+  const checks = [schema, ...(zod.def.checks ?? []) as readonly ZodSchema[]].filter(mayAwait);
+  for (const check of checks) markHandled(check._zod, "check");
+  markHandled(zod.def, "transform");
+  if (checks.length > 0 || "transform" in zod.def || zod.def.type === "promise") guard(schema);
+  if (!hasInner(schema)) return;
+  const { run } = zod;
+  let isEntered = false;
+  const enter: ZodRun = (payload, context) => {
+    if (!isEntered) { for (const inner of innerOf(schema)) visit(inner); }
+    isEntered = true;
+    if (zod.run === enter) zod.run = run;
+    return run(payload, context);
+  };
+  zod.run = enter;
+}
+
+function mayAwait({ _zod: { def } }: ZodSchema): boolean {
+  return def.check === "custom" || def.check === "property" || def.check === "properties";
+}
+
+/** Makes a part pass its errors to the validation. */
+function guard(schema: ZodSchema): void {
+  if (guarded.has(schema)) return;
+  guarded.add(schema);
+  const { _zod: zod } = schema;
+  const original = zod.run;
+  // At its first run that does not await, zod may replace `run` by a faster one, and must find its own function there.
+  let run: ZodRun = (payload, context) => {
+    if (context.async === true || zod.run !== guardedRun) return original(payload, context);
+    zod.run = original;
+    try {
+      return original(payload, context);
+    } finally {
+      [run, zod.run] = [zod.run, guardedRun];
+    }
+  };
+  const guardedRun: ZodRun = (payload, context) => {
+    const validation = starting;
+    if (validation === undefined) return runGuarded(run, payload, context);
+    if (context.async === true) context[FAILURE] = validation.failure ??= Promise.withResolvers<never>();
+    starting = undefined;
+    try {
+      return runGuarded(run, payload, context);
+    } finally {
+      starting = validation;
+    }
+  };
+  zod.run = guardedRun;
+}
+
+/** After an error, zod waits forever, and so calls no further function for that part. */
+function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): ReturnType<ZodRun> {
+  if (context.async === false) {
+    const result = run(payload, context);
+    return isAwaited(result) ? (result.catch(ignore), never()) : result;
+  }
+  const failure = context[FAILURE] as Validation["failure"];
+  if (failure === undefined) return run(payload, context);
+  const fail = (error: unknown): Promise<never> => (failure.reject(error), never());
+  try {
+    const result = run(payload, context);
+    return isAwaited(result) ? result.catch(fail) : result;
+  } catch (error) {
+    // `runBounded` ends a loop by throwing a symbol.
+    if (typeof error === "symbol") throw error;
+    return fail(error);
+  }
+}
+
+/** zod 3 drops only what the functions of its effects return. */
+function visitZod3(schema: unknown): void {
+  const def = Object(schema)._def;
+  if (typeof def?.typeName !== "string" || visited.has(def)) return;
+  visited.add(def);
+  for (const name of ["refinement", "transform"]) markHandled(def.effect ?? {}, name);
+  const { getter, shape } = def;
+  if (def.typeName === "ZodLazy") {
+    def.getter = (): unknown => {
+      const inner = getter();
+      visitZod3(inner);
+      return inner;
+    };
+  }
+  for (const inner of [...Object.values(def), ...Object.values(shape?.() ?? {})].flat()) visitZod3(inner);
+}
+
+/** Keeps the promises of a function from counting as unhandled. Whoever awaits one still gets its error. */
+function markHandled(holder: object, name: string): void {
+  const original = Reflect.get(holder, name);
+  if (typeof original !== "function" || guarded.has(original)) return;
+  function handled(this: unknown, value: unknown, context: unknown): unknown {
+    const result = original.call(this, value, context);
+    if (isAwaited(result)) result.catch(ignore);
+    return result;
+  }
+  guarded.add(handled);
+  Reflect.set(holder, name, handled);
+}
+
+/** Tells promises as zod does. A call of another object's `then` may start work, as that of a query builder does. */
+function isAwaited(result: unknown): result is Promise<ZodPayload> {
+  // deno-lint-ignore muon/realms
+  return result instanceof Promise;
+}
+
+/** A new promise each time: a shared one would keep all that waits for it. */
+function never(): Promise<never> {
+  return new Promise(ignore);
+}
+
+function ignore(): void {}
