@@ -1,5 +1,6 @@
 /**
  * Compares what the commands print with the golden files of a release, in which single lines may have changed.
+ * additions.ts says what a command may print in addition.
  *
  * The release's tests run with `WRITE_GOLDEN=1`, so they write the output into the golden files, and this module compares
  * it. An accepted failure of such a test therefore accepts no line of its golden file.
@@ -8,9 +9,10 @@
  */
 
 import { AssertionError } from "node:assert";
-import { readFile, writeFile } from "node:fs/promises";
+import { cp, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { pathsIn } from "../../../tools/files.ts";
+import { withoutAdditions } from "./additions.ts";
 import type { Excuse } from "./verdict.ts";
 
 const GOLDEN = "toolkit/cli/golden";
@@ -63,14 +65,24 @@ export async function expectGolden(
   return async () => {
     const differences: Difference[] = [];
     for (const [file, text] of expected) {
-      const actual = await readFile(join(folder, file), "utf8");
+      const printed = await readFile(join(folder, file), "utf8");
+      if (printed === text) continue;
+      await writeFile(join(folder, file), text);
+      const actual = withoutAdditions(printed, text);
       if (actual === text) continue;
       const { message } = new AssertionError({ actual, expected: text, operator: "strictEqual" });
       differences.push({ path: `${GOLDEN}/${file}`, text: message });
-      await writeFile(join(folder, file), text);
     }
     return differences;
   };
+}
+
+/**
+ * Copies the golden files of a checkout into a folder below those of a release. The release's test looks there, too, for
+ * each command and each error of the current source. It runs only the commands of its own files.
+ */
+export function addCurrentGolden(root: string, checkout: string): Promise<void> {
+  return cp(join(checkout, GOLDEN), join(root, GOLDEN, "current"), { recursive: true });
 }
 
 function withLines(text: string, accepted: readonly AcceptedLine[]): string {

@@ -25,7 +25,7 @@ import { FRUGAL } from "../../../tools/test/frugal.ts";
 import { SHARING } from "../../../tools/test/jobs.ts";
 import { Output } from "../../../tools/test/output.ts";
 import { ACCEPTED, ACCEPTED_LINES } from "./accepted.ts";
-import { expectGolden } from "./golden.ts";
+import { addCurrentGolden, expectGolden } from "./golden.ts";
 import { REWORDED_HELP } from "./reworded_help.ts";
 import { MOVED } from "./moved.ts";
 import { type ReleasedRunner, runnerIn } from "./runner.ts";
@@ -63,6 +63,7 @@ async function main(): Promise<boolean> {
   const { runner, tests } = await prepare();
   const files = chosen(flags.quick ? tests.filter(({ quick }) => quick) : tests, parts);
   const goldenDifferences = await expectGolden(root, ACCEPTED_LINES, REWORDED_HELP);
+  await addCurrentGolden(root, ROOT);
 
   process.prependListener("exit", runner.killAll);
   const output = new Output(files.length);

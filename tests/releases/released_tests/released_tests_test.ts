@@ -256,6 +256,16 @@ test("an entry accepts one line of a golden file, and must go when the line is a
   }
 });
 
+test("a new line of help needs no entry, and hides no change in the same file", async () => {
+  const root = treeOf({ [GOLDEN]: `$ muon help\na\n\n${TRANSCRIPT}` });
+  const differences = await expectGolden(root, []);
+  writeFileSync(join(root, GOLDEN), `$ muon help\na\nadded\n\n${TRANSCRIPT}`);
+  assert.deepEqual(await differences(), []);
+  writeFileSync(join(root, GOLDEN), `$ muon help\na\nadded\n\n${TRANSCRIPT}fourth\n`);
+  const [{ text }] = await differences();
+  assert.deepEqual([text.includes("fourth"), text.includes("added")], [true, false]);
+});
+
 test("a reworded text is expected in its new words, on every line", async () => {
   const root = treeOf({ [GOLDEN]: TRANSCRIPT });
   const differences = await expectGolden(root, [], { ir: "IR" });
