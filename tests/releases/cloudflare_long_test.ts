@@ -7,22 +7,25 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
 import { until } from "../../testing/conformance/real_time.ts";
-import { ROOT } from "../../tools/runtimes.ts";
+import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { releasesSince } from "./stored/fixture.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
+import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
 
 const WORKER = "tests/fixtures/releases/worker.ts";
+const ADMIN_WORKER = "tests/fixtures/releases/admin_worker.ts";
+const ADMIN_SECRET = "0123456789abcdef0123456789abcdef";
 const TOKEN = "a token of the operator";
 /** When the events for later are due, in ms. The old Worker must have stopped by then. */
 const DELAY = 10_000;
 
-async function bundleOf(old) {
-  cpSync(join(ROOT, WORKER), join(old.folder, WORKER));
+async function bundleOf(old, main = WORKER) {
+  cpSync(join(ROOT, main), join(old.folder, main));
   const tool = releasesSince("793fbd99").includes(old.commit) ? "tools/build/edge.ts" : "tools/edge_build.ts";
   const { forEdge } = await import(pathToFileURL(join(old.folder, tool)).href);
   const { outputFiles } = await build({
-    entryPoints: [join(old.folder, WORKER)],
+    entryPoints: [join(old.folder, main)],
     bundle: true,
     format: "esm",
     target: "es2022",
@@ -35,10 +38,10 @@ async function bundleOf(old) {
   return outputFiles[0].text;
 }
 
-function workerOf(age: "old" | "new", { contents, variables }) {
+function workerOf(age: "old" | "new", { contents, variables, main = WORKER }) {
   return {
     name: "shop",
-    main: WORKER,
+    main,
     ...(age === "old" && { modules: [{ type: "ESModule", path: "worker.js", contents }] }),
     compatibilityFlags: ["nodejs_compat"],
     bindings: { RELEASE: age, MUON_OPERATOR_TOKEN: TOKEN, ...variables },
@@ -62,6 +65,16 @@ async function call({ url }, method: string, input: unknown = {}) {
 async function letters({ url }, method = "GET") {
   const request = { method, headers: { authorization: `Bearer ${TOKEN}` } };
   return await (await fetch(`${url}/.muon/dead-letters?id=all`, request)).json();
+}
+
+/** Runs `muon store` of a checkout against a Worker. */
+async function runStore(checkout: string, { url }, args: string[]) {
+  await using command = spawnOn(currentRuntime(), join(checkout, "toolkit/cli/muon.ts"), {
+    args: ["store", ...args, "--worker", url],
+    env: { MUON_ADMIN_SECRET: ADMIN_SECRET },
+    cwd: checkout,
+  });
+  return { code: await command.exited, output: command.stdout + command.stderr };
 }
 
 const bundled = await Array.fromAsync(
@@ -162,7 +175,10 @@ for (const { old, contents } of bundled) {
         await call(workers, "Write");
         assert.deepEqual((await call(workers, "Read")).orders, ["row3", "row2"]);
         // An object that does not know `offset` must not return the first row instead.
-        if (from === "new") assert.equal(await call(workers, "SecondRow"), "unimplemented");
+        if (from === "new") {
+          const knowsOffset = releasesSince("1fa12b9b").includes(old.commit);
+          assert.deepEqual(await call(workers, "SecondRow"), knowsOffset ? ["row2"] : "unimplemented");
+        }
         const [valid, revoked] = await call(workers, "Tokens");
         await call(workers, "Revoke", revoked);
         await until(async () => await call(workers, "Verify", revoked) === "unauthenticated", {
@@ -173,5 +189,57 @@ for (const { old, contents } of bundled) {
         await workers.printed(/got outbox 7/);
       },
     );
+  }
+}
+
+for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").includes(old.commit))) {
+  const { skip } = old;
+  const checkouts = { old: old.folder, new: ROOT };
+  const BOOKS = { atlas: ["maps", "ü"], bible: [], codex: ["maps", "maps"] };
+  const newState = () => mkdtempSync(join(old.folder, "state-"));
+  const start = async (age, state, more = {}) => {
+    const contents = age === "old" && await bundleOf(old, ADMIN_WORKER);
+    const variables = { MUON_ADMIN_SECRET: ADMIN_SECRET, ...more };
+    return await startWorkers([workerOf(age, { contents, variables, main: ADMIN_WORKER })], state);
+  };
+
+  for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
+    test(`${old.commit}: the ${to} Worker goes on with the dates and the list index of the ${from} one`, {
+      skip,
+    }, async () => {
+      const state = newState();
+      {
+        await using first = await start(from, state);
+        await call(first, "Tag", BOOKS);
+        assert.deepEqual(await call(first, "Tagged", "maps"), ["codex 2", "atlas 0"]);
+      }
+      await using second = await start(to, state);
+      await call(second, "Tag", { atlas: ["ü"], bible: ["maps", "ü"] });
+      assert.deepEqual(await call(second, "Tagged", "maps"), ["codex 2", "bible 1"]);
+      assert.deepEqual(await call(second, "Tagged", "ü"), ["bible 1", "atlas 0"]);
+    });
+
+    test(`${old.commit}: the ${to} Worker and command complete a restore that the ${from} ones have left`, {
+      skip,
+    }, async () => {
+      const [state, file] = [newState(), join(newState(), "backup.jsonl")];
+      {
+        await using source = await start(from, newState());
+        await call(source, "Tag", BOOKS);
+        const backup = await runStore(checkouts[from], source, ["backup", file]);
+        assert.equal(backup.code, 0, backup.output);
+      }
+      {
+        await using first = await start(from, state, { INTERRUPTS: "true" });
+        const { output } = await runStore(checkouts[from], first, ["restore", file]);
+        assert.match(output, /until a restore has ended/);
+      }
+      await using second = await start(to, state);
+      assert.equal(await call(second, "Tagged", "maps"), "unavailable");
+      // Without --replace, only the restore whose id the mark has may write to a store with entries.
+      const repeated = await runStore(checkouts[to], second, ["restore", file]);
+      assert.equal(repeated.code, 0, repeated.output);
+      assert.deepEqual(await call(second, "Tagged", "maps"), ["codex 2", "atlas 0"]);
+    });
   }
 }

@@ -17,6 +17,7 @@ import { releasesSince, writeFixture } from "./fixture.ts";
 import { joined } from "./part.ts";
 import { optionsOf, releaseIn, RELEASES } from "./release.ts";
 import { BACKUP, SAMPLES } from "./samples.ts";
+import { assertUnchanged, checkProgram } from "./saved_services.ts";
 
 const [given, checkout, ...only] = process.argv.slice(2);
 const release = RELEASES.find((name) => name === given);
@@ -56,4 +57,11 @@ if (isChosen("backup") && releasesSince("7c65f33").includes(release)) {
     await writeFixture(release, "backup_of_runs", { written: Date.now(), kept, records });
   }
   console.log("backup");
+}
+
+if (isChosen("saved_services") && releasesSince("1fa12b9b").includes(release)) {
+  const { lines } = await checkProgram(checkout);
+  await writeFixture(release, "saved_services", { written: Date.now(), kept: {}, records: lines });
+  await assertUnchanged(checkout, (await checkProgram(ROOT)).lines);
+  console.log("saved_services");
 }

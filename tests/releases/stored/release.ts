@@ -19,6 +19,7 @@ export const RELEASES = [
   "00c1d0e5",
   "dc387ef8",
   "e686ddfc",
+  "1fa12b9b",
 ] as const;
 
 /** The commit of a release. */

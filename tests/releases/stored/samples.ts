@@ -6,6 +6,7 @@
 
 import type { MeshOptions } from "../../../mod.ts";
 import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./broker_parts.ts";
+import { DATES, DATES_IN_ROWS } from "./date_parts.ts";
 import { CHANGE_LOG, LEFT_TICKET } from "./deno_parts.ts";
 import type { ENGINES } from "./engines.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
@@ -75,6 +76,7 @@ export const STORE: Sample = store([
   SESSIONS,
   MESSAGES,
   TRANSACTION_EVENTS,
+  DATES,
 ]);
 
 /** The parts that are in the bucket `muon.flow`. */
@@ -97,6 +99,7 @@ export const STORE_WITH_TABLES: Sample = store([
   indexedRows("citySales", LONG),
   UNIQUE_FIELD,
   PARSED_UNIQUE_FIELDS,
+  DATES_IN_ROWS,
 ]);
 
 /** The sample of a backup, which leaves out locks. */
