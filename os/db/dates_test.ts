@@ -197,6 +197,29 @@ test("a library whose JSON Schema may hide what it takes gets the text first", a
   assert.deepEqual(await rows.get("1"), { at: day(1).toJSON() });
 });
 
+test("with valibot, a union keeps a date, and a loose object keeps a text", async () => {
+  await using mesh = await open();
+  // Converts as @valibot/to-json-schema does, which writes the same for an object and a loose object.
+  const convert = (valibotSchema, options) => {
+    const { type, entries, options: all } = valibotSchema;
+    if (type === "date" && options.errorMode !== "ignore") throw new Error("a date has no JSON Schema");
+    const fields = Object.entries(entries ?? {}).map(([name, field]) => [name, convert(field, options)]);
+    const jsonSchema = entries
+      ? { type: "object", properties: Object.fromEntries(fields) }
+      : all
+      ? { anyOf: all.map((one) => convert(one, options)) }
+      : {};
+    return options.overrideSchema({ valibotSchema, jsonSchema }) ?? jsonSchema;
+  };
+  for (const [other, at] of [[v.object({}), day(1)], [v.looseObject({}), day(1).toJSON()]]) {
+    const schema = v.union([v.object({ at: v.date() }), other]);
+    const input = ({ libraryOptions }) => convert(schema, libraryOptions);
+    const rows = mesh.use(kv("lines", { "~standard": { ...schema["~standard"], jsonSchema: { input } } }));
+    await rows.set("1", { at: day(1) });
+    assert.deepEqual(await rows.get("1"), { at });
+  }
+});
+
 test("a row of a plain schema is parsed and validated once", async (t) => {
   await using mesh = await open();
   for (const Row of [Paid, z.union([Paid, Open]), Open.extend({ paid: caught })]) {
