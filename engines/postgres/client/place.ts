@@ -7,8 +7,14 @@
 import { creationAdvice, EngineError, MissingTablesError } from "../../../runtime/engine_support/errors.ts";
 import type { PostgresSession } from "./postgres.ts";
 
-/** Makes processes change the schema one after another: `IF NOT EXISTS` alone fails in a race. The number is "muon". */
-export const SCHEMA_LOCK = "SELECT pg_advisory_xact_lock(1836412782)";
+/**
+ * Makes processes change the schema one after another: `IF NOT EXISTS` alone fails in a race. The number is "muon".
+ *
+ * A session remembers which names it has not found, and learns of new objects only when it locks a table. An advisory lock does
+ * not count, so the second statement locks a table of the catalog.
+ */
+export const SCHEMA_LOCK =
+  "SELECT pg_advisory_xact_lock(1836412782); SELECT FROM pg_catalog.pg_class LIMIT 0";
 
 /** Options of {@link findPlace}. */
 export interface PlaceOptions {
