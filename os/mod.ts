@@ -26,6 +26,7 @@ export type {
 export type { Condition, Field, ListField, Query } from "./store/query.ts";
 export { duplicateField } from "./store/unique.ts";
 export { type Row, type Table, table, type TableOptions } from "./db/table.ts";
+export { deleteMany } from "./db/delete_many.ts";
 export { rewrite } from "./db/rewrite.ts";
 export { transaction } from "./kv/transaction.ts";
 export type { Fence } from "./store/fence.ts";

@@ -11,8 +11,8 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import { sqlFailure } from "../../runtime/system/database.ts";
 import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { untilAborted } from "../../runtime/util/async.ts";
-import type { Db } from "../store/db.ts";
-import type { KvStep } from "../store/kv.ts";
+import type { Db, DbQuery } from "../store/db.ts";
+import type { KvEntry, KvStep } from "../store/kv.ts";
 import { notRetryable } from "../store/retries.ts";
 import type { ObjectNamespace, OutgoingMessage } from "./bindings.ts";
 import type { ObjectSql } from "./object_sql.ts";
@@ -20,14 +20,20 @@ import type { ObjectSql } from "./object_sql.ts";
 /** What an object does for Workers. */
 export interface Operations
   extends
-    Pick<ObjectSql, "get" | "list" | "changes" | "report" | "find" | "count" | "index">,
+    Pick<ObjectSql, "get" | "list" | "changes" | "report" | "count" | "index">,
     Required<Pick<Db, "addUnique" | "listUnique" | "dropUnique">> {
+  /** Returns a page of rows. With `withRowsRead`, which earlier releases neither send nor know, it also tells its cost. */
+  find(
+    query: DbQuery & { readonly withRowsRead?: boolean },
+  ): readonly KvEntry[] | { readonly entries: readonly KvEntry[]; readonly rowsRead: number };
   /** As `find`, with `has` or `offset`. An object of an earlier release refuses this name, but might ignore those options. */
-  findWithOptions: ObjectSql["find"];
+  findWithOptions: Operations["find"];
   /** As `count`, with `has`. */
   countWithOptions: ObjectSql["count"];
   /** As `index`, for a list. */
   indexList: ObjectSql["index"];
+  /** As `index`, for several fields. */
+  indexCompound: ObjectSql["index"];
   /** Performs all steps or none. */
   commit(steps: readonly KvStep[]): Promise<number | undefined>;
   /** Makes it the object that runs a job, and looks whether that is due. */

@@ -13,6 +13,7 @@ import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { KvStep } from "../store/kv.ts";
+import { rowsReadFor } from "../store/rows_read.ts";
 import { SqlUnique } from "../store/sql_unique.ts";
 import type { JobTimes } from "../sync/every.ts";
 import { OBJECTS, queuesOf } from "./bindings.ts";
@@ -173,12 +174,16 @@ class MuonObject {
     changes: (watch) => this.#sql.changes(watch),
     report: (queries) => this.#sql.report(queries),
     resend: (messages) => this.#wakeAt(this.#unsent.keep(messages)),
-    find: (query) => this.#sql.find(query),
+    find: ({ withRowsRead, ...query }) => {
+      const entries = this.#sql.find(query);
+      return withRowsRead ? { entries, rowsRead: rowsReadFor(entries) } : entries;
+    },
     count: (filter) => this.#sql.count(filter),
     index: (field) => this.#sql.index(field),
-    findWithOptions: (query) => this.#sql.find(query),
+    findWithOptions: (query) => this.#operations.find(query),
     countWithOptions: (filter) => this.#sql.count(filter),
     indexList: (field) => this.#sql.index(field),
+    indexCompound: (fields) => this.#sql.index(fields),
     commit: (steps) => this.#unique.commit(steps),
     addUnique: (field) => this.#unique.add(field),
     listUnique: () => this.#unique.list(),

@@ -10,9 +10,12 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import { nameIn } from "../../runtime/system/namespace.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type ChangeQuery, type ChangeReport, READ_CHANGES } from "../store/change_reads.ts";
+import { COMPOUND_INDEXES, compoundOf } from "../store/compound_index.ts";
 import type { Db, DbAbilities, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import type { KvChange, KvEntry, KvListOptions, KvOptions, KvStep } from "../store/kv.ts";
 import { listOf } from "../store/names.ts";
+import { indexEachField } from "../store/query_abilities.ts";
+import { withRowsRead } from "../store/rows_read.ts";
 import { Watches, type WatchSession } from "../store/watches.ts";
 import { OBJECTS, objectsOf } from "./bindings.ts";
 import { type Link, linkTo } from "./link.ts";
@@ -35,6 +38,7 @@ export class ObjectStore implements Db {
     relays: true,
   };
   readonly queryOptions = ["has", "offset"] as const;
+  readonly [COMPOUND_INDEXES] = true;
   readonly #link: Link;
   readonly #watches: Watches;
 
@@ -91,11 +95,12 @@ export class ObjectStore implements Db {
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
-    return await this.#link(
+    const page = await this.#link(
       query.has?.length || query.offset ? "findWithOptions" : "find",
-      query,
+      query.order === undefined ? query : { ...query, withRowsRead: true },
       options?.signal,
     );
+    return "rowsRead" in page ? withRowsRead(page.entries, page.rowsRead) : page;
   }
 
   async count(filter: DbFilter, options?: KvOptions): Promise<number> {
@@ -103,7 +108,18 @@ export class ObjectStore implements Db {
   }
 
   async index(table: string, field: string): Promise<void> {
+    if (compoundOf(field) !== undefined) return await this.#indexCompound({ table, field });
     while (!await this.#link(listOf(field) === undefined ? "index" : "indexList", { table, field }));
+  }
+
+  async #indexCompound(index: DbField): Promise<void> {
+    try {
+      while (!await this.#link("indexCompound", index));
+    } catch (error) {
+      if (!(error instanceof MuonError && error.status === "unimplemented")) throw error;
+      // The object belongs to a Worker of an earlier release.
+      await indexEachField(this, index);
+    }
   }
 
   async addUnique(unique: DbField): Promise<void> {

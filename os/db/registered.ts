@@ -23,6 +23,7 @@ import {
 } from "../store/kv.ts";
 import { Watches } from "../store/watches.ts";
 import { KIND } from "./databases.ts";
+import { COMPOUND_INDEXES } from "../store/compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
 import { type DbNode, RegisteredAddress } from "./registered_address.ts";
@@ -48,6 +49,8 @@ interface Place {
 
 /** Passes each operation to the store at the current place. */
 class RegisteredDb implements Db {
+  /** The store at each place gets such an index in the form that it can take. */
+  readonly [COMPOUND_INDEXES] = true;
   readonly #options: Options;
   readonly #records: RecordWatch;
   readonly #watches: Watches;

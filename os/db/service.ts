@@ -14,6 +14,7 @@ import { allowInOs } from "../auth/allow.ts";
 import { osCredentials } from "../auth/credentials.ts";
 import type { Entry } from "../kv/bucket.ts";
 import { isConflict } from "../kv/bucket_writes.ts";
+import { COMPOUND_INDEXES, compoundOf } from "../store/compound_index.ts";
 import { LOCKS } from "../store/fence.ts";
 import type { KvEntry, KvOptions } from "../store/kv.ts";
 import { isKey, isName, listOf } from "../store/names.ts";
@@ -29,11 +30,12 @@ import {
 } from "../kv/service_methods.ts";
 import { stores } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
-import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
+import { addIndex, addUnique, checkQuery, indexEachField } from "../store/query_abilities.ts";
 import { databases, searchable } from "./databases.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../store/db.ts";
 import { type AnyQuery, checkedField, compile, decompile } from "../store/query.ts";
-import { PAGE, TableCore } from "./table.ts";
+import { TableCore } from "./table.ts";
+import { PAGE } from "./table_pages.ts";
 
 /** Names a row. */
 export interface RowRequest {
@@ -73,7 +75,7 @@ export interface DbMethods extends StoreMethods {
   count(input: SearchRequest, ctx: Context): Promise<{ readonly count: number }>;
   /** Returns up to 256 entries as they are stored. */
   find(input: SearchRequest, ctx: Context): AsyncIterable<KvEntry>;
-  /** Creates an index. */
+  /** Creates an index. That of several fields is written as `customer,at`. */
   index(input: { readonly table: string; readonly field: string }, ctx: Context): Promise<void>;
   /** Makes a field unique. */
   unique(input: DbField, ctx: Context): Promise<void>;
@@ -167,7 +169,7 @@ export const dbService: DbMethods = {
   index: (input, ctx) =>
     ctx.use(databases).of(nameOf(input)).use(
       (kv) => {
-        checkedField(listOf(input.field) ?? input.field);
+        if (compoundOf(input.field) === undefined) checkedField(listOf(input.field) ?? input.field);
         return addIndex(searchable(kv), input);
       },
       ctx,
@@ -202,6 +204,7 @@ function tableOf(input: { readonly table: string }, ctx: Context): TableCore {
 class ServiceDb extends ServiceKv implements Db {
   /** The service refuses what the store of a table cannot do. */
   readonly queryOptions = ["has", "offset"] as const;
+  readonly [COMPOUND_INDEXES] = true;
   readonly #client: Client<DbMethods>;
 
   constructor(client: Client<DbMethods>, options: ServiceKvOptions) {
@@ -226,7 +229,12 @@ class ServiceDb extends ServiceKv implements Db {
   }
 
   async index(table: string, field: string): Promise<void> {
-    await this.#client.index({ table, field }).catch(listOf(field) ? rethrowNewer : rethrow);
+    await this.#client.index({ table, field }).catch((error) => {
+      // An earlier release takes several fields for an invalid name.
+      const isUnknown = compoundOf(field) !== undefined && Object(error).status === "invalid_argument";
+      if (isUnknown) return indexEachField(this, { table, field });
+      return listOf(field) ? rethrowNewer(error) : rethrow(error);
+    });
   }
 
   async addUnique(unique: DbField): Promise<void> {

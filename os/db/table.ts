@@ -24,21 +24,21 @@ import {
 import type { BucketOptions } from "../kv/bucket_writes.ts";
 import type { Draft } from "../kv/draft.ts";
 import type { Recent } from "../recent.ts";
+import { isCompound, storedIndexesOf } from "../store/compound_index.ts";
 import { LOCKS } from "../store/fence.ts";
-import type { KvEntry, KvOptions } from "../store/kv.ts";
+import type { KvEntry } from "../store/kv.ts";
 import { longTextsField, MAX_INDEXED } from "../store/long_texts.ts";
 import { checkName, isField, listOf } from "../store/names.ts";
-import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
-import { isList } from "../store/sql_search.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
-import { addIndex, addUnique, checkQuery } from "../store/query_abilities.ts";
+import { addIndex, addUnique } from "../store/query_abilities.ts";
 import { duplicateError, duplicateField, notUniqueField } from "../store/unique.ts";
 import { databases, searchable } from "./databases.ts";
 import { dateFieldsOf } from "./date_fields.ts";
-import { countInParts, findInParts } from "./long_lists.ts";
-import { comparableRow, digestFieldOf, isStoredAsRead, withParsedValues } from "./row_values.ts";
+import { comparableRow, digestFieldOf, isStoredAsRead } from "./row_values.ts";
+import type { DeclaredIndexes, SlowQueries } from "./slow_queries.ts";
+import { TablePages } from "./table_pages.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
-import type { Db, DbFilter, DbQuery, DbValue } from "../store/db.ts";
+import type { Db, DbQuery } from "../store/db.ts";
 import {
   type AnyQuery,
   compile,
@@ -52,13 +52,6 @@ import {
 } from "../store/query.ts";
 import { readMissingKey, withWarmUp } from "../warm_ups.ts";
 
-/** Number of rows that are read at a time, at first. */
-export const PAGE = 256;
-/**
- * When the next page is twice as large: if one took from `slow` to `limit` ms, and is below these sizes. For a range in the
- * order of keys, each page reads the whole range of the index.
- */
-const GROWTH = { slow: 20, limit: 1_000, rows: 8_192, bytes: 4 * 2 ** 20 } as const;
 /** How long the first query waits for the indexes, in ms. */
 const INDEXING = 2_000;
 
@@ -97,11 +90,13 @@ export interface TableOptions<T> {
  * Declares a table, in the store that `--db` chooses; by default that of `--kv`.
  *
  * @param schema Schema of the rows. They are objects, and are stored as JSON.
+ * @param options Besides single fields, `index` takes lists of two or three fields. Such an index serves equal values of its
+ * first fields, with an order or a range on the next. The texts of its fields may have any length.
  * @throws {TypeError} If the name, the schema, an index or a unique field is invalid.
  *
  * @example
  * ```ts
- * const orders = table("orders", Order, { index: ["customer"] });
+ * const orders = table("orders", Order, { index: [["customer", "cents"]] });
  *
  * for await (const { value } of ctx.use(orders).find({ where: { customer: "ann" }, order: "-cents" })) print(value);
  * ```
@@ -109,20 +104,34 @@ export interface TableOptions<T> {
 export function table<T extends object>(
   name: string,
   schema: StandardSchemaV1<unknown, T>,
-  options: TableOptions<NoInfer<T>> = {},
+  options: Omit<TableOptions<NoInfer<T>>, "index"> & {
+    readonly index?: readonly (
+      | NonNullable<TableOptions<NoInfer<T>>["index"]>[number]
+      | readonly [
+        Field<NoInfer<T>> | DateField<NoInfer<T>>,
+        Field<NoInfer<T>> | DateField<NoInfer<T>>,
+        (Field<NoInfer<T>> | DateField<NoInfer<T>>)?,
+      ]
+    )[];
+  } = {},
 ): Resource<Table<T>> {
   warnOfNames(options, { names: ["index", "unique"], of: "table" });
   const { index = [], unique = [] } = options;
   checkName("table", name);
   checkSchema(name, schema);
-  checkFields(`index of the table ${name}`, index, (field) => isField(listOf(field) ?? field));
+  checkFields(
+    `index of the table ${name}`,
+    index,
+    (item) => Array.isArray(item) || isField(listOf(item) ?? item),
+  );
   checkFields(`unique of the table ${name}`, unique, isField);
-  const indexed = [...new Set([...index, ...unique])];
+  const indexed = [...new Set([...index.filter((item) => typeof item === "string"), ...unique])];
+  const compound = index.filter((item) => Array.isArray(item)).map((fields) => checkedCompound(name, fields));
   const resource: Resource<TableCore> = {
     name: `table ${name}`,
     open: (context) => {
       const [store, locks] = [context.use(databases).of(name), context.use(stores).of(LOCKS)];
-      return new TableCore({ name, schema, index: indexed, unique, context, store, locks });
+      return new TableCore({ name, schema, index: indexed, compound, unique, context, store, locks });
     },
     ready: (table) => table.ready(),
     bind: (table, call) => counted(table.within(call), call),
@@ -139,15 +148,21 @@ function checkFields(option: string, fields: unknown, isValid: (field: unknown) 
   );
 }
 
+function checkedCompound(table: string, fields: unknown): readonly string[] {
+  if (isCompound(fields)) return [...fields];
+  throw new TypeError(
+    `An index of several fields of the table ${table} must list two or three different fields, none of them a list: ` +
+      `current value is ${valueText(fields)}`,
+  );
+}
+
 /** Time between two looks at the indexes of a table, in ms. Readiness is checked far more often. */
 const INDEX_CHECK = 60_000;
 
 const NOT_COMPARED = "a unique field is compared as it was given, not as it is read";
 
 /** What all handlers of a table share. */
-export interface SharedTable extends BucketOptions {
-  /** The fields with an index. */
-  readonly index: readonly string[];
+export interface SharedTable extends BucketOptions, DeclaredIndexes {
   /** The unique fields. @default {none} */
   readonly unique?: readonly string[];
   /** Until when the store is taken to keep these fields unique, in ms on the steady clock. */
@@ -166,15 +181,20 @@ export interface SharedTable extends BucketOptions {
   sample?: KvEntry | undefined;
   /** The reasons of the warnings that were logged. */
   warned?: Set<string>;
+  /** Warns of the queries that lack an index. */
+  slowQueries?: SlowQueries;
 }
 
 /** Implements {@link Table}. */
 export class TableCore extends BucketCore {
+  /** Reads its stored rows. */
+  readonly pages: TablePages;
   readonly #shared: SharedTable;
   readonly #call: StoreCall | undefined;
 
   constructor(shared: SharedTable, call?: StoreCall, draft?: Draft) {
     super(shared, call, draft);
+    this.pages = new TablePages(shared, call);
     this.#shared = shared;
     this.#call = call;
   }
@@ -246,7 +266,7 @@ export class TableCore extends BucketCore {
     if (typeof given !== "number" && !(typeof given === "string" && isSearchable(given))) return;
     const { name: table } = this.#shared;
     const where = [{ field, in: [given] }];
-    const [row] = await this.#use("find", (db, options) => db.find({ table, where, limit: 1 }, options));
+    const [row] = await this.pages.use("find", (db, options) => db.find({ table, where, limit: 1 }, options));
     if (row !== undefined && row.key !== `${table}/${key}`) throw duplicateError({ table, field });
   }
 
@@ -291,7 +311,7 @@ export class TableCore extends BucketCore {
 
   async #makeUnique(): Promise<void> {
     const { name: table, unique = [], context } = this.#shared;
-    await this.#use("index", async (db) => {
+    await this.pages.use("index", async (db) => {
       for (const field of unique) await addUnique(db, { table, field });
     });
     this.#shared.uniqueUntil = context!.system.clock.now() + INDEX_CHECK;
@@ -306,12 +326,12 @@ export class TableCore extends BucketCore {
 
   /** @param how `probes`: whether to check first that the table can be read. */
   async #createIndexes({ probes }: { readonly probes: boolean }): Promise<void> {
-    const { name, index, context, trustedUntil = 0 } = this.#shared;
+    const { name, context, trustedUntil = 0 } = this.#shared;
     const clock = context?.system.clock;
-    await this.#use("index", async (db, options) => {
+    await this.pages.use("index", async (db, options) => {
       if (probes) await db.find({ table: name, where: [], limit: 1 }, options);
       if (clock !== undefined && clock.now() < trustedUntil) return;
-      for (const field of index) {
+      for (const field of this.#storedIndexes) {
         await addIndex(db, { table: name, field }).catch((error) => this.#refused(db, error));
       }
       if (clock !== undefined) this.#shared.trustedUntil = clock.now() + INDEX_CHECK;
@@ -321,10 +341,16 @@ export class TableCore extends BucketCore {
     this.#shared.store.throwIfEmptied();
   }
 
+  /** The indexes that the store needs, as it takes them. */
+  get #storedIndexes(): string[] {
+    const { index, compound = [] } = this.#shared;
+    return [...new Set([...index, ...compound.flatMap(storedIndexesOf).map((fields) => fields.join())])];
+  }
+
   /** On the edge, tells later requests that the indexes exist. */
   get #indexedInIsolate(): Recent<true> | undefined {
-    const { name, index, store } = this.#shared;
-    return store.recent(`indexes ${name} ${index.join()}`, Infinity);
+    const { name, store } = this.#shared;
+    return store.recent(`indexes ${name} ${this.#storedIndexes.join(" ")}`, Infinity);
   }
 
   /** A table works without an index that this account may not create, or that its rows do not fit. The error says what to do. */
@@ -343,10 +369,11 @@ export class TableCore extends BucketCore {
   }
 
   override report(): ResourceFact[] {
-    const { index, unique = [] } = this.#shared;
+    const { index, compound = [], unique = [] } = this.#shared;
+    const indexes = [...index, ...compound.map((fields) => `(${fields.join(", ")})`)];
     return [
       ...super.report(),
-      { name: "indexes", value: index.join(", ") || "none" },
+      { name: "indexes", value: indexes.join(", ") || "none" },
       ...unique.length === 0 ? [] : [{ name: "unique", value: unique.join(", ") }],
     ];
   }
@@ -373,81 +400,32 @@ export class TableCore extends BucketCore {
     { onInvalid, ...others }: ScanOptions = {},
   ): AsyncGenerator<Row<unknown>, void> {
     warnOfNames(others, { names: ["onInvalid"], of: "table.find" });
-    const { offset, ...compiled } = this.#compile(query);
-    if (!this.#shared.indexed) await this.#indexSoon();
-    const where = await this.#withParsedValues(compiled.where);
-    const now = () => this.#shared.context?.system.clock.now() ?? 0;
-    for (let { after, limit } = compiled, size = PAGE; limit > 0;) {
-      const isFirst = after === compiled.after;
-      const page = {
-        ...compiled,
-        where,
-        ...(isFirst && offset ? { offset } : {}),
-        after,
-        limit: Math.min(limit, size),
-      };
-      const entries = await this.#use("find", async (db, options) => {
-        this.#check(db, page);
-        const began = now();
-        const bounded = db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES };
-        const found = await findInParts(db, bounded, options);
-        // The service muon.db takes no larger pages.
-        if (db.name !== "muon") size = Math.max(size, grownSize(found, { took: now() - began, where }));
-        return found;
-      });
+    const compiled = await this.compile(query);
+    let { limit } = compiled;
+    for await (const entries of this.pages.find(compiled, { wanted: () => limit, warns: true })) {
       for (const entry of entries) {
         const stored = tryParse(entry);
-        after = positionOf(entry, compiled, stored);
+        const position = positionOf(entry, compiled, stored);
         const row = await this.decodeOrSkip(entry, onInvalid, stored);
         if (row === undefined) continue;
         limit--;
-        yield { key: row.key, value: row.value, revision: row.revision, cursor: cursorOf(after, compiled) };
+        yield { ...row, cursor: cursorOf(position, compiled) };
         await this.#shared.store.loop.next();
       }
-      if (entries.length < page.limit && bytesIn(entries) < PAGE_BYTES) return;
-      this.#call?.signal.throwIfAborted();
     }
   }
 
   async count(query: Pick<AnyQuery, "where"> = {}): Promise<number> {
-    const { table, where, has } = this.#compile(query);
-    if (!this.#shared.indexed) await this.#indexSoon();
-    const filter = { table, where: await this.#withParsedValues(where), ...has && { has } };
-    return await this.#use("count", (db, options) => {
-      this.#check(db, filter);
-      return countInParts(db, filter, options);
-    });
+    const { table, where, has } = await this.compile(query);
+    return await this.pages.count({ table, where, ...has && { has } });
   }
 
-  #compile(query: AnyQuery): DbQuery {
-    const { name, schema } = this.#shared;
-    return compile(name, query, dateFieldsOf(schema));
-  }
-
-  #withParsedValues(where: DbFilter["where"]): Promise<DbFilter["where"]> {
-    const anyRow = { table: this.#shared.name, where: [], limit: 1 };
-    return withParsedValues(this.#shared, where, {
-      having: (field, values) => this.#rowsWith(field, values),
-      sample: async () =>
-        this.#shared.sample ??= (await this.#use("find", (db, options) => db.find(anyRow, options)))[0],
-    });
-  }
-
-  /** Returns the entries that have one of some stored values in a unique field. */
-  async #rowsWith(field: string, values: readonly DbValue[]): Promise<KvEntry[]> {
-    const entries: KvEntry[] = [];
-    for (let first = 0; first < values.length; first += PAGE) {
-      const where = [{ field, in: values.slice(first, first + PAGE) }];
-      const query = { table: this.#shared.name, where, limit: PAGE };
-      entries.push(...await this.#use("find", (db, options) => db.find(query, options)));
-    }
-    return entries;
-  }
-
-  /** A query must not depend on an index that another program has declared. The service `muon.db` knows no declarations. */
-  #check(db: Db, query: DbFilter): void {
-    const { context, index } = this.#shared;
-    checkQuery(db, query, (field) => context === undefined || index.includes(field));
+  /** Checks a query, and translates it for the store. */
+  async compile(query: AnyQuery): Promise<DbQuery> {
+    const { name, schema, indexed } = this.#shared;
+    const compiled = compile(name, query, dateFieldsOf(schema));
+    if (!indexed) await this.#indexSoon();
+    return { ...compiled, where: await this.pages.withParsedValues(compiled.where) };
   }
 
   /** Creates the indexes for the first query. If it needs none, it waits only for those that are built quickly. */
@@ -468,21 +446,4 @@ export class TableCore extends BucketCore {
     await waited.promise;
     timer.cancel();
   }
-
-  #use<T>(operation: string, work: (db: Db, options: KvOptions) => Promise<T>): Promise<T> {
-    const { name, store } = this.#shared;
-    return store.use((kv, options) => work(searchable(kv), options), this.#call, `${operation} ${name}`);
-  }
-}
-
-/** Returns the number of rows to read after a page that took some ms, or 0 if it is not worth growing. */
-function grownSize(
-  page: readonly KvEntry[],
-  { took, where }: Pick<DbFilter, "where"> & { readonly took: number },
-): number {
-  const room = Math.min(GROWTH.limit / took, GROWTH.rows / page.length, GROWTH.bytes / bytesIn(page));
-  if (page.length === 0 || room <= 1) return 0;
-  // Each page of a list reads all rows of its values, so the second page takes as many as it may.
-  if (where.some(isList)) return Math.min(GROWTH.rows, Math.floor(Math.max(2, room) * page.length));
-  return took >= GROWTH.slow ? 2 * page.length : 0;
 }

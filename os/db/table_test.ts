@@ -223,6 +223,49 @@ test("the second page of a list is as large as the size of its rows allows", asy
   assert.deepEqual(limits, [256, 8_192, 256, 1_038]);
 });
 
+test("an index of several fields lists two or three different fields", () => {
+  const wrong = [[], ["a"], ["a", "a"], ["a", "b", "c", "d"], ["a", "tags[]"], ["a", "b'"], ["a", ["b"]], [
+    "a",
+    "b",
+    undefined,
+  ]];
+  for (const fields of wrong) {
+    assert.throws(() => table("t", z.any(), { index: [fields] as never }), /two or three different fields/);
+  }
+  assert.throws(() => table("t", z.any(), { index: ["a,b"] }), /must list fields/);
+  assert.throws(() => table("t", z.any(), { unique: [["a", "b"]] as never }), /must list fields/);
+  const Row = z.object({ owner: z.string(), at: z.date(), tags: z.array(z.string()) });
+  table("t", Row, { index: [["owner", "at"], "tags[]"], unique: ["owner"] });
+  // @ts-expect-error: the rows have no such field.
+  table("t", Row, { index: [["owner", "time"]] });
+  // @ts-expect-error: a list has an index of its own.
+  table("t", Row, { index: [["owner", "tags"]] });
+});
+
+test("a store without indexes of several fields gets an index for each field, and long texts stay allowed", async () => {
+  const indexed = new Set<string>();
+  class Basic extends MemoryKv {
+    override index(_table?: string, field?: string): Promise<void> {
+      indexed.add(field!);
+      return super.index();
+    }
+  }
+  const create = ({ system }: PluginContext) => {
+    const store = new Basic(system);
+    return Object.assign(store, { can: { ...store.can, unindexed: false } });
+  };
+  await using mesh = await connect({
+    ...withStore({ db: "basic:" }),
+    plugins: [definePlugin({ kind: "db", name: "basic", create })],
+  });
+  const resource = table("t", z.any(), { index: ["d", ["a", "b", "c"]] });
+  await mesh.use(resource).set("1", { a: "x".repeat(5_000), c: 1 });
+  assert.equal(await mesh.use(resource).count({ where: { c: 1 } }), 1);
+  assert.deepEqual([...indexed], ["d", "a", "b", "c"]);
+  await assert.rejects(mesh.use(resource).count({ where: { e: 1 } }), /has no index/);
+  assert.deepEqual(resource.report!(mesh.use(resource)).at(-1), { name: "indexes", value: "d, (a, b, c)" });
+});
+
 test("readiness checks look at the indexes once a minute", async () => {
   const clock = new VirtualClock();
   let looks = 0;

@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
+import { COMPOUND_INDEXES, compoundOf } from "./compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "./db.ts";
 import { listOf } from "./names.ts";
 
@@ -40,13 +41,21 @@ export function checkQuery(
 }
 
 /**
- * As {@link Db.index}.
+ * As {@link Db.index}. A store without indexes of several fields gets an index for each of those fields.
  *
  * @throws {MuonError} `unimplemented`, for the index of a list if the store cannot search lists.
  */
 export function addIndex(db: Db, { table, field }: DbField): Promise<void> {
+  if (compoundOf(field) !== undefined && !(COMPOUND_INDEXES in db)) {
+    return indexEachField(db, { table, field });
+  }
   if (listOf(field) === undefined || db.queryOptions?.includes("has")) return db.index(table, field);
   return Promise.reject(refusalOf(db.name, `index the list ${listOf(field)} of ${table}`));
+}
+
+/** Creates an index for each field of an index such as `customer,at`. */
+export async function indexEachField(db: Db, { table, field }: DbField): Promise<void> {
+  for (const part of compoundOf(field)!) await db.index(table, part);
 }
 
 /**

@@ -3,12 +3,14 @@
  *
  * `CREATE INDEX` reads the whole file, and no process can write meanwhile, not even to renew a lock. So in a large file,
  * an index is a table of its own, which is filled in many short transactions. Triggers keep it up to date, whichever
- * release of muon writes. The index of a list is always such a table, with a row for each item.
+ * release of muon writes. The index of a list is always such a table, with a row for each item. So is an index of several
+ * fields, because SQLite seeks to a cursor only among real columns.
  *
  * @module
  */
 
 import type { SqlRunner } from "../../runtime/system/database.ts";
+import { compoundOf } from "./compound_index.ts";
 import { listOf } from "./names.ts";
 import { columnsOf, type Dialect, inTable } from "./sql_search.ts";
 
@@ -64,18 +66,56 @@ export interface Index {
   readonly from: string;
 }
 
+/** The complete indexes of a table. It reads the file's catalog once, when it is first asked. */
+export class TableIndexes {
+  readonly #database: SqlRunner;
+  readonly #table: string;
+  #found: readonly string[] | undefined;
+
+  constructor(database: SqlRunner, table: string) {
+    this.#database = database;
+    this.#table = table;
+  }
+
+  /** Returns the index of a field, or of several fields that are written as `customer,at`. */
+  of(field: string): Index | undefined {
+    const name = nameOf(this.#table, field);
+    if (this.#names.includes(name)) {
+      return { field: columnsOf(DIALECT, field)[0]!, from: `kv INDEXED BY "${name}"` };
+    }
+    if (!this.#names.includes(`${name}/rows`) || progressOf(this.#database, name) !== undefined) {
+      return undefined;
+    }
+    return { field: "field", from: `"${name}/rows"` };
+  }
+
+  /** Returns the fields of each index that has several. */
+  compound(): (readonly string[])[] {
+    return this.#names.flatMap((name) => {
+      const [, , index, kind] = name.replaceAll("^", "").split("/");
+      const fields = kind === "rows" ? compoundOf(index) : undefined;
+      return fields !== undefined && this.of(index!) !== undefined ? [fields] : [];
+    });
+  }
+
+  get #names(): readonly string[] {
+    const prefix = nameOf(this.#table, "");
+    // `0` follows `/`.
+    return this.#found ??= this.#database.prepare(
+      "SELECT name FROM sqlite_master WHERE name > ? AND name < ?",
+    )
+      .all(prefix, `${prefix.slice(0, -1)}0`).map(({ name }) => String(name));
+  }
+}
+
 /** Returns the index of a field, or `undefined` if it has none that is complete. */
 export function findIndex(database: SqlRunner, table: string, field: string): Index | undefined {
-  const name = nameOf(table, field);
-  const found = database.prepare("SELECT name FROM sqlite_master WHERE name IN (?,?)").all(
-    name,
-    `${name}/rows`,
-  );
-  if (found.some((one) => one.name === name)) {
-    return { field: columnsOf(DIALECT, field)[0]!, from: `kv INDEXED BY "${name}"` };
-  }
-  if (found.length === 0 || progressOf(database, name) !== undefined) return undefined;
-  return { field: "field", from: `"${name}/rows"` };
+  return new TableIndexes(database, table).of(field);
+}
+
+/** Returns the columns that an index has before `field`, for all of its fields but the last. */
+export function equalColumns(fields: readonly unknown[]): string[] {
+  return fields.map((_, at) => `equal${at}`);
 }
 
 /**
@@ -86,18 +126,22 @@ export function findIndex(database: SqlRunner, table: string, field: string): In
 export function buildIndex(database: SqlRunner, table: string, field: string): boolean {
   if (findIndex(database, table, field) !== undefined) return true;
   const name = nameOf(table, field);
-  const list = listOf(field);
-  const expression = list === undefined ? columnsOf(DIALECT, field)[0]! : ITEM;
+  const [list, fields] = [listOf(field), compoundOf(field)];
+  const expression = list === undefined
+    ? (fields ?? [field]).flatMap((part) => columnsOf(DIALECT, part)).join()
+    : ITEM;
   database.exec("CREATE TABLE IF NOT EXISTS indexing(name TEXT PRIMARY KEY, next TEXT NOT NULL)");
   const from = progressOf(database, name);
   if (from === undefined) {
     const small = list === undefined &&
       database.prepare(`SELECT 1 FROM kv LIMIT 1 OFFSET ${LARGE}`).get() === undefined;
     database.exec(
-      small
+      small && fields === undefined
         ? `CREATE INDEX "${name}" ON kv(${expression}, key) WHERE ${inTable(table)}`
         : asTable(name, table, field),
     );
+    // In a small file, one transaction completes an index of several fields, too.
+    while (small && fields !== undefined && !buildIndex(database, table, field));
     return small;
   }
   const end = `${table}0`;
@@ -128,15 +172,22 @@ export function dropIndexTables(database: SqlRunner): void {
 function asTable(name: string, table: string, field: string): string {
   const list = listOf(field);
   const when = (row: "old" | "new") => `WHEN ${row}.key >= '${table}/' AND ${row}.key < '${table}0'`;
+  const fields = compoundOf(field) ?? [field];
+  const columns = [...equalColumns(fields.slice(1)), "field"];
+  const valuesIn = (row: "old" | "new"): string[] => fields.map((part) => fieldIn(row, part));
   const [added, removed] = list === undefined
-    ? [`VALUES(${fieldIn("new", field)}, new.key)`, `= ${fieldIn("old", field)}`]
+    ? [
+      `VALUES(${valuesIn("new").join()}, new.key)`,
+      valuesIn("old").map((value, at) => `${columns[at]} = ${value}`).join(" AND "),
+    ]
     : [
       `SELECT DISTINCT ${ITEM}, new.key FROM ${itemsIn("new", list)}`,
-      `IN (SELECT ${ITEM} FROM ${itemsIn("old", list)})`,
+      `field IN (SELECT ${ITEM} FROM ${itemsIn("old", list)})`,
     ];
   const add = `INSERT INTO "${name}/rows" ${added};`;
-  const remove = `DELETE FROM "${name}/rows" WHERE field ${removed} AND key = old.key;`;
-  return `CREATE TABLE "${name}/rows"(field NOT NULL, key TEXT NOT NULL, PRIMARY KEY(field, key)) WITHOUT ROWID;
+  const remove = `DELETE FROM "${name}/rows" WHERE ${removed} AND key = old.key;`;
+  const definitions = columns.map((column) => `${column} NOT NULL`).join(", ");
+  return `CREATE TABLE "${name}/rows"(${definitions}, key TEXT NOT NULL, PRIMARY KEY(${columns.join()}, key)) WITHOUT ROWID;
     CREATE TRIGGER "${name}/insert" AFTER INSERT ON kv ${when("new")} BEGIN ${add} END;
     CREATE TRIGGER "${name}/update" AFTER UPDATE OF value ON kv ${when("new")} BEGIN ${remove} ${add} END;
     CREATE TRIGGER "${name}/delete" AFTER DELETE ON kv ${when("old")} BEGIN ${remove} END;

@@ -3,20 +3,24 @@
  *
  * SQLite has no statistics here, so it cannot tell which index suits a query. Instead, a search reads along all useful
  * indexes in turn, a slice at a time, until one of them has the result. That costs a small multiple of the best choice,
- * and no statement blocks the event loop for long.
+ * and no statement blocks the event loop for long. An index of several fields that has just the rows of a query needs no
+ * such race.
  *
  * @module
  */
 
 import type { SqlRunner, SqlStatement, SqlValue } from "../../runtime/system/database.ts";
+import { type IndexPlan, isExact, plansFor } from "./compound_index.ts";
 import { readPage, type SelectPage } from "./drivers/sqlite/pages.ts";
 import { ALIVE } from "./drivers/sqlite/table.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
-import type { DbCondition, DbFilter, DbItem, DbQuery, DbValue } from "./db.ts";
+import type { DbCondition, DbFilter, DbItem, DbQuery } from "./db.ts";
 import { compare } from "./memory_search.ts";
-import { bytesIn } from "./ranges.ts";
-import { columnsOf, headStartOf, inTable, isList, searchSql } from "./sql_search.ts";
-import { amongSql, DIALECT, findIndex, type Index } from "./sqlite_index.ts";
+import { bytesIn, upToBytes } from "./ranges.ts";
+import { withRowsRead } from "./rows_read.ts";
+import { columnsOf, headStartOf, isList, searchSql } from "./sql_search.ts";
+import { DIALECT, type Index, TableIndexes } from "./sqlite_index.ts";
+import { type Range, rangesOf, rangeSql, rest, type Value } from "./sqlite_ranges.ts";
 
 /** Number of rows in a slice: at least, and at most. It doubles with each slice of a path. */
 const SLICE = { least: 32, most: 2_048 } as const;
@@ -30,18 +34,7 @@ const SKIPPED = 8_192;
 /** A query without `offset`. With `positionsOnly`, its rows have empty values. */
 type SearchQuery = DbFilter & Partial<Omit<DbQuery, "offset">> & { readonly positionsOnly?: boolean };
 
-/** A field's value in SQL, where `null` is minus infinity. */
-type Value = string | number;
 type Row = KvEntry & { readonly sorted: Value };
-
-/** Entries that follow each other in an index. SQLite can seek to the start of each of these forms. */
-type Range =
-  /** Those with one value, after a key. Without a value: those of the table. */
-  | { readonly is: Value | undefined; readonly after?: string | undefined }
-  /** Those with one of several values, each after a key. */
-  | { readonly among: readonly DbValue[]; readonly after?: string | undefined }
-  /** Those between two values, in the direction of reading. */
-  | { readonly first: Value | undefined; readonly last: Value | undefined; readonly withoutFirst?: boolean };
 
 /** One way to find all rows that may match. */
 interface Path {
@@ -49,6 +42,8 @@ interface Path {
   readonly index: Index | undefined;
   /** The condition that all its rows meet. */
   readonly meets?: DbCondition | DbItem | undefined;
+  /** How its index of several fields serves the query. */
+  readonly plan?: IndexPlan | undefined;
   /** Whether it has the rows in the order of the query, so that it can stop at the limit. */
   readonly ordered: boolean;
   /** What is left to read, last first. */
@@ -58,6 +53,9 @@ interface Path {
   rows: Row[];
   count: number;
 }
+
+/** The rows or the count of a search. */
+type Result = Pick<Path, "rows" | "count">;
 
 /** Searches one file. `now` is in ms since the epoch. A search yields after each few milliseconds of work. */
 export class SqliteSearch {
@@ -77,8 +75,9 @@ export class SqliteSearch {
       after = { key: last.key, value: last.sorted };
       yield;
     }
-    const { rows } = yield* new Search(this.#database, { ...query, after }, now).run();
-    return rows.map(({ key, value, revision }) => ({ key, value, revision }));
+    const search = new Search(this.#database, { ...query, after }, now);
+    const { rows } = yield* search.run();
+    return withRowsRead(rows.map(({ key, value, revision }) => ({ key, value, revision })), search.read);
   }
 
   /** Counts entries. */
@@ -89,6 +88,9 @@ export class SqliteSearch {
 
 /** One query. Without a `limit`, it counts. */
 class Search {
+  /** The number of rows that the race of its paths has read. */
+  read = 0;
+  readonly #indexes: TableIndexes;
   readonly #database: SqlRunner;
   readonly #query: SearchQuery;
   readonly #now: number;
@@ -98,15 +100,58 @@ class Search {
 
   constructor(database: SqlRunner, query: SearchQuery, now: number) {
     this.#database = database;
+    this.#indexes = new TableIndexes(database, query.table);
     this.#query = query;
     this.#now = now;
     this.#byKey = query.order === undefined && query.limit !== undefined;
   }
 
+  *run(): Generator<void, Result> {
+    const plans = this.#query.where.length === 0 ? [] : plansFor(this.#indexes.compound(), this.#query);
+    const exact = isExact(plans[0], this.#query) ? yield* this.#readExactly(plans[0]) : undefined;
+    return exact ?? (yield* this.#race(this.#paths(plans)));
+  }
+
+  /** Reads each range of a plan with one statement. Returns `undefined` if there are too many rows to count at once. */
+  *#readExactly({ fields, ranges, descending }: IndexPlan): Generator<void, Result | undefined> {
+    const { table, order, limit, bytes, positionsOnly } = this.#query;
+    const index = this.#indexes.of(fields.join())!;
+    const result: Result = { rows: [], count: 0 };
+    let unpaused = 0;
+    for (const range of ranges) {
+      const { sql, values } = rangeSql(range, { table, index, descending });
+      const from = `FROM ${index.from} CROSS JOIN kv USING(key) WHERE ${ALIVE} AND ${sql} LIMIT ?`;
+      if (limit === undefined) {
+        const [row] = this.#all(`SELECT count(*) AS n FROM (SELECT 0 ${from})`, [
+          this.#now,
+          ...values,
+          SLICE.most,
+        ]);
+        if ((result.count += Number(row!.n)) >= SLICE.most) return undefined;
+        continue;
+      }
+      if (unpaused >= SLICE.most) {
+        unpaused = 0;
+        yield;
+      }
+      const sorted = order === undefined ? "0" : "field";
+      const page: SelectPage = (value, most) =>
+        this.#all(`SELECT key, ${value} AS value, revision, ${sorted} AS sorted ${from}`, [
+          ...[this.#now, ...values, most],
+        ]);
+      const found = bytes === undefined
+        ? page(positionsOnly ? "''" : "value", limit) as Row[]
+        : readPage<Row>(page, limit, bytes);
+      // The page of a range may have ended at `bytes`, and rows of other ranges must not follow that gap.
+      result.rows = result.rows.length === 0 ? found : upToBytes(this.#merged(result.rows, found), bytes);
+      unpaused += OVERHEAD + found.length;
+    }
+    return result;
+  }
+
   /** Returns the path that has finished first. */
-  *run(): Generator<void, Path> {
+  *#race(paths: readonly Path[]): Generator<void, Path> {
     const { limit = Infinity, bytes = Infinity } = this.#query;
-    const paths = this.#paths();
     for (let unpaused = 0;;) {
       const done = paths.find(({ ranges, ordered, rows }) =>
         ranges.length === 0 || ordered && (rows.length >= limit || bytesIn(rows) >= bytes)
@@ -117,15 +162,17 @@ class Search {
         yield;
       }
       const path = paths.reduce((a, b) => b.cost < a.cost ? b : a);
-      const cost = OVERHEAD + this.#slice(path);
+      const read = this.#slice(path);
+      const cost = OVERHEAD + read;
+      this.read += read;
       path.cost += path.ordered || !this.#byKey ? cost : cost * INDEX_ONLY;
       unpaused += cost;
     }
   }
 
-  #paths(): Path[] {
-    const { table, where, has = [], order, after, limit } = this.#query;
-    const path = (of: Pick<Path, "index" | "meets" | "ordered" | "ranges">): Path => {
+  #paths(plans: readonly IndexPlan[]): Path[] {
+    const { where, has = [], order, after, limit } = this.#query;
+    const path = (of: Pick<Path, "index" | "meets" | "plan" | "ordered" | "ranges">): Path => {
       const size = of.ordered ? Math.min(SLICE.most, Math.max(SLICE.least, limit!)) : SLICE.least;
       // If most rows match, an ordered path fills the page before the others begin.
       const cost = of.ordered ? 0 : 2 * (limit ?? 0);
@@ -133,7 +180,7 @@ class Search {
     };
     const byKey = this.#byKey;
     const paths: Path[] = [];
-    const sorting = order && findIndex(this.#database, table, order.field);
+    const sorting = order && !plans[0]?.isOrdered ? this.#indexes.of(order.field) : undefined;
     if (order !== undefined && sorting !== undefined) {
       const meets = where.find(({ field }) => field === order.field);
       const ranges = rangesOf(meets, order.descending).flatMap((range) =>
@@ -143,8 +190,9 @@ class Search {
       );
       paths.push(path({ index: sorting, meets, ordered: true, ranges }));
     }
-    for (const meets of [...where, ...has].filter((condition) => condition !== paths[0]?.meets)) {
-      const index = findIndex(this.#database, table, "item" in meets ? `${meets.field}[]` : meets.field);
+    const undecided = plans.at(-1)?.rest ?? where;
+    for (const meets of [...undecided, ...has].filter((condition) => condition !== paths[0]?.meets)) {
+      const index = this.#indexes.of("item" in meets ? `${meets.field}[]` : meets.field);
       if (index === undefined) continue;
       const ranges = rangesOf(meets, false).map((range) =>
         byKey && !("first" in range) ? { ...range, after: after?.key } : range
@@ -156,6 +204,10 @@ class Search {
     if (only?.meets !== undefined && other === undefined && "in" in only.meets && isList(only.meets)) {
       only.cost = -headStartOf(only.meets, this.#query);
     }
+    paths.unshift(...plans.map((plan) => {
+      const ordered = plan.isOrdered && plan.ranges.length === 1;
+      return path({ index: this.#indexes.of(plan.fields.join()), plan, ordered, ranges: [...plan.ranges] });
+    }));
     if (paths.length === 0 || byKey && !paths.some(({ ordered }) => ordered)) {
       const ranges = [{ is: undefined, after: byKey ? after?.key : undefined }];
       paths.unshift(path({ index: undefined, ordered: byKey, ranges }));
@@ -166,9 +218,10 @@ class Search {
   /** Reads the next slice of a path. Returns the number of its rows. */
   #slice(path: Path): number {
     const { table, where, has, order, limit, bytes, positionsOnly } = this.#query;
-    const { index, size } = path;
-    const descending = path.ordered && order?.descending === true;
+    const { index, plan, size } = path;
+    const descending = plan?.descending ?? (path.ordered && order?.descending === true);
     const range = path.ranges.pop()!;
+    const otherRanges = path.ranges.length;
     const { sql, values } = rangeSql(range, { table, index, descending });
     const alone = `FROM ${index?.from ?? "kv"} WHERE ${sql}`;
     const read = Number(
@@ -187,7 +240,7 @@ class Search {
       path.size = Math.min(SLICE.most, 2 * size);
     }
     const isUnmet = (one: DbCondition | DbItem): boolean => one !== path.meets;
-    const unmet = { where: where.filter(isUnmet), has: has?.filter(isUnmet) };
+    const unmet = { where: plan?.rest ?? where.filter(isUnmet), has: has?.filter(isUnmet) };
     const rows = index === undefined
       ? `(SELECT * ${alone} LIMIT ?) AS kv`
       : `(SELECT key ${alone} LIMIT ?) CROSS JOIN kv USING(key)`;
@@ -212,6 +265,8 @@ class Search {
       ? readPage<Row>(page, limit, bytes)
       : page(positionsOnly ? "''" : "value", limit) as Row[];
     if (found.length > 0) path.rows = this.#merged(path.rows, found);
+    // The rest of an ordered range comes after a full page.
+    if (plan?.isOrdered && found.length === limit) path.ranges.length = otherRanges;
     return read;
   }
 
@@ -228,60 +283,4 @@ class Search {
     if (statement === undefined) this.#statements.set(sql, statement = this.#database.prepare(sql));
     return statement.all(...values);
   }
-}
-
-/** Returns the ranges that meet a condition, in the order of reading. Without one, that is the whole index. */
-function rangesOf(condition: DbCondition | DbItem | undefined, descending: boolean): Range[] {
-  if (condition !== undefined && "item" in condition) return [{ is: condition.item }];
-  if (condition !== undefined && "in" in condition) {
-    const values = [...new Set(condition.in)];
-    return values.length > 1 ? [{ among: values }] : values.map((value) => ({ is: value ?? -Infinity }));
-  }
-  const { from, to } = condition ?? {};
-  return [descending ? { first: to, last: from } : { first: from, last: to }];
-}
-
-/** Returns what follows a position in a range. */
-function rest(
-  range: Range,
-  { key, value }: { readonly key: string; readonly value: Value },
-  descending: boolean,
-): Range[] {
-  /** Above 0 if the position is beyond `other`. */
-  const beyond = (other: DbValue) => (descending ? -1 : 1) * compare(value, other ?? -Infinity);
-  const same = { is: value, after: key };
-  if ("among" in range) {
-    const later = { ...range, among: range.among.filter((other) => beyond(other) < 0) };
-    return range.among.some((other) => beyond(other) === 0) ? [same, later] : [later];
-  }
-  const [first, last] = "is" in range ? [range.is, range.is] : [range.first, range.last];
-  if (first !== undefined && beyond(first) < 0) return [range];
-  if (last !== undefined && beyond(last) > 0) return [];
-  return "is" in range ? [same] : [same, { first: value, last, withoutFirst: true }];
-}
-
-/** Returns the part of a `SELECT` after `WHERE` that reads a range in order. */
-function rangeSql(
-  range: Range,
-  { table, index, descending }: {
-    readonly table: string;
-    readonly index: Index | undefined;
-    readonly descending: boolean;
-  },
-): { readonly sql: string; readonly values: readonly Value[] } {
-  const [after, before, direction] = descending ? ["<", ">", " DESC"] : [">", "<", ""];
-  const field = index?.field;
-  const terms: [string, Value | undefined][] = "is" in range
-    ? [[`${field} = ?`, range.is], [`key ${after} ?`, range.after]]
-    : "among" in range
-    ? [[amongSql(field!, "?"), JSON.stringify(range.among)], [`key ${after} ?`, range.after]]
-    : [[`${field} ${after}${range.withoutFirst ? "" : "="} ?`, range.first], [
-      `${field} ${before}= ?`,
-      range.last,
-    ]];
-  const given = terms.filter((term): term is [string, Value] => term[1] !== undefined);
-  // The table's bounds come last: of two on the same side, SQLite seeks by the first.
-  const conditions = [...given.map(([sql]) => sql), inTable(table)].join(" AND ");
-  const by = "is" in range ? `key${direction}` : `${field}${direction}, key${direction}`;
-  return { sql: `${conditions} ORDER BY ${by}`, values: given.map(([, value]) => value) };
 }

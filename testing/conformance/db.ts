@@ -10,6 +10,7 @@ import type { Db, DbAbilities } from "../../os/store/db.ts";
 import type { AnyQuery } from "../../os/store/query.ts";
 import { type Table, table } from "../../os/db/table.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
+import { testDbCompound } from "./db_compound.ts";
 import { testDbOptions } from "./db_options.ts";
 import type { KvSuite } from "./kv.ts";
 import { anything, REFUSED, runner, StoreUser } from "./store_user.ts";
@@ -222,6 +223,7 @@ export function testDb({ name, create, ttl = 0, skip = false }: KvSuite): void {
     });
   }
   testDbOptions({ name, create, ttl, skip });
+  testDbCompound({ name, create, ttl, skip });
 }
 
 function isTextRange(condition: unknown): boolean {

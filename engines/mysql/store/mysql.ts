@@ -14,6 +14,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
+import { COMPOUND_INDEXES } from "../../../os/store/compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import {
   type KvAbilities,
@@ -71,6 +72,7 @@ export interface MysqlKvOptions {
 export class MysqlKv implements Db, WithOrigin {
   readonly name = "mysql";
   readonly queryOptions = ["has", "offset"] as const;
+  readonly [COMPOUND_INDEXES] = true;
   readonly #options: MysqlKvOptions;
   readonly #pool: MysqlPool;
   readonly #closing = new AbortController();

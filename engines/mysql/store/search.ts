@@ -12,34 +12,53 @@ import { codeOf } from "../../../runtime/engine_support/mysql_errors.ts";
 import { literal } from "../../../runtime/engine_support/mysql_literal.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
 import { looseText, toHex, utf8 } from "../../../runtime/util/bytes.ts";
+import { sha256 } from "../../../runtime/util/sha256.ts";
+import { compoundOf, type IndexPlan, type IndexRange, plansFor } from "../../../os/store/compound_index.ts";
 import type { DbCondition, DbFilter, DbQuery, DbValue } from "../../../os/store/db.ts";
 import { type Dialect, headStartOf, inTable, isList, searchSql } from "../../../os/store/sql_search.ts";
 import type { KvOptions } from "../../../os/store/kv.ts";
 import { tracesOf } from "../../../os/store/list_scan.ts";
 import { isField } from "../../../os/store/names.ts";
+import { sortableText } from "../../../os/store/sortable.ts";
 import type { Alterations } from "./alterations.ts";
 import { ALIVE, KEY } from "./table.ts";
 
 /** How many bytes of a field an index has, and sorting looks at. That is more than any indexed text of a table has. */
 const PREFIX = 1_026;
 
-const bits = new DataView(new ArrayBuffer(8));
-
 /** Returns a text without NUL whose UTF-8 sorts as a value does. */
 function sortable(value: DbValue): string {
-  if (value === null) return "";
-  if (typeof value === "string") {
-    return `s${value.replaceAll("\x01", "\x01\x02").replaceAll("\0", "\x01\x01")}`;
-  }
-  bits.setFloat64(0, value < 0 ? value : Math.abs(value));
-  const bytes = new Uint8Array(bits.buffer);
-  return `n${toHex(bytes.map((byte, at) => value < 0 ? ~byte : at === 0 ? byte | 0x80 : byte))}`;
+  return sortableText(
+    typeof value === "string" ? value.replaceAll("\x01", "\x01\x02").replaceAll("\0", "\x01\x01") : value,
+  );
+}
+
+/** Whether an index has all of a value. */
+function isWhole(value: DbValue): boolean {
+  return utf8(sortable(value)).length < PREFIX;
 }
 
 /** Whether an index has enough of each text to decide a condition. */
 function fitsIndex(condition: DbCondition): boolean {
   const values = "in" in condition ? condition.in : [condition.from, condition.to ?? null];
-  return values.every((value) => utf8(sortable(value)).length < PREFIX);
+  return values.every(isWhole);
+}
+
+/**
+ * Returns the condition for a range of an index of several fields. Its column has the SHA-256 of each field but the last, and
+ * then the beginning of the last: an index may have only 3,072 bytes, of which the key takes half.
+ */
+function rangeSql(column: string, { equal, first, afterKey, last }: IndexRange, descending: boolean): string {
+  const hashes = equal.map((value) => toHex(sha256(utf8(sortable(value))))).join("");
+  const [beyond, upTo] = descending ? ["<", ">="] : [">", "<="];
+  // `t` follows all values.
+  const bound = (value: DbValue | undefined, open: string): string =>
+    `X'${hashes}${toHex(utf8(value === undefined ? open : sortable(value)))}'`;
+  const [start, end] = [bound(first, descending ? "t" : ""), bound(last, descending ? "" : "t")];
+  const cursor = afterKey === undefined
+    ? ""
+    : ` AND (${column} ${beyond} ${start} OR ${column} = ${start} AND ${KEY} ${beyond} ${literal(afterKey)})`;
+  return `${column} ${beyond}= ${start} AND ${column} ${upTo} ${end}${cursor}`;
 }
 
 /** Returns the column `fields` of a value; `null` if it is no JSON object. */
@@ -98,6 +117,9 @@ export class MysqlSearch {
         options,
       );
     const run = async () => {
+      // The last plan decides the most conditions.
+      const plan = plansFor(this.#compoundIndexes(search.table), search, { isWhole }).at(-1);
+      if (plan !== undefined) return await this.#selectAlong<Row>(plan, { columns, search }, options);
       const index = await this.#indexOfRareList(search, options);
       if (index !== undefined) return await from(`${this.#table} FORCE INDEX (${index})`);
       const next = this.#nextInOrder(search);
@@ -115,7 +137,7 @@ export class MysqlSearch {
   }
 
   /**
-   * Creates the index of a field, unless it exists. Writes go on meanwhile.
+   * Creates the index of a field or of several fields, unless it exists. Writes go on meanwhile.
    *
    * @throws {MuonError} `failed_precondition`, with the SQL for the owner, if this account may not alter the table.
    */
@@ -132,13 +154,50 @@ export class MysqlSearch {
     const { name, built } = found!;
     if (!built) {
       this.#columns.delete(id);
-      const value = `IF(${inTable(table, KEY)}, LEFT(${expressionOf(field)}, ${PREFIX}), NULL)`;
+      const fields = compoundOf(field) ?? [field];
+      const hashes = fields.slice(0, -1).map((part) => `UNHEX(SHA2(${expressionOf(part)}, 256))`);
+      const last = `LEFT(${expressionOf(fields.at(-1)!)}, ${PREFIX})`;
+      const whole = hashes.length === 0 ? last : `CONCAT(${hashes.join()}, ${last})`;
+      const value = `IF(${inTable(table, KEY)}, ${whole}, NULL)`;
       await this.#alter([
-        `ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(${PREFIX}) AS (${value}) VIRTUAL`,
+        `ALTER TABLE ${this.#table} ADD COLUMN ${name} VARBINARY(${
+          32 * hashes.length + PREFIX
+        }) AS (${value}) VIRTUAL`,
         `ALTER TABLE ${this.#table} ADD INDEX ${name} (${name}, ${KEY}) COMMENT '${id}', LOCK = NONE`,
       ]);
     }
     this.#columns.set(id, name);
+  }
+
+  #compoundIndexes(table: string): (readonly string[])[] {
+    return [...this.#columns.keys()].filter((id) => id.startsWith(`${table}/`))
+      .map((id) => compoundOf(id.slice(table.length + 1))).filter((fields) => fields !== undefined);
+  }
+
+  /** Reads the ranges of an index of several fields. Of each ordered range, it reads only as many rows as the page may need. */
+  #selectAlong<Row>(
+    { fields, ranges, isOrdered, descending, rest }: IndexPlan,
+    { columns, search }: { readonly columns: string; readonly search: Search },
+    options?: KvOptions,
+  ): Promise<Row[]> {
+    const { table, has, state, offset = 0, limit = 0 } = search;
+    const index = this.#columns.get(`${table}/${fields.join()}`)!;
+    const conditions = ranges.length === 0
+      ? ["FALSE"]
+      : ranges.map((range) => rangeSql(index, range, descending));
+    const direction = descending ? " DESC" : "";
+    const filter = this.#where({ table, where: rest, has, ...state && { state } });
+    const pageOf = (condition: string): string =>
+      `(SELECT ${KEY} AS next_key FROM ${this.#table} FORCE INDEX (${index}) WHERE ${condition} AND ${filter}
+        ORDER BY ${index}${direction}, ${KEY}${direction} LIMIT ${offset + limit})`;
+    // Without an order, the server chooses between this index and those of the other conditions.
+    const sql = isOrdered
+      ? `(${conditions.map(pageOf).join(" UNION ALL ")}) next_keys
+        STRAIGHT_JOIN ${this.#table} FORCE INDEX (PRIMARY) ON ${KEY} = next_key WHERE ${
+        this.#where({ ...search, where: [] })
+      }`
+      : `${this.#table} WHERE (${conditions.join(" OR ")}) AND ${this.#where({ ...search, where: rest })}`;
+    return this.#reader.run((query) => query<Row[]>(`SELECT ${columns} FROM ${sql}`), options);
   }
 
   /**

@@ -31,6 +31,12 @@ import { SERVERS } from "../../../tools/servers/servers.ts";
 import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts";
 import { spawnProgram } from "../../../tests/support/processes.ts";
 import { mirror, openStore } from "../../../tests/support/engines.ts";
+import {
+  checkCompoundReads,
+  checkLongTexts,
+  checkSlowQueryWarning,
+  fillOrders,
+} from "../../../tests/support/suites/compound_indexes.ts";
 import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
 import { testFaults } from "../../../tests/support/suites/store_faults.ts";
 import { sharedServers, testStore, withStore } from "../../../tests/support/stores.ts";
@@ -125,6 +131,30 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
         const read = await readSoFar() - before;
         assert.ok(read < 1_500, `the page at ${offset} has read ${read} rows`);
       }
+    });
+
+    quick("an index of several fields serves its queries, and a query without it names it", async () => {
+      await using database = await newDatabase();
+      await using store = await openStore(database.url);
+      await fillOrders(store.kv as Db);
+      await checkSlowQueryWarning(withStore({ kv: database.url }));
+      const status = `${engine === "mysql" ? "performance_schema" : "information_schema"}.global_status`;
+      const readSoFar = async () =>
+        Number(
+          await database.sql(
+            `SELECT SUM(variable_value) FROM ${status} WHERE variable_name IN ('Handler_read_next', 'Handler_read_prev')`,
+          ),
+        );
+      await checkCompoundReads(store.kv as Db, async (work) => {
+        const before = await readSoFar();
+        await work();
+        return { rows: await readSoFar() - before };
+      });
+    });
+
+    quick("an index of several fields takes texts of any length", async () => {
+      await using database = await newDatabase();
+      await checkLongTexts(database.url, { sortsLongTexts: false });
     });
 
     quick("a query with a list reads about as many rows as it returns", async () => {

@@ -20,8 +20,16 @@ import { poolSizeOf } from "../client/pool_share.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
+import {
+  COMPOUND_INDEXES,
+  compoundOf,
+  type IndexPlan,
+  isExact,
+  plansFor,
+} from "../../../os/store/compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { countAmong, findAmong, type FindCandidates } from "../../../os/store/list_scan.ts";
+import { rowsReadFor, withRowsRead } from "../../../os/store/rows_read.ts";
 import { SqlUnique } from "../../../os/store/sql_unique.ts";
 import {
   type KvChange,
@@ -37,6 +45,7 @@ import {
 import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
 import type { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { Watches } from "../../../os/store/watches.ts";
+import { isInOrder, isWhole, pageSql } from "./compound_index.ts";
 import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
 import {
@@ -51,6 +60,7 @@ import {
 } from "./schema.ts";
 import { RunningSearches } from "./running_searches.ts";
 import { countRows, findRows, isInOneIndex, selectRows } from "./search.ts";
+import { SharedGets } from "./shared_gets.ts";
 import { ALIVE, CANDIDATES, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { PostgresWriter } from "./writer.ts";
@@ -78,8 +88,8 @@ export interface PostgresKvOptions {
   readonly address: PostgresAddress;
   /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
   readonly schema?: string | undefined;
-  /** Clock and random numbers. */
-  readonly system: Pick<System, "clock" | "random" | "entropy">;
+  /** Clock, random numbers and the turns of the event loop. */
+  readonly system: Pick<System, "clock" | "random" | "entropy" | "platform">;
   /** Told once of each weakness of the set-up. */
   readonly log: Logger;
 }
@@ -96,9 +106,11 @@ export class PostgresKv implements Db, WithOrigin {
     ranges: true,
   };
   readonly queryOptions = ["has", "offset"] as const;
+  readonly [COMPOUND_INDEXES] = true;
   readonly #options: PostgresKvOptions;
   readonly #links = new LinkGroup();
   readonly #reader: Link;
+  readonly #gets: SharedGets;
   /** For the queries that may be slow. */
   readonly #searches: RunningSearches;
   readonly #writer: PostgresWriter;
@@ -110,6 +122,8 @@ export class PostgresKv implements Db, WithOrigin {
   readonly #indexing = new SharedWork<void>();
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexed = new Set<string>();
+  /** By table and by `customer,at`, the fields of each index that has several. */
+  readonly #compound = new Map<string, Map<string, readonly string[]>>();
   readonly #warned = new Set<string>();
   /** The origin that was last read. */
   #origin: number | undefined;
@@ -123,6 +137,11 @@ export class PostgresKv implements Db, WithOrigin {
       shared,
       dropped: () => this.#changes.wake(),
     });
+    this.#gets = new SharedGets(
+      this.#reader,
+      options.system.platform,
+      (key, options) => this.#getAlone(key, options),
+    );
     this.#searches = new RunningSearches({
       ...options,
       link: this.#links.add({ ...this.#linkOptions(options.address.max), shared, isSlow: true }),
@@ -143,7 +162,11 @@ export class PostgresKv implements Db, WithOrigin {
     this.#changes = new PostgresWatches(this, this.#reader, clock).shared;
   }
 
-  async get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+  get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
+    return options?.poll ? this.#getAlone(key, options) : this.#gets.get(key, options);
+  }
+
+  async #getAlone(key: string, options: KvOptions | undefined): Promise<KvEntry | undefined> {
     const [row] = await this.#read(`${SELECT} AND key = $1`, [key], { options, ifFound: [HAS_KEY, [key]] });
     return row && entryOf(row);
   }
@@ -205,16 +228,39 @@ export class PostgresKv implements Db, WithOrigin {
 
   async find(query: DbQuery, options?: KvOptions): Promise<KvEntry[]> {
     if (this.#scansLists(query)) return await findAmong(this.#candidates(options), query);
+    const plans = this.#plans(query);
+    const page = await this.#find({ ...query, plans }, options);
+    if (!plans[0]?.isOrdered || isInOrder(page, query)) return page;
+    return await this.#find({ ...query, plans: this.#plans(query, { mayOrder: false }) }, options);
+  }
+
+  async #find(
+    query: DbQuery & { readonly plans: readonly IndexPlan[] },
+    options?: KvOptions,
+  ): Promise<KvEntry[]> {
+    const { plans: [best], offset = 0, limit } = query;
+    if (isExact(best, query)) {
+      const { sql, parameters } = pageSql(best, query);
+      const rows = best.ranges.length * (offset + limit) <= FEW_ROWS
+        ? await this.#reader.run((session) => session.prepared<Row>(sql, parameters), options)
+        : await this.#searches.query<Row>(sql, parameters, options);
+      return rows.map(entryOf);
+    }
     const hasIndex = this.#hasIndex(query.table);
     // Readiness checks and writes with unique fields make such queries, and must not wait behind searches.
-    const isRead = isInOneIndex(query, hasIndex) && (query.offset ?? 0) + query.limit <= FEW_ROWS;
-    return (await findRows(this.#searcher(options, isRead), query, hasIndex)).map(entryOf);
+    const isRead = isInOneIndex(query, hasIndex) && offset + limit <= FEW_ROWS;
+    const rows = await findRows(this.#searcher(options, isRead), query, hasIndex);
+    return withRowsRead(rows.map(entryOf), rowsReadFor(rows));
   }
 
   async count({ table, where, has }: DbFilter, options?: KvOptions): Promise<number> {
     const filter = { table, where, has };
     if (this.#scansLists(filter)) return await countAmong(this.#candidates(options), filter);
-    return await countRows(this.#searcher(options), filter, this.#hasIndex(table));
+    return await countRows(
+      this.#searcher(options),
+      { ...filter, plans: this.#plans(filter) },
+      this.#hasIndex(table),
+    );
   }
 
   addUnique(unique: DbField): Promise<void> {
@@ -261,7 +307,17 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   #candidates(options?: KvOptions): FindCandidates {
-    return async (query) => (await selectRows(this.#searcher(options), query, CANDIDATES)).map(entryOf);
+    return async (query) =>
+      this.#plans(query).length > 0
+        ? await this.find({ ...query, has: undefined }, options)
+        : (await selectRows(this.#searcher(options), query, CANDIDATES)).map(entryOf);
+  }
+
+  #plans(
+    search: DbFilter & Partial<DbQuery>,
+    { mayOrder = true }: { readonly mayOrder?: boolean } = {},
+  ): IndexPlan[] {
+    return plansFor(this.#compound.get(search.table)?.values() ?? [], search, { isWhole, mayOrder });
   }
 
   /** Runs each statement of a search by itself, so that none runs after the caller has given up. */
@@ -282,9 +338,12 @@ export class PostgresKv implements Db, WithOrigin {
     const name = await missingIndex(this.#reader, table, field);
     if (name !== undefined) {
       this.#indexed.delete(`${table}/${field}`);
+      this.#compound.get(table)?.delete(field);
       await indexField({ link: this.#builder, system: this.#options.system }, { name, table, field });
     }
-    this.#indexed.add(`${table}/${field}`);
+    const fields = compoundOf(field);
+    if (fields === undefined) this.#indexed.add(`${table}/${field}`);
+    else this.#compound.set(table, new Map(this.#compound.get(table)).set(field, fields));
   }
 
   #linkOptions(connections: number): PostgresOptions<Tables> {

@@ -11,10 +11,12 @@ import { utf8 } from "../../../runtime/util/bytes.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { System } from "../../../runtime/system/platform.ts";
+import { compoundOf } from "../../../os/store/compound_index.ts";
 import { longTextsError, MAX_INDEXED, REPORTED_KEYS } from "../../../os/store/long_texts.ts";
 import { listOf } from "../../../os/store/names.ts";
 import { columnsOf, inTable } from "../../../os/store/sql_search.ts";
 import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv.ts";
+import { compoundDefinition, sortableFunctionSql } from "./compound_index.ts";
 import {
   ADD_HEAD,
   DIALECT,
@@ -155,7 +157,7 @@ export async function missingIndex(link: Link, table: string, field: string): Pr
 }
 
 /**
- * Creates the index of a field.
+ * Creates the index of a field, of a list or of several fields.
  *
  * @throws {MuonError} `failed_precondition`, with the SQL for the owner, if this role may not create the index.
  */
@@ -165,6 +167,14 @@ export async function indexField(
 ): Promise<void> {
   const list = listOf(field);
   if (list !== undefined) return await indexList(maintenance, { name, table, field: list });
+  const fields = compoundOf(field);
+  if (fields !== undefined) {
+    return await buildIndex(maintenance, {
+      name,
+      definition: (schema) => compoundDefinition(table, fields, schema),
+      needs: await ifMissing(maintenance, "muon_kv_sortable", sortableFunctionSql),
+    });
+  }
   const definition = (schema: string): string =>
     `(${columnsOf(dialectIn(schema), field).join()}, key) WHERE ${inTable(table)}`;
   await buildIndex(maintenance, { name, definition }).catch(async (error) => {
@@ -211,11 +221,20 @@ async function indexList(
     ` USING gin (${schema}.muon_kv_list(value, '${field}') jsonb_path_ops) WITH (fastupdate = off) WHERE ${
       inTable(table)
     }`;
-  const needs = await maintenance.link.run(async (session, { schema }) => {
-    const found = await session.query("SELECT WHERE to_regproc($1) IS NOT NULL", [`${schema}.muon_kv_list`]);
-    return found.length === 0 ? listFunctionSql(schema) : undefined;
-  });
+  const needs = await ifMissing(maintenance, "muon_kv_list", listFunctionSql);
   await buildIndex(maintenance, { name, definition, needs });
+}
+
+/** Returns the statement that creates a function, or `undefined` if the function exists. */
+function ifMissing(
+  { link }: Maintenance,
+  name: string,
+  creation: (schema: string) => string,
+): Promise<string | undefined> {
+  return link.run(async (session, { schema }) => {
+    const found = await session.query("SELECT WHERE to_regproc($1) IS NOT NULL", [`${schema}.${name}`]);
+    return found.length === 0 ? creation(schema) : undefined;
+  });
 }
 
 /** Returns a query: whether an index is complete; no row if it does not exist. */

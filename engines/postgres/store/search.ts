@@ -8,8 +8,10 @@
  * @module
  */
 
+import { type IndexPlan, isExact } from "../../../os/store/compound_index.ts";
 import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { rankOf } from "../../../os/store/memory_search.ts";
+import { MANY_ROWS, withRowsRead } from "../../../os/store/rows_read.ts";
 import {
   columnsOf,
   type Dialect,
@@ -19,6 +21,7 @@ import {
   searchSql,
 } from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
+import { type Source, sourceOf } from "./compound_index.ts";
 import { hiddenLimit, walkSql } from "./index_walk.ts";
 import { ALIVE, DIALECT, NARROW_RANGES, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
@@ -30,12 +33,15 @@ const UNPARSED = 2;
 const COLUMNS = "key, value, revision";
 
 type Session = Pick<PostgresSession, "query">;
-type Search = DbFilter & Partial<DbQuery>;
+/** A query or a count, with the ways through its table's indexes of several fields. */
+type Search = DbFilter & Partial<DbQuery> & { readonly plans?: readonly IndexPlan[] };
 /** Whether a field of the table is known to have an index. */
 type HasIndex = (field: string) => boolean;
 
 /** Returns a statement that reads along one index, up to about `most` rows. Its column `complete` says if that was enough. */
-type Try = (most: number) => { readonly sql: string; readonly parameters: readonly unknown[] };
+type Try = (
+  most: number,
+) => { readonly sql: string; readonly parameters: readonly unknown[]; readonly rows: number };
 
 /** Whether one index has just the rows of a query, in their order. The rows with one value are in the order of their keys. */
 export function isInOneIndex({ where, has = [], order }: DbQuery, hasIndex: HasIndex): boolean {
@@ -52,10 +58,10 @@ function isLookup(condition: DbCondition, hasIndex: HasIndex): boolean {
 /** Returns the rows of a query. */
 export async function findRows(
   session: Session,
-  query: DbQuery,
+  query: DbQuery & Search,
   hasIndex: HasIndex,
 ): Promise<readonly Row[]> {
-  const { where, order, offset = 0, limit, bytes } = query;
+  const { table, where, order, offset = 0, limit, bytes, plans = [] } = query;
   if (isInOneIndex(query, hasIndex)) {
     const { sql, parameters } = walkSql({ ...query, condition: where[0], rows: offset + limit });
     const page = `SELECT ${COLUMNS} FROM (${sql}) walk LIMIT ${Number(limit)} OFFSET ${Number(offset)}`;
@@ -63,22 +69,51 @@ export async function findRows(
   }
   const tries = conditionTries(query, hasIndex, COLUMNS);
   const isOrdered = order === undefined || hasIndex(order.field);
+  const [best] = plans;
+  if (best?.isOrdered) {
+    return await pageOf(session, [inOrder(sourceOf(best, query), { ...query, where: best.rest }), ...tries]);
+  }
+  if (best !== undefined) return await pageOf(session, isOrdered ? [...tries, alongOrder(query)] : tries);
   const isObvious = order === undefined && tries.length === 1 &&
     where.some((condition) => isLookup(condition, hasIndex));
   // The planner takes a condition without an index for rare, and would read and sort the whole table.
   const filtersInOrder = order !== undefined && isOrdered && where.some(({ field }) => field !== order.field);
+  if (!isOrdered && tries.length <= 1 && where.length > 0) {
+    // There is only one way. A try still tells whether that way is long.
+    const [attempt = amongFew(matching({ table, where: [] }), query, COLUMNS)] = tries;
+    const { sql, parameters, rows } = attempt(MANY_ROWS + offset + limit);
+    const few = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
+    if (few[0]!.complete) return few.filter(({ key }) => key !== null);
+    return withRowsRead(
+      await selectRows(session, query, tries.length === 0 ? DIALECT : NARROW_RANGES, hasIndex),
+      rows,
+    );
+  }
   if ((tries.length === 0 && !filtersInOrder) || isObvious) return await selectRows(session, query, DIALECT);
   if (tries.length === 1 && !isOrdered) return await selectRows(session, query, NARROW_RANGES, hasIndex);
-  const rows = await firstComplete<Row>(session, isOrdered ? [...tries, inOrder(query)] : tries);
-  return rows.filter(({ key }) => key !== null);
+  return await pageOf(session, isOrdered ? [...tries, alongOrder(query)] : tries);
+}
+
+async function pageOf(session: Session, tries: readonly Try[]): Promise<readonly Row[]> {
+  const { results, read } = await firstComplete<Row>(session, tries);
+  return withRowsRead(results.filter(({ key }) => key !== null), read);
 }
 
 /** Returns the number of rows that match. */
-export async function countRows(session: Session, filter: DbFilter, hasIndex: HasIndex): Promise<number> {
+export async function countRows(session: Session, filter: Search, hasIndex: HasIndex): Promise<number> {
+  const [best] = filter.plans ?? [];
+  if (isExact(best, filter)) {
+    const { select, parameters } = sourceOf(best, filter);
+    const [row] = await session.query<{ count: string }>(
+      `SELECT count(*) FROM (${select("")}) found`,
+      parameters,
+    );
+    return Number(row!.count);
+  }
   const tries = conditionTries(filter, hasIndex, "count(*)");
   const { from, sql, parameters } = lookUp(NARROW_RANGES, filter, hasIndex);
-  const [row] = tries.length > 1
-    ? await firstComplete<{ count: string }>(session, tries)
+  const [row] = tries.length > 1 || best !== undefined
+    ? (await firstComplete<{ count: string }>(session, tries)).results
     : await session.query<{ count: string }>(
       `SELECT count(*) FROM ${from} WHERE ${ALIVE} AND ${sql}`,
       parameters,
@@ -126,13 +161,17 @@ function lookUp(
   return { from, sql, parameters: [...parameters, JSON.stringify(pairs)] };
 }
 
-/** Returns the result of the first try that is complete. An empty result is one row of nulls. */
-async function firstComplete<Result>(session: Session, tries: readonly Try[]): Promise<Result[]> {
-  for (let most: number = TRY.first;; most *= TRY.growth) {
+/** Returns the result of the first try that is complete, and the rows that the others have read. An empty result is one row of nulls. */
+async function firstComplete<Result>(
+  session: Session,
+  tries: readonly Try[],
+): Promise<{ readonly results: Result[]; readonly read: number }> {
+  for (let most: number = TRY.first, read = 0;; most *= TRY.growth) {
     for (const attempt of tries) {
-      const { sql, parameters } = attempt(most);
-      const rows = await session.query<Result & { readonly complete: boolean }>(sql, parameters);
-      if (rows[0]!.complete) return rows;
+      const { sql, parameters, rows } = attempt(most);
+      const results = await session.query<Result & { readonly complete: boolean }>(sql, parameters);
+      if (results[0]!.complete) return { results, read };
+      read += rows;
     }
   }
 }
@@ -144,45 +183,62 @@ function narrowsOrder(condition: DbCondition, order: Search["order"]): boolean {
 
 /** Returns a try for each condition with an index, except for those that belong to {@link inOrder}. */
 function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Try[] {
-  const { table, where, has = [], order } = search;
-  const conditions = where.filter((condition) =>
+  const { table, where, has = [], order, plans = [] } = search;
+  const ofPlans = plans.filter((plan, at) => at > 0 || !plan.isOrdered).map((plan) => {
+    const attempt = amongFew(sourceOf(plan, search), { ...search, where: plan.rest }, columns);
+    return (most: number) => attempt(UNPARSED * most);
+  });
+  const conditions = (plans.at(-1)?.rest ?? where).filter((condition) =>
     hasIndex(condition.field) && !narrowsOrder(condition, order)
   );
   const items = has.filter(({ field }) => hasIndex(`${field}[]`));
   const ofFields = conditions.map((condition) => {
     const rest = { ...search, where: where.filter((other) => other !== condition) };
-    const attempt = amongFew({ table, where: [condition] }, rest, columns);
+    const attempt = amongFew(matching({ table, where: [condition] }), rest, columns);
     const headStart = conditions.length + items.length === 1 ? headStartOf(condition, search) : 0;
     return (most: number) => attempt(UNPARSED * most + headStart);
   });
   // The server parses each row that the index of a list returns.
   const ofItems = items.map((item) => {
     const rest = { ...search, has: has.filter((other) => other !== item) };
-    return amongFew({ table, where: [], has: [item] }, rest, columns);
+    return amongFew(matching({ table, where: [], has: [item] }), rest, columns);
   });
-  return [...ofFields, ...ofItems];
+  return [...ofPlans, ...ofFields, ...ofItems];
 }
 
-/** Searches among the rows that meet one condition. It is complete if those are few. */
-function amongFew(first: DbFilter, rest: Search, columns: string): Try {
-  const { from, inner, outer, parameters } = nested(NARROW_RANGES, first, rest);
+/** Returns the rows that meet a condition with an index. */
+function matching(filter: DbFilter): Source {
+  const { from, sql, parameters } = lookUp(NARROW_RANGES, filter, () => true);
+  return { select: (limit) => `SELECT * FROM ${from} WHERE ${sql} ${limit}`, parameters };
+}
+
+/** Searches among the rows that meet some of the conditions. It is complete if those are few. */
+function amongFew(source: Source, rest: Search, columns: string): Try {
+  const { sql: outer, parameters } = filterOf(source, rest);
   const page = withinBytes(`SELECT ${columns} FROM met WHERE complete AND ${ALIVE} AND ${outer}`, rest.bytes);
-  return (most) => ({
-    sql: `WITH met AS MATERIALIZED (SELECT * FROM ${from} WHERE ${inner} ${hiddenLimit(most)})
-      SELECT complete, page.* FROM (SELECT count(*) < ${most} AS complete FROM met) counted
+  return (rows) => ({
+    sql: `WITH met AS MATERIALIZED (${source.select(hiddenLimit(rows))})
+      SELECT complete, page.* FROM (SELECT count(*) < ${rows} AS complete FROM met) counted
       LEFT JOIN LATERAL (${page}) page ON true`,
     parameters,
+    rows,
   });
 }
 
-/** Reads the next rows in the order of the query. It is complete if they fill the page, or are the last. */
-function inOrder({ table, where, has, order, after, offset = 0, limit, bytes }: DbQuery): Try {
+/** Reads along the index of the query's order, or along that of the keys. */
+function alongOrder(query: DbQuery): Try {
+  const { table, where, order, after, limit } = query;
   const own = (condition: DbCondition) => narrowsOrder(condition, order);
-  const { inner, outer, parameters } = nested(
-    DIALECT,
-    { table, order, after, where: where.filter(own), limit },
-    { table, has, where: where.filter((condition) => !own(condition)) },
+  const { sql, parameters } = searchSql(DIALECT, { table, order, after, where: where.filter(own), limit });
+  return inOrder(
+    { select: (limit) => `SELECT * FROM muon_kv WHERE ${sql.replace(/LIMIT \d+$/, limit)}`, parameters },
+    { ...query, where: where.filter((condition) => !own(condition)) },
   );
+}
+
+/** Reads the next rows of a source that is in the order of the query. It is complete if they fill the page, or are the last. */
+function inOrder(source: Source, { table, where, has, offset = 0, limit, bytes }: DbQuery): Try {
+  const { sql: outer, parameters } = filterOf(source, { table, where, has });
   const page = withinBytes(
     `SELECT ${COLUMNS} FROM next WHERE ${ALIVE} AND ${outer} LIMIT ${Number(limit)} OFFSET ${Number(offset)}`,
     bytes,
@@ -193,28 +249,19 @@ function inOrder({ table, where, has, order, after, offset = 0, limit, bytes }: 
     const rows = most + 2 * (offset + limit);
     // The server reads only as much of `next` as is asked for.
     const sql = `WITH next AS MATERIALIZED (
-        SELECT * FROM muon_kv WHERE ${inner.replace(/LIMIT \d+$/, hiddenLimit(rows))}
+        ${source.select(hiddenLimit(rows))}
       ), page AS MATERIALIZED (${page})
       SELECT complete, page.* FROM (
         SELECT CASE WHEN count(*) = ${Number(limit)} OR ${hasBytes} THEN true
           ELSE (SELECT count(*) < ${rows} FROM next) END AS complete FROM page
       ) counted LEFT JOIN page ON complete`;
-    return { sql, parameters };
+    return { sql, parameters, rows };
   };
 }
 
-function nested(
-  dialect: Dialect,
-  first: Search,
-  second: Search,
-): { readonly from: string; readonly inner: string; readonly outer: string; readonly parameters: unknown[] } {
-  const inner = lookUp(dialect, first, () => true);
-  const placeholder = (position: number) => `$${inner.parameters.length + position}`;
-  const outer = searchSql({ ...DIALECT, placeholder }, second);
-  return {
-    from: inner.from,
-    inner: inner.sql,
-    outer: outer.sql,
-    parameters: [...inner.parameters, ...outer.parameters],
-  };
+/** As {@link searchSql}, for the rows of a source. The parameters begin with those of the source. */
+function filterOf(source: Source, search: Search): { readonly sql: string; readonly parameters: unknown[] } {
+  const placeholder = (position: number) => `$${source.parameters.length + position}`;
+  const { sql, parameters } = searchSql({ ...DIALECT, placeholder }, search);
+  return { sql, parameters: [...source.parameters, ...parameters] };
 }

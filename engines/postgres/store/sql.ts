@@ -31,12 +31,10 @@ export const WRITTEN = {
 export const BYTES_BEFORE =
   "coalesce(sum(octet_length(value)) OVER (ROWS BETWEEN UNBOUNDED PRECEDING AND 1 PRECEDING), 0)";
 
-/** Returns a query that ends with the row of `select` with which the values reach a number of bytes. */
-export function withinBytes(select: string, bytes: number | undefined): string {
+/** Returns a query that ends with the row of `select` with which the values reach a number of bytes, or a parameter. */
+export function withinBytes(select: string, bytes: number | `$${number}::bigint` | undefined): string {
   if (bytes === undefined) return select;
-  return `SELECT * FROM (SELECT *, ${BYTES_BEFORE} < ${
-    Number(bytes)
-  } AS fits FROM (${select}) found) sized WHERE fits`;
+  return `SELECT * FROM (SELECT *, ${BYTES_BEFORE} < ${bytes} AS fits FROM (${select}) found) sized WHERE fits`;
 }
 
 /** The wall clock in µs. */

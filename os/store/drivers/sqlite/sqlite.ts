@@ -16,6 +16,7 @@ import {
   writeAtomically,
 } from "../../../../runtime/system/database.ts";
 import type { System } from "../../../../runtime/system/platform.ts";
+import { COMPOUND_INDEXES } from "../../compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "../../db.ts";
 import { SqlUnique } from "../../sql_unique.ts";
 import { buildIndex, findIndex } from "../../sqlite_index.ts";
@@ -40,6 +41,7 @@ import { Watches } from "../../watches.ts";
 import { fileIn } from "../../../../runtime/system/namespace.ts";
 import { inPages } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
+import { TimeBudget } from "./time_budget.ts";
 import { folderToCreate } from "../../../../runtime/system/file_path.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
@@ -95,10 +97,12 @@ export class SqliteKv implements Db, WithOrigin {
     ranges: true,
   };
   readonly queryOptions = ["has", "offset"] as const;
+  readonly [COMPOUND_INDEXES] = true;
   readonly #unique: SqlUnique;
   readonly #path: string;
   readonly #system: Pick<System, "clock" | "random" | "platform">;
   readonly #loop: FairLoop;
+  readonly #budget: TimeBudget;
   readonly #watches: Watches;
   readonly #shared: SharedWatches;
   readonly #indexing = new Map<string, Promise<void>>();
@@ -120,6 +124,7 @@ export class SqliteKv implements Db, WithOrigin {
     this.#watches = new Watches(system.clock);
     this.#shared = new SharedWatches(this, system.clock, (feed) => this.#readChanges(feed));
     this.#loop = new FairLoop(system.platform);
+    this.#budget = new TimeBudget(system);
     const constraints = new SqliteConstraints({
       read: async (work) => {
         const { database } = this.#current() ?? await this.#open();
@@ -217,7 +222,7 @@ export class SqliteKv implements Db, WithOrigin {
     await this.#loop.next();
     const { search } = this.#current() ?? await this.#open();
     const now = this.#system.clock.wall();
-    const first = this.#read(() => search.count(filter, now).next());
+    const first = await this.#budget.run(() => this.#read(() => search.count(filter, now).next()));
     if (first.done) return first.value;
     // Writes between two slices could move a row, so that it is counted twice or not at all.
     using snapshot = await this.#snapshot();
@@ -259,12 +264,15 @@ export class SqliteKv implements Db, WithOrigin {
 
   /** Runs a search, and lets timers and other calls run between its slices. */
   async #inSlices<T>(search: Iterator<void, T>, options: KvOptions = {}): Promise<T> {
-    for (;;) {
-      const slice = this.#read(() => search.next());
-      if (slice.done) return slice.value;
-      await this.#pause();
-      options.signal?.throwIfAborted();
+    const next = (): IteratorResult<void, T> => this.#read(() => search.next());
+    let slice = await this.#budget.run(next);
+    while (!slice.done) {
+      slice = await this.#budget.afterTurn(() => {
+        options.signal?.throwIfAborted();
+        return next();
+      });
     }
+    return slice.value;
   }
 
   /** Opens a second connection, which sees the file as it is at its first read. */
