@@ -32,7 +32,12 @@ export interface Engine extends AsyncDisposable {
 
 /** The fields of etcd's responses that a dump needs. */
 interface EtcdResponse {
-  readonly kvs: readonly { readonly key: string; readonly value?: string; readonly lease?: string }[];
+  readonly kvs: readonly {
+    readonly key: string;
+    readonly mod_revision: string;
+    readonly value?: string;
+    readonly lease?: string;
+  }[];
   readonly ID: string;
   readonly grantedTTL: string;
 }
@@ -188,8 +193,10 @@ export const ENGINES = {
     return {
       url: `etcd://${server.address}`,
       async dump() {
-        const { kvs } = await ask("kv/range", { key: "AA==", range_end: "AA==", sort_target: "MOD" });
-        return await Array.fromAsync(kvs, async ({ key, value = "", lease }) => {
+        const { kvs } = await ask("kv/range", { key: "AA==", range_end: "AA==" });
+        // The keys of one commit must keep their order, which etcd's own sorting by revision does not do.
+        const sorted = kvs.toSorted((a, b) => Number(a.mod_revision) - Number(b.mod_revision));
+        return await Array.fromAsync(sorted, async ({ key, value = "", lease }) => {
           const seconds = lease ? [(await ask("lease/timetolive", { ID: lease })).grantedTTL] : [];
           return [atob(key), atob(value), ...seconds];
         });
