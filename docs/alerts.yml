@@ -6,23 +6,40 @@
 # increase() misses the failure with which a series begins, and only the status internal has a series in advance.
 # So the rules count the failures of the last 5 minutes in three cases:
 #   1. The process is younger than that: all its failures.
-#   2. The series is older than that: the difference.
-#   3. The series is new, and Prometheus knew the process before: all its failures.
+#   2. Prometheus knew the process then: the difference, or all failures of a series that is new.
+#   3. Prometheus has found the process later, as after a deployment: the increase since then.
 groups:
   - name: muon
     rules:
-      # The statuses that are left out are mistakes of callers. `for` outlasts a node that refuses calls as it stops.
+      # The statuses that are left out are mistakes of callers. Refusals, such as "sold out" or a customer's limit, are
+      # subtracted, because overload and a full disk have the same statuses. `for` outlasts a node that stops.
       - alert: MuonCallsFail
         expr: |
           sum by (job, service, endpoint) (
             muon_server_requests_total{endpoint!="unknown", status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
               and on (job, instance) time() - process_start_time_seconds < 5 * 60
             or
-            muon_server_requests_total{endpoint!="unknown", status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
-              - muon_server_requests_total offset 5m
+            (
+              muon_server_requests_total{endpoint!="unknown", status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
+                - muon_server_requests_total offset 5m
+              or
+              muon_server_requests_total{endpoint!="unknown", status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
+            )
+              and on (job, instance) process_start_time_seconds == process_start_time_seconds offset 5m
             or
-            muon_server_requests_total{endpoint!="unknown", status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
-              and on (job, instance) process_start_time_seconds offset 5m
+            increase(muon_server_requests_total{endpoint!="unknown", status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}[5m])
+              and muon_server_requests_total
+            or
+            -sum without (status) (
+              muon_server_refusals_total
+                and on (job, instance) time() - process_start_time_seconds < 5 * 60
+              or
+              (muon_server_refusals_total - muon_server_refusals_total offset 5m or muon_server_refusals_total)
+                and on (job, instance) process_start_time_seconds == process_start_time_seconds offset 5m
+              or
+              increase(muon_server_refusals_total[5m])
+                and muon_server_refusals_total
+            )
           )
           > 0.05 * sum by (job, service, endpoint) (increase(muon_server_requests_total[5m]))
         for: 3m
@@ -32,12 +49,48 @@ groups:
           summary: "Over 5% of the calls of {{ $labels.service }} {{ $labels.endpoint }} fail or time out"
           command: muon trace
 
+      # Responses that no method has made, such as those of a middleware that throws.
+      - alert: MuonSiteFails
+        expr: |
+          sum by (job, service) (
+            muon_site_responses_total{result="error"}
+              and on (job, instance) time() - process_start_time_seconds < 5 * 60
+            or
+            (muon_site_responses_total{result="error"} - muon_site_responses_total offset 5m or muon_site_responses_total{result="error"})
+              and on (job, instance) process_start_time_seconds == process_start_time_seconds offset 5m
+            or
+            increase(muon_site_responses_total{result="error"}[5m])
+              and muon_site_responses_total
+          )
+          > 0.05 * sum by (job, service) (increase(muon_site_responses_total[5m]))
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Over 5% of the requests to the site of {{ $labels.service }} fail outside of its methods"
+          command: "muon logs {{ $labels.service }} --level error"
+
+      # `muon api` and the command's other servers. Any client can cause 501. A deployment can fail a few requests, so
+      # `for` is longer than the range.
+      - alert: MuonGatewayFails
+        expr: |
+          sum by (job, route) (increase(muon_http_requests_total{code=~"5..", code!="501"}[5m]))
+          > 0.05 * sum by (job, route) (increase(muon_http_requests_total[5m]))
+        for: 6m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Over 5% of the requests for {{ $labels.route }} fail at the gateway {{ $labels.job }}"
+          command: muon doctor
+
       # What only callers see, such as a network that is cut. A stream that a deployment ends can count as a failure
       # here, so `for` is longer than the range. A single failure raises an alert where it fails a method or a job.
+      # Only the nodes can tell a refusal from overload, so a status with which they refuse calls is left to them.
       - alert: MuonOutgoingCallsFail
         expr: |
           sum by (job, service, endpoint) (
             increase(muon_client_requests_total{status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}[5m])
+            unless on (service, endpoint, status) last_over_time(muon_server_refusals_total[5m])
           )
           > 0.05 * sum by (job, service, endpoint) (increase(muon_client_requests_total[5m]))
           unless on (job, service, endpoint) ALERTS{alertname="MuonCallsFail"}
@@ -122,11 +175,16 @@ groups:
             muon_events_published_total{status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
               and on (job, instance) time() - process_start_time_seconds < 5 * 60
             or
-            muon_events_published_total{status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
-              - muon_events_published_total offset 5m
+            (
+              muon_events_published_total{status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
+                - muon_events_published_total offset 5m
+              or
+              muon_events_published_total{status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
+            )
+              and on (job, instance) process_start_time_seconds == process_start_time_seconds offset 5m
             or
-            muon_events_published_total{status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}
-              and on (job, instance) process_start_time_seconds offset 5m
+            increase(muon_events_published_total{status!~"ok|canceled|invalid_argument|out_of_range|unauthenticated|permission_denied|not_found|already_exists"}[5m])
+              and muon_events_published_total
           )
           > 0.05 * sum by (job, topic) (increase(muon_events_published_total[5m]))
         for: 3m

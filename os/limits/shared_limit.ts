@@ -4,7 +4,8 @@
  * @module
  */
 
-import { MuonError } from "../../runtime/model/errors.ts";
+import type { ErrorReason } from "../../runtime/model/error_reason.ts";
+import { MuonError, withReason } from "../../runtime/model/errors.ts";
 import type { Handler, Interceptor } from "../../runtime/model/interceptor.ts";
 import type { InterceptorNeeds } from "../../runtime/server/interceptor_needs.ts";
 import type { ServerCall } from "../../runtime/server/server_call.ts";
@@ -59,7 +60,7 @@ export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
       name: nameOf(scope, key),
       id: uuid(gates.system.entropy),
     };
-    if (call.kind !== "event") return await passCall(passage, next);
+    if (call.kind !== "event") return await passCall(passage, next, by && "limit_of_key");
     return await passEvent({ ...passage, ...placedIn(call.service) }, next);
   };
   const needs: InterceptorNeeds = {
@@ -75,7 +76,11 @@ export function sharedLimit({ by, name, ...limits }: SharedLimit): Interceptor {
   return Object.assign(interceptor, needs);
 }
 
-async function passCall(passage: CallPassage, next: Handler): Promise<unknown> {
+async function passCall(
+  passage: CallPassage,
+  next: Handler,
+  reason: ErrorReason | undefined,
+): Promise<unknown> {
   const { gates, name, id, limits } = passage;
   const { pace, concurrency } = limits;
   const admitted = gates.change(name, (gate, now) => admit(gate, { id, waits: false }, { ...limits, now }));
@@ -88,10 +93,11 @@ async function passCall(passage: CallPassage, next: Handler): Promise<unknown> {
   const most = refusal.by === "rate"
     ? `${Number(pace!.rate.toPrecision(6))} requests a second`
     : `${concurrency} requests at a time`;
-  throw new MuonError("resource_exhausted", `more than ${most}`, {
+  const error = new MuonError("resource_exhausted", `more than ${most}`, {
     id: ERROR_ID,
     details: [retryInfo(Math.max(1, refusal.until - gates.system.clock.wall()))],
   });
+  throw withReason(error, reason);
 }
 
 async function passEvent(passage: Passage, next: Handler): Promise<unknown> {

@@ -119,7 +119,8 @@ function localLimit({ rate, burst }: GateRate, by: KeyFunction | undefined): Int
   const buckets: Resource<RateLimit> = {
     name: "rate limit",
     lasting: true,
-    open: ({ system: { clock } }) => new RateLimit({ ...per, burst }, { clock, id: ERROR_ID }),
+    open: ({ system: { clock } }) =>
+      new RateLimit({ ...per, burst }, { clock, id: ERROR_ID, reason: by && "limit_of_key" }),
   };
   const interceptor: Interceptor = (next) => (call) => {
     // A refused event would use up its retries, and become a dead letter.

@@ -26,6 +26,8 @@ export type ErrorReason =
   | "unencodable"
   /** The server of a store, broker or registry is full. The text has its address. */
   | "engine_full"
+  /** A limit with `by` has refused a call, because the calls with the same key have used up their share. */
+  | "limit_of_key"
   /** A handler has failed because it could not reach another service. */
   | "dependency_unavailable"
   /** A handler has failed because a call that it made has failed in another way. */

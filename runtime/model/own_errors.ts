@@ -20,6 +20,9 @@ import {
 /** A client gives these ids to the error with which a server of another framework has responded. */
 const FOREIGN_IDS: readonly string[] = ["muon.grpc", "muon.http"];
 
+/** The statuses with which a handler refuses a call that is no mistake of its caller. */
+const REFUSING: readonly Status[] = ["failed_precondition", "resource_exhausted", "aborted"];
+
 /** Creates an error of muon that has the `id` of the service, so that callers from outside see its text. */
 export function ownError(status: Status, detail: string, options?: MuonErrorOptions): MuonError {
   return withReason(new MuonError(status, detail, options), "refused");
@@ -30,6 +33,14 @@ export function isOwnError(error: MuonError): boolean {
   const { id, answered, notProcessed } = error;
   if (givenReason(error) !== undefined || (notProcessed && isOfCall(error))) return true;
   return id.startsWith("muon.") && !(answered && FOREIGN_IDS.includes(id));
+}
+
+/**
+ * Whether a call has failed although its service works: the handler has refused it, as with "sold out", or one customer has
+ * reached a limit. Overload, a full disk and a refused login at a database have the same statuses, but muon raises them.
+ */
+export function isDeliberateRefusal(error: MuonError): boolean {
+  return REFUSING.includes(error.status) && (givenReason(error) === "limit_of_key" || !isOwnError(error));
 }
 
 /** Lets a new error that stands for another error count as muon's own if the original does. */

@@ -7,6 +7,7 @@
 
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { Interceptor } from "../model/interceptor.ts";
+import type { SiteStats } from "../model/site_stats.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { Outgoing } from "../server/server_call.ts";
 import type { MessageSocket } from "../system/host.ts";
@@ -61,6 +62,8 @@ export interface SiteDoorOptions extends LocalDoorOptions {
   readonly waitUntil?: (work: Promise<unknown>) => void;
   /** The server that the platform requires. @default {the site chooses} */
   readonly server?: "native";
+  /** Counts the responses. @default {they are not counted} */
+  readonly stats?: SiteStats | undefined;
 }
 
 /** What the edge knows about a request. */

@@ -8,7 +8,7 @@
 import { ACCOUNT } from "../model/authorization.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { isError, isOfCall, MuonError, type Status } from "../model/errors.ts";
-import { REFUSED_VALUES } from "../model/own_errors.ts";
+import { isDeliberateRefusal, REFUSED_VALUES } from "../model/own_errors.ts";
 import type { SpanEnd, SpanRecorder } from "../model/span.ts";
 import { TRACEPARENT } from "../model/trace.ts";
 import { withCauses } from "../system/causes.ts";
@@ -121,6 +121,8 @@ export class CallOutcomes {
     if (context !== undefined) context.counted = true;
     if (!early) {
       entry.stats.fail(status, ms);
+      const { refusals } = entry.stats;
+      if (isDeliberateRefusal(failure)) refusals.set(status, (refusals.get(status) ?? 0) + 1);
       entry.stats.recent.add(started + ms, status);
       const end = { status, detail: withCauses(detail, error) };
       if (context?.span !== undefined) this.#endSpan(context, end, error);

@@ -16,6 +16,7 @@ import type { ResourceReport } from "../model/resource.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
 import { findWorkflow, type RunsOnDemand, storedNameOf } from "../model/job.ts";
 import type { Share } from "../model/senders.ts";
+import type { SiteReport } from "../model/site_stats.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
@@ -63,6 +64,8 @@ export interface DebugInfo {
   traffic?(): Traffic;
   /** Returns the field `recent` of a service's statistics. @default {it is not counted} */
   recent?(service: ServiceEntry): RecentStats;
+  /** Returns the counts of the process's site, for only one of its services. @default {it has no site} */
+  site?(service: ServiceEntry): SiteReport | undefined;
   /** Returns {@link Description.editionRows} of a service. @default {none} */
   editionRows?(service: string): readonly Concern[];
   /** The interceptors of the whole process. @default {none} */
@@ -391,7 +394,10 @@ function recentRequest(input: unknown): RecentRequest {
   return { what, trace, latest, follow: follow === true, interval, payloads: payloads === true };
 }
 
-function stats(service: ServiceEntry, info: DebugInfo): Stats & { readonly recent?: RecentStats } {
+function stats(
+  service: ServiceEntry,
+  info: DebugInfo,
+): Stats & { readonly recent?: RecentStats; readonly site?: SiteReport } {
   const endpoints: Record<string, Stats["endpoints"][string]> = {};
   const mistakes: Record<string, number> = {};
   const total: Counts = { requests: 0, errors: 0, canceled: 0, inflight: 0 };
@@ -410,6 +416,7 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats & { readonly recen
   const memory = info.memory?.();
   const cpu = info.cpuTime?.();
   const unready = info.unready?.();
+  const site = info.site?.(service);
   return {
     timestamp: Math.floor(now / 1000),
     started: Math.floor(info.started / 1000),
@@ -424,6 +431,7 @@ function stats(service: ServiceEntry, info: DebugInfo): Stats & { readonly recen
     buckets: LATENCY_BUCKETS,
     traffic: trafficOf(service.definition.name, info),
     ...info.recent && { recent: info.recent(service) },
+    ...site && { site },
   };
 }
 

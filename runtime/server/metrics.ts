@@ -80,6 +80,15 @@ export function serverMetrics({ services, unknown, debug, ready }: Scraped): str
       declared,
     ),
     counter(
+      {
+        name: "muon_server_refusals_total",
+        help: "Failed calls that their handler or a limit with a key has refused on purpose.",
+      },
+      rows.flatMap(({ labels, stats }) =>
+        Array.from(stats.refusals, ([status, value]) => ({ labels: { ...labels, status }, value }))
+      ),
+    ),
+    counter(
       { name: "muon_server_errors_total", help: "Deprecated. Calls that failed, including canceled ones." },
       rows.map(({ labels, stats }) => ({ labels, value: stats.errors })),
     ),

@@ -37,6 +37,8 @@ export class EndpointStats extends CallStats {
   inflight = 0;
   /** Calls that ended with a declared error, by its name. They count as successful. */
   readonly declared: Map<string, number> = new Map();
+  /** The failed calls that the handler or a customer's limit has refused on purpose, by status. */
+  readonly refusals: Map<string, number> = new Map();
   /** The calls of the last minute. */
   readonly recent: RecentCounts = new RecentCounts();
   /** Whether the endpoint changes nothing. The queue of a node knows an endpoint only by this object. */

@@ -44,6 +44,7 @@ export function debugInfoOf(parts: ServiceParts): DebugInfo {
       ...how.routes.length > 0 ? trafficWithGateways(mesh) : mesh.traffic,
       handled: parts.subscriptions.stats.map((stats) => stats.row),
     }),
+    site: (service) => service === parts.server.services[0] ? parts.ports.siteStats?.report() : undefined,
     recent: (service) => recentStatsOf(parts, service),
     ...(recorder === undefined ? {} : {
       records: new Records({

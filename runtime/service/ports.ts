@@ -10,6 +10,7 @@ import type { Host, Protocol } from "../system/host.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
 import { connectionTimesOf } from "../system/connection_times.ts";
 import { LIMITS, limitsOf } from "../model/policy.ts";
+import { SiteStats } from "../model/site_stats.ts";
 import type { CallHandler, Listener, ServedProtocol } from "../transport/transport.ts";
 import { advertisedAddress } from "../config/address.ts";
 import { isLoopback } from "../system/host_port.ts";
@@ -64,6 +65,8 @@ export class Ports {
   appRoutes: readonly string[] = [];
   /** Serves the requests of `fetchHandler`. */
   fetchDoor: FetchDoor | undefined;
+  /** Counts the responses of the site and of `service.app`; `undefined` if the service has neither. */
+  siteStats: SiteStats | undefined;
   readonly #options: PortsOptions;
   readonly #listeners: Listener[] = [];
   readonly #protocols: ServedProtocol[] = [];
@@ -135,6 +138,7 @@ export class Ports {
     const { system, components, options, listen, open, tls, routes, onlySite } = this.#options.how;
     const { platform } = system;
     const { transports, broker: { protocol: brokerProtocol }, log } = components;
+    if (options.web !== undefined || routes.length > 0) this.siteStats = new SiteStats(system.clock);
     const switchedOff: Protocol[] = [];
     for (const transport of transports) {
       const protocol = transport.protocol?.(accept);
@@ -172,6 +176,7 @@ export class Ports {
         stopping,
         before: [mounted, declared ?? []].flat(),
         uncovered: routesOf(this.#services),
+        stats: this.siteStats,
         inScope: this.#options.how.components.inScope?.here,
       });
       this.appRoutes = app?.paths ?? [];
@@ -277,6 +282,7 @@ export class Ports {
       // Each request has a deadline, and each body a timeout.
       clock: withSharedTimers(this.#options.how.system.clock),
       stopping,
+      stats: this.siteStats,
       waitUntil: (work) => mesh.waitUntil(work),
       process: () => mesh.use(routeProcess),
     };

@@ -5,6 +5,7 @@
  */
 
 import type { Hono } from "hono";
+import type { SiteStats } from "../model/site_stats.ts";
 import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
 import { asksForSocket } from "../system/protocol_router.ts";
@@ -64,13 +65,15 @@ export interface RoutesProtocol extends Protocol {
  */
 export async function createRoutes(
   routes: readonly Routes[],
-  { log, stopping, before = [], uncovered = [], inScope }: {
+  { log, stopping, before = [], uncovered = [], stats, inScope }: {
     readonly log: Logger;
     readonly stopping: AbortSignal;
     /** The protocols that get requests first. A route that one of them hides causes a warning. @default {none} */
     readonly before?: readonly Protocol[];
     /** The routes of methods. A middleware that seems to cover such a route causes a warning. @default {none} */
     readonly uncovered?: readonly string[];
+    /** Counts the responses. @default {they are not counted} */
+    readonly stats?: SiteStats | undefined;
     /** Runs each request in a new async context. @default {none} */
     readonly inScope?: RunInContext | undefined;
   },
@@ -133,7 +136,12 @@ export async function createRoutes(
       ),
     fetch: scoped(inScope, async (request: Request, peer: Peer) => {
       const env = { peer, stopping, [LOG]: log };
-      const response = await own.fetch(request, env);
+      let response: Response | undefined;
+      try {
+        response = await own.fetch(request, env);
+      } finally {
+        stats?.addOwn(response?.status ?? 500);
+      }
       if (response.status === 404) {
         logNotFound({ method: request.method, path: new URL(request.url).pathname });
       }

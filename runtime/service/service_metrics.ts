@@ -9,12 +9,13 @@ import { jobMetrics, type JobStats } from "../mesh/jobs.ts";
 import { serverMetrics } from "../server/metrics.ts";
 import type { OpsOptions } from "../server/ops.ts";
 import { type Clock, outsideOfTime } from "../system/clock.ts";
-import { gauge } from "../util/metrics_text.ts";
+import { counter, gauge } from "../util/metrics_text.ts";
 import { Count } from "./backlog.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
 /** The parts of a service that count something. */
-export interface CountingParts extends Pick<ServiceParts, "server" | "mesh" | "subscriptions" | "backlog"> {
+export interface CountingParts
+  extends Pick<ServiceParts, "server" | "mesh" | "subscriptions" | "backlog" | "ports"> {
   /** Limits the wait for the counts of workflows. */
   readonly clock: Clock;
   /** Count the runs of jobs. */
@@ -23,7 +24,7 @@ export interface CountingParts extends Pick<ServiceParts, "server" | "mesh" | "s
 
 /** Creates a function that returns the metrics of a service, in Prometheus' text format. */
 export function serviceMetrics(
-  { clock, server, mesh, subscriptions, backlog, jobs }: CountingParts,
+  { clock, server, mesh, subscriptions, backlog, ports, jobs }: CountingParts,
 ): OpsOptions["metrics"] {
   let readWorkflows: (() => Promise<string>) | undefined;
   const ofWorkflows = async (): Promise<string> => {
@@ -41,6 +42,14 @@ export function serviceMetrics(
   };
   return async (ready) =>
     serverMetrics({ services: server.services, unknown: server.unknown, debug: server.debug, ready }) +
+    counter(
+      { name: "muon_site_responses_total", help: "Responses of the site and of service.app." },
+      // The services of a process share the site, which has the name of the first service.
+      Object.entries(ports.siteStats?.results ?? {}).map(([result, value]) => ({
+        labels: { service: server.services[0]?.definition.name ?? "", result },
+        value,
+      })),
+    ) +
     gauge(
       { name: "muon_subscription_up", help: "1 while a subscription can receive events." },
       subscriptions.stats.map((stats) => ({

@@ -173,6 +173,7 @@ export class ServiceRuntime implements ServiceParts {
       mesh: this.mesh,
       subscriptions: this.subscriptions,
       backlog: this.backlog,
+      ports: this.ports,
       jobs: this.jobStats,
     });
   }

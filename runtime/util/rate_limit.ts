@@ -4,7 +4,8 @@
  * @module
  */
 
-import { type ErrorDetail, MuonError } from "../model/errors.ts";
+import type { ErrorReason } from "../model/error_reason.ts";
+import { type ErrorDetail, MuonError, withReason } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 
 /** A rate: so many requests in so many ms. */
@@ -30,12 +31,21 @@ export class RateLimit {
   readonly #rate: Rate;
   readonly #clock: Clock;
   readonly #id: string;
+  readonly #reason: ErrorReason | undefined;
   /** When each client has all its tokens again, in ms on the steady clock. The oldest entries come first. */
   readonly #fullAt = new Map<string, number>();
 
-  /** @param options `id` is that of its errors. */
-  constructor(rate: Rate, { clock, id }: { readonly clock: Clock; readonly id: string }) {
+  /** @param options `id` and `reason` are those of its errors. */
+  constructor(
+    rate: Rate,
+    { clock, id, reason }: {
+      readonly clock: Clock;
+      readonly id: string;
+      readonly reason?: ErrorReason | undefined;
+    },
+  ) {
     this.#id = id;
+    this.#reason = reason;
     this.#rate = rate;
     this.#clock = clock;
   }
@@ -52,10 +62,15 @@ export class RateLimit {
     const wait = next - now - burst * period / requests;
     // Rounding errors add up over a burst, and grow with the clock.
     if (wait > Math.min(0.1, period / requests / 2)) {
-      throw new MuonError("resource_exhausted", `more than ${requests} requests in ${period / 1_000} s`, {
-        id: this.#id,
-        details: [retryInfo(wait)],
-      });
+      const error = new MuonError(
+        "resource_exhausted",
+        `more than ${requests} requests in ${period / 1_000} s`,
+        {
+          id: this.#id,
+          details: [retryInfo(wait)],
+        },
+      );
+      throw withReason(error, this.#reason);
     }
     this.#fullAt.delete(client);
     this.#fullAt.set(client, next);

@@ -125,6 +125,63 @@ scenario("failures that both sides see are one alert", {
   [calls("deadline_exceeded")]: "0+9x30",
 }, { 20: ["MuonCallsFail"] });
 
+const refusals = (status, instance) =>
+  of("muon_server_refusals_total", `service="shop",endpoint="Buy",status="${status}"`, instance);
+const always = (from, to, names) =>
+  Object.fromEntries(Array.from({ length: to - from + 1 }, (_, index) => [from + index, names]));
+
+for (const [age, start] of [["an old", "-9000x40"], ["a new", "_x10 500x30"]]) {
+  const refusing = {
+    [started()]: start,
+    [calls("ok")]: "_x10 0+10x30",
+    [calls("resource_exhausted")]: "_x10 9+9x30",
+    [refusals("resource_exhausted")]: "_x10 9+9x30",
+    [of("muon_client_requests_total", 'service="shop",endpoint="Buy",status="resource_exhausted"', "c")]:
+      "_x10 9+9x30",
+  };
+  scenario(`refusals of ${age} process are no alert, for its callers neither`, refusing, always(9, 35, []));
+  scenario(`overload of ${age} process counts beside refusals with the same status`, {
+    ...refusing,
+    [calls("resource_exhausted")]: "_x10 14+14x30",
+  }, always(15, 35, ["MuonCallsFail"]));
+}
+
+const responses = (result) => of("muon_site_responses_total", `service="shop",result="${result}"`);
+for (
+  const [alert, series] of [
+    ["MuonCallsFail", calls("internal")],
+    ["MuonPublishingFails", published("unavailable")],
+    ["MuonSiteFails", responses("error")],
+  ]
+) {
+  scenario(`${alert} has no gap if Prometheus finds a new process late`, {
+    [started()]: "_x12 590x20",
+    [series]: "_x12 20+10x20",
+  }, always(16, 30, [alert]));
+  scenario(`${alert} has no gap if a new process has the address of an old one`, {
+    [started()]: "-9000x11 590x20",
+    [series]: "900+10x11 20+10x20",
+  }, always(9, 30, [alert]));
+}
+
+scenario("a site fails outside of its methods", {
+  ...OLD,
+  [responses("method")]: "0+100x9 900x20",
+  [responses("error")]: "0x9 100+100x9 1000x10",
+}, { 9: [], 14: ["MuonSiteFails"], 26: [] });
+
+scenario("a few failures among the responses of methods are no alert", {
+  ...OLD,
+  [responses("method")]: "0+100x20",
+  [responses("error")]: "0+3x20",
+}, { 15: [] });
+
+for (const [code, names] of [[500, ["MuonGatewayFails"]], [501, []], [429, []]]) {
+  scenario(`a gateway responds with ${code}`, {
+    [of("muon_http_requests_total", `route="other",code="${code}"`)]: "0+9x20",
+  }, { 5: [], 10: names });
+}
+
 const twoNodes = (failing) => ({
   ...OLD,
   [started("b")]: "-9000x30",

@@ -6,12 +6,24 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { parse } from "yaml";
 import * as z from "zod";
-import { createService, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import {
+  createService,
+  fetchHandler,
+  Method,
+  MuonError,
+  Service,
+  SILENT,
+  Subscribe,
+  system,
+  topic,
+} from "../../mod.ts";
 import { config, event, Every, kv, Workflow } from "../../os/mod.ts";
 import { isCallersMistake } from "../../runtime/model/call_stats.ts";
 import { STATUSES } from "../../runtime/model/status.ts";
 import { inMemory } from "../../testing.ts";
 import { COMMANDS } from "../../toolkit/cli/commands.ts";
+import { RequestStats } from "../../toolkit/serving/request_stats.ts";
+import { defineWeb } from "../../web/site/mod.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 
 const [{ rules }] = parse(readFileSync(join(ROOT, "docs", "alerts.yml"), "utf8")).groups;
@@ -21,6 +33,11 @@ const expressions = rules.map(({ expr }) => expr).join("\n");
 class Shop {
   @Method()
   buy() {}
+
+  @Method()
+  reserve() {
+    throw new MuonError("failed_precondition", "sold out");
+  }
 
   @Subscribe("sold", { queue: "shop" })
   sold() {}
@@ -33,12 +50,16 @@ class Shop {
 }
 
 test("each metric of the rules is one that muon writes", async () => {
-  await using service = createService({ ...inMemory(), log: SILENT }).handle(Shop);
+  await using service = createService({ ...inMemory(), log: SILENT, web: defineWeb({}) }).handle(Shop);
+  fetchHandler(service);
   await service.start();
   await service.client<Shop>("shop").buy();
+  await assert.rejects(service.client<Shop>("shop").reserve());
   await service.publish("sold", 1);
   await service.use(kv("notes", z.number())).set("a", 1, { publish: event(topic("sold", z.number()), 1) });
-  const written = new Set((await service.metrics()).match(/^\w+/gm));
+  const ofGateway = new RequestStats((await system()).clock);
+  await ofGateway.count({}, () => new Response());
+  const written = new Set((await service.metrics() + ofGateway.metrics()).match(/^\w+/gm));
   assert.deepEqual(expressions.match(/\b(muon|process)_\w+/g).filter((name) => !written.has(name)), []);
 });
 

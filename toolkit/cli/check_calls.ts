@@ -1,5 +1,5 @@
 /**
- * Findings about work that fails now: calls, and deliveries of events.
+ * Findings about work that fails now: calls, requests to sites, and deliveries of events.
  *
  * @module
  */
@@ -51,6 +51,24 @@ export function checkCalls(survey: Survey): readonly Finding[] {
       what: `${who}: ${count} of ${requests} calls ${problem} in the last minute`,
       next: "muon trace",
       about: isRefusing ? about : { ...about, kind: "service" },
+    };
+  });
+}
+
+/** Returns the sites that fail outside of their methods, as in a middleware or in a route that renders a page. */
+export function checkSites(survey: Survey): readonly Finding[] {
+  const rows = survey.answers.flatMap((answer): Row | [] => {
+    const site = answer.value?.site;
+    if (site === undefined) return [];
+    return { ...site.recent, requests: site.recent.requests + site.recentCalls, answer, name: "site" };
+  });
+  return [...Map.groupBy(rows, ({ answer }) => answer.record.name)].flatMap(([service, group]) => {
+    const failure = failureIn(group, { survey, noun: "requests" });
+    return failure === undefined ? [] : {
+      ...failure,
+      what: `the site of ${service}: ${failure.what}`,
+      next: `muon logs ${service} --level error`,
+      about: { kind: "service", service } as const,
     };
   });
 }

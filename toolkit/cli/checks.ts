@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkCalls, checkDeliveries, checkMissingServices } from "./check_calls.ts";
+import { checkCalls, checkDeliveries, checkMissingServices, checkSites } from "./check_calls.ts";
 import { checkBrokers, checkDefaults, checkKeptEvents } from "./check_events.ts";
 import { checkJobs } from "./check_jobs.ts";
 import { checkHealth, checkNodes, checkSettings } from "./check_nodes.ts";
@@ -32,6 +32,7 @@ export const CHECKS: readonly Check[] = [
   { find: checkVersions, cost: "free" },
   { find: checkRoutes, cost: "deployed" },
   { find: checkMissingServices, cost: "free" },
+  { find: checkSites, cost: "free" },
   { find: checkCalls, cost: "free" },
   { find: checkDeliveries, cost: "free" },
   { find: checkJobs, cost: "asks" },

@@ -331,6 +331,10 @@ export class Monitor implements AsyncDisposable {
         const to = ["", name, `${name} ${endpoint}`];
         this.#series.add(`${node.id} ${endpoint}`, counts, { to, seconds, buckets: counted.buckets, share });
       }
+      if (counted.site !== undefined) {
+        const how = { to: ["", name], seconds, buckets: [], share };
+        this.#series.add(`${node.id} site`, { ...counted.site, latency: [] }, how);
+      }
       const deliveries: Counts = { ...sumOf(counted.handled), latency: [] };
       this.#series.add(`${node.id} events`, deliveries, {
         to: [" events", `${name} events`],

@@ -83,3 +83,23 @@ test(
     await page.waitForFunction(() => document.querySelector(".details h2")?.textContent === "shop refund");
   },
 );
+
+test(
+  "the overview shows a site that fails before any method runs",
+  { skip: without("chromium") },
+  async () => {
+    const failing = new Hono().use((_, _next) => Promise.reject(new Error("the table of sessions is gone")));
+    await using site = await publicDoor([Shop], { web: defineWeb({ app: failing }) });
+    await using dashboard = await startWeb(IN_PROCESS);
+    await using browser = await launchChromium();
+    const page = await browser.newPage();
+    await page.setViewport({ width: 1100, height: 600 });
+    await page.goto(dashboard.url);
+    const textOf = (selector) => page.$$eval(selector, (all) => all.map((one) => one.textContent).join());
+    await until(async () => {
+      await site.send("GET /me");
+      return /the site of shop: (\d+) of \1 requests failed/.test(await textOf(".look li.broken")) &&
+        /100% fail/.test(await textOf(".box.broken")) && /100%/.test(await textOf(".signals .broken"));
+    });
+  },
+);

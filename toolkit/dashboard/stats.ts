@@ -6,6 +6,7 @@
 
 import type { Stats } from "../../plugin.ts";
 import type { RecentTotals } from "../../runtime/model/recent_counts.ts";
+import type { SiteReport } from "../../runtime/model/site_stats.ts";
 import type { RecentStats } from "../../runtime/server/debug.ts";
 import { failingText } from "../inspect/failing_checks.ts";
 
@@ -48,6 +49,8 @@ export interface Counted {
   readonly memory?: number;
   /** Its last minute. @default {it does not count that} */
   readonly recent?: Recent;
+  /** What its site has responded without a method. @default {it has no site, or does not count that} */
+  readonly site?: SiteReport & { readonly recent: RecentTotals };
   readonly inflight: number;
   /** The failing checks with their reasons. @default {the node is ready} */
   readonly unready?: string;
@@ -92,6 +95,7 @@ export function readStats(value: unknown): Counted {
     ...count(stats.registryAway) > 0 && { registryAway: count(stats.registryAway) },
     ...count(stats.memory) > 0 && { memory: count(stats.memory) },
     ...stats.recent !== undefined && { recent: readRecent(fields(stats.recent)) },
+    ...stats.site !== undefined && { site: readSite(fields(stats.site)) },
     started: count(stats.started) || undefined,
     inflight: count(stats.inflight),
     buckets: list(stats.buckets).map(count),
@@ -102,16 +106,29 @@ export function readStats(value: unknown): Counted {
   };
 }
 
+function readTotals(row: Readonly<Record<string, unknown>>): RecentTotals {
+  return {
+    requests: count(row.requests),
+    errors: count(row.errors),
+    timeouts: count(row.timeouts),
+    refused: count(row.refused),
+    slow: count(row.slow),
+  };
+}
+
+function readSite(site: Readonly<Record<string, unknown>>): NonNullable<Counted["site"]> {
+  return {
+    requests: count(site.requests),
+    errors: count(site.errors),
+    recent: readTotals(fields(site.recent)),
+    recentCalls: count(site.recentCalls),
+  };
+}
+
 function readRecent({ calls, events, jobs, ignoredConfigs }: Readonly<Record<string, unknown>>): Recent {
   const totals = (given: unknown, key: string): NamedTotals[] =>
-    list(given).map(fields).map((row) => ({
-      name: text(row[key]),
-      requests: count(row.requests),
-      errors: count(row.errors),
-      timeouts: count(row.timeouts),
-      refused: count(row.refused),
-      slow: count(row.slow),
-    })).filter(({ requests }) => requests > 0);
+    list(given).map(fields).map((row) => ({ name: text(row[key]), ...readTotals(row) }))
+      .filter(({ requests }) => requests > 0);
   return {
     calls: totals(calls, "endpoint"),
     events: totals(events, "topic"),

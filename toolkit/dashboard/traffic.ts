@@ -45,7 +45,7 @@ export class Traffic {
    */
   add(
     { record: { name: service }, node: { id: node } }: Place,
-    { endpoints, calls, published, handled }: Counted,
+    { endpoints, calls, published, handled, site }: Counted,
     { shared, ...how }: { readonly time: number; readonly share: number; readonly shared: boolean },
   ): void {
     if (how.time !== this.#time) {
@@ -55,7 +55,7 @@ export class Traffic {
     const at = { ...how, node, before: this.#seen.get(node) };
     this.#seen.set(node, how.time);
     if (calls.length + published.length > 0) this.#counting.add(service);
-    this.#inbound.add({ to: service }, sumOf([...endpoints.values()]), at);
+    this.#inbound.add({ to: service }, sumOf([...endpoints.values(), ...site ? [site] : []]), at);
     for (const row of handled) {
       const { topic, queue } = row;
       this.#handled.add({ service, topic, queue }, row, at);

@@ -100,8 +100,8 @@ export function nodesOf(
 }
 
 function numbersOf(counted: Counted, earlier: Counted): Partial<NodeView> {
-  const { started, inflight, memory } = counted;
+  const { started, inflight, memory, site } = counted;
   const { calls, events } = recentOf(counted, earlier);
-  const { requests, errors } = sumOfTotals([...calls, ...events]);
+  const { requests, errors } = sumOfTotals([...calls, ...events, ...site ? [site.recent] : []]);
   return { started, inflight, memory: memory && rounded(memory), recent: { requests, errors } };
 }

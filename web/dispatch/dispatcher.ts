@@ -122,6 +122,7 @@ export class Dispatcher {
         this.#admit(request, arrival, method),
         (caller) => andThen(backend.choose(method), (version) => call(caller, style.adapt(version))),
       ));
+    arrival.onCall?.(answer);
 
     if (method.endless) answer = withRetryForEventSource(answer, sent);
     return isWeb && method.download !== undefined ? andThen(answer, withDownloadPolicy) : answer;

@@ -5,7 +5,7 @@
  */
 
 import type { Limits } from "../../runtime/model/policy.ts";
-import type { Arrival, DoorPolicy } from "../../runtime/rest/front_door.ts";
+import type { Answer, Arrival, DoorPolicy } from "../../runtime/rest/front_door.ts";
 import type { RestServerOptions } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import type { Logger } from "../../runtime/system/log.ts";
@@ -51,4 +51,6 @@ export interface ApiArrival extends Arrival, Pick<Unrouted, "environment" | "any
   readonly routeAt?: RouteFinder;
   /** Called if neither a route nor a handler serves the request. */
   readonly unserved?: () => void;
+  /** Gets the response of the method that the request calls. */
+  readonly onCall?: ((answer: Answer) => void) | undefined;
 }

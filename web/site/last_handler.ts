@@ -126,6 +126,7 @@ export class LastHandler implements Dispatch {
       metadata: this.metadataOf(context),
       hasPassed: (method) => this.#isFor(called = method, passed),
       unserved: () => isUnserved = true,
+      onCall: arrival.onCall,
     });
     answer = passage?.fromDoor?.(answer) ?? answer;
     if (answer.body instanceof ReadableStream) answer = { ...answer, body: this.streams.add(answer.body) };

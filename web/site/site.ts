@@ -7,6 +7,7 @@
 import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import { headAnswer } from "../../runtime/rest/empty_answer.ts";
 import { type AppRoute, pathsOf } from "../../runtime/rest/hono_app.ts";
+import type { SiteDoorOptions } from "../../runtime/rest/web.ts";
 import { Cors, type CorsOptions, pageHeaders } from "../../runtime/system/cors.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
@@ -27,6 +28,7 @@ import { typedCalls } from "../handlers/typed_calls.ts";
 import { belowPrefix, withPrefix } from "../routing/prefix.ts";
 import { recording } from "../dispatch/recorded_requests.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
+import { counting } from "./counted_responses.ts";
 import { errorAnswerBy } from "./error_answer.ts";
 import type { SiteArrival } from "./last_handler.ts";
 import { checkLastRoute } from "./last_route.ts";
@@ -40,6 +42,7 @@ export interface SiteOptions
     Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
     Pick<DispatcherOptions, "apiAuth" | "requests">,
     Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
+    Pick<SiteDoorOptions, "stats">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */
   readonly inTurn?: InTurn | undefined;
@@ -110,15 +113,18 @@ export class Site {
     this.#ownRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#ownPaths = pathsOf(this.#ownRoutes);
-    this.respond = recording(
-      options.requests,
-      (request: BareRequest, arrival: SiteArrival) => this.#respond(request, arrival),
+    const isProbe = (request: BareRequest): boolean => pathOf(request) === HEALTH;
+    const observed = <R>(
+      respond: (request: BareRequest, arrival: SiteArrival) => R,
+      statusOf: (result: Awaited<R>) => number,
+    ): (request: BareRequest, arrival: SiteArrival) => R | Promise<Awaited<R>> =>
+      recording(options.requests, counting(respond, { stats: options.stats, isProbe, statusOf }), statusOf);
+    this.respond = observed(
+      (request, arrival) => this.#respond(request, arrival),
       ({ response, upgrade }) => (upgrade ?? response).status,
     );
-    this.#answerWithoutApp = recording(
-      options.requests,
-      (request: BareRequest, arrival: SiteArrival): Answer =>
-        this.#health(request) ?? dispatcher.answer(request, arrival),
+    this.#answerWithoutApp = observed(
+      (request, arrival): Answer => this.#health(request) ?? dispatcher.answer(request, arrival),
       ({ status }) => status,
     );
   }

@@ -177,7 +177,7 @@ function Box({ state, name, style }) {
   const handled = failed >= FAILING
     ? html`${number(rate + events.rate)}/s${" · "}<em>${percent(failed)} fail</em>`
     : rate >= 0.05
-    ? `${number(rate)}/s · ${duration(p50)}`
+    ? `${number(rate)}/s${p50 === null ? "" : ` · ${duration(p50)}`}`
     : `${number(events.rate)} events/s`;
   return html`
     <a class=${`box ${isBroken ? "broken" : ""}`} href=${`#/services/${name}`} style=${style} title=${name}>
