@@ -4,10 +4,11 @@
  * @module
  */
 import { withMethods } from "./app_start/question.ts";
+import { SHOPS } from "./application/question.ts";
 import { SERVERS } from "./rest/question.ts";
 import { type Runtime, RUNTIMES } from "../tools/runtimes.ts";
 import { type Answer, answerTo, type Row, titleOf } from "./page.ts";
-import { DATA_ROWS } from "./page_sections.ts";
+import { APPLICATION_ROWS, DATA_ROWS } from "./page_sections.ts";
 import type { Who } from "./question.ts";
 import { best, measureOf } from "./report.ts";
 
@@ -34,17 +35,37 @@ function server(of: string, title: string): Headline {
   return { ...cpu("rest_middleware_get", title), of, measure: "server", beside: { Hono: "Hono" } };
 }
 
-/** Returns the rows of the table. The first two are muon's best and worst call beside the peers, on any runtime. */
+/**
+ * Returns the rows of the table. The first two are muon's best and worst call beside the peers, on any runtime. The next two
+ * are its best and worst request to a whole application.
+ */
 export function headlinesOf(answers: readonly Answer[]): Headline[] {
-  const ranked = DATA_ROWS.flatMap((row) =>
+  const calls = extremesOf(DATA_ROWS, answers).map(({ which, row, runtime }): Headline => (
+    { ...cpu(row.question, `muon's ${which} call: ${row.title}, on ${titleOf(runtime)}`), runtime }
+  ));
+  const requests = extremesOf(APPLICATION_ROWS, answers).map(({ which, row, runtime }): Headline => ({
+    title: `a shop's ${which} request: ${row.title}, on ${titleOf(runtime)}`,
+    question: row.question,
+    measure: row.measure,
+    runtime,
+    of: SHOPS.muon,
+    beside: { [SHOPS.peer]: SHOPS.peer },
+  }));
+  return [...calls, ...requests, ...USUAL];
+}
+
+/** The row and the runtime with the lowest or the highest ratio. */
+interface Extreme {
+  readonly which: "best" | "worst";
+  readonly row: Row;
+  readonly runtime: Runtime;
+}
+
+function extremesOf(rows: readonly Row[], answers: readonly Answer[]): Extreme[] {
+  const ranked = rows.flatMap((row) =>
     RUNTIMES.map((runtime) => ({ row, runtime, ratio: ratioOf(row, answerTo(row, answers), runtime) }))
   ).filter(({ ratio }) => !Number.isNaN(ratio)).sort((a, b) => a.ratio - b.ratio);
-  const extremes = Object.entries({ best: ranked[0], worst: ranked.at(-1) }).flatMap(([which, found]) => {
-    if (found === undefined) return [];
-    const { row, runtime } = found;
-    return { ...cpu(row.question, `muon's ${which} call: ${row.title}, on ${titleOf(runtime)}`), runtime };
-  });
-  return [...extremes, ...USUAL];
+  return ranked.length === 0 ? [] : [{ which: "best", ...ranked[0]! }, { which: "worst", ...ranked.at(-1)! }];
 }
 
 function ratioOf(row: Row, { question, result: all }: Answer, runtime: Runtime): number {

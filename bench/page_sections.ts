@@ -4,6 +4,8 @@
  * @module
  */
 import { METHOD_COUNTS, withMethods } from "./app_start/question.ts";
+import { REQUESTS, SHOPS } from "./application/question.ts";
+import { DELETING_STORES, SELECTIONS } from "./deletions/question.ts";
 import { LIST_STORES, SIZES, SQL_STORES } from "./lists/question.ts";
 import type { Page, Row, Section, Table } from "./page.ts";
 import type { Who } from "./question.ts";
@@ -105,6 +107,23 @@ tuned on the first three sets, and not on the others. \`bench/README.md\` names 
       documents_licences: "a licence with its text",
       documents_map: "a world map in TopoJSON, one at a time",
     }),
+  }],
+};
+
+/** The rows that compare a request to a whole application with the same request to its peer. */
+export const APPLICATION_ROWS: readonly Row[] = Object.entries(REQUESTS).flatMap(([measure, { title }]) =>
+  rows("application", measure, { [title]: [SHOPS.muon, SHOPS.peer] })
+);
+
+const application: Section = {
+  title: "A whole application",
+  tables: [{
+    text:
+      `A shop with logins and 300,000 orders in PostgreSQL, compared with the same shop on Hono, Drizzle's prepared queries and
+pg-boss. Both have an index on the customer and the time. The figure is the CPU time of the shop and its database, which share
+one core. 16 requests run at a time. \`bench/README.md\` has the method.`,
+    head: "muon's CPU for a request, µs",
+    rows: APPLICATION_ROWS,
   }],
 };
 
@@ -375,6 +394,16 @@ validates each value, and keeps revisions for watches and conditional writes.`,
     },
     {
       text:
+        "`deleteMany` of 100,000 rows with an index of two fields, compared with writing them, 500 at a time.",
+      head: "time for a row, µs",
+      rows: DELETING_STORES.flatMap((store) =>
+        SELECTIONS.flatMap((name) =>
+          rows(`deletions_${store}`, "time", { [`${store}: by \`${name}\``]: [name, "set"] })
+        )
+      ),
+    },
+    {
+      text:
         `Twelve writers with a bucket each, compared with a plain write of the server's client. First with 5 ms between them
 and the server, as in a network, then on loopback, where the CPU is the limit.`,
       head: "writes a second, 5 ms away",
@@ -564,7 +593,7 @@ export const DATA_ROWS: readonly Row[] = data.tables.flatMap(({ rows }) => rows)
 export const PAGES: Readonly<Record<string, Page>> = {
   "docs/project/performance.md": {
     introduction: INTRODUCTION,
-    sections: [data, calls, startUp, edge, events, workflows],
+    sections: [data, application, calls, startUp, edge, events, workflows],
   },
   "bench/figures.md": {
     introduction: `# Further figures

@@ -272,6 +272,21 @@ describe("what figures come to", () => {
     assert.match(second.title, /worst call: a world map.*, on Deno/);
   });
 
+  test("the README has the best and the worst request to the shop, on any runtime", async () => {
+    const peer = { one: 100, small: 100, large: 100, place: 1000, contended: 1000 };
+    const costing = (muon) => ({
+      ...result,
+      variants: { muon: { rounds: [{ ...peer, ...muon }] }, "Hono, Drizzle and pg-boss": { rounds: [peer] } },
+    });
+    const stored = { bun: costing({ one: 90, large: 300 }), deno: costing({ place: 700, contended: 2000 }) };
+    const answers = (await questions()).map((one) => (
+      { question: one, result: one.name === "application" ? stored : {} }
+    ));
+    const text = withHeadlines("## Speed\n\n| old |\n", headlinesOf(answers).slice(0, 2), answers);
+    assert.match(text, /best request: place an order.*, on Deno \| 700 µs \| Hono.* 1,000 µs/);
+    assert.match(text, /worst request: .* large customer.*, on Bun \| 300 µs \| Hono.* 100 µs/);
+  });
+
   test("the stored results of questions that take turns are from one run", async () => {
     for (const together of runsOf(await questions())) {
       const results = await Promise.all(together.map(({ name }) => readResult(name)));

@@ -42,7 +42,7 @@ export interface Outcome {
 export type Outcomes = Record<string, Outcome>;
 
 /** How long a process may take to become ready and warm, and how long to measure, in ms: guards, not measures. */
-const PATIENCE = { ready: 120_000, measured: 1_800_000 } as const;
+const PATIENCE = { ready: 600_000, measured: 1_800_000 } as const;
 
 /**
  * The rounds that a question has in a row while the others of its run wait. After a pause of seconds, a process needs more
