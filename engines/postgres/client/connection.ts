@@ -41,6 +41,8 @@ export interface Statement {
   readonly parameters: readonly unknown[];
   /** Whether the server keeps its plan. */
   readonly prepare: boolean;
+  /** How many lookups its plan makes. Each would scan the table with a stale plan. @default {1} */
+  readonly lookups?: number | undefined;
   /** After this signal, the statement is no longer sent. @default {none} */
   readonly signal?: AbortSignal | undefined;
 }
@@ -97,8 +99,9 @@ export class PostgresConnection {
   }
 
   /** Sends a statement, behind those that are running. */
-  send({ sql, parameters, prepare }: Statement): Promise<Result<unknown>> {
-    if (prepare && ++this.#planUses % PLAN_USES === 0) {
+  send({ sql, parameters, prepare, lookups = 1 }: Statement): Promise<Result<unknown>> {
+    if (prepare && (this.#planUses += lookups) >= PLAN_USES) {
+      this.#planUses = 0;
       this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
     }
     const query = this.#sql.unsafe(sql, parameters as never[], { prepare }).execute();

@@ -13,7 +13,7 @@ import { redact } from "../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
-import type { Postgres } from "./connection.ts";
+import type { Postgres, Statement } from "./connection.ts";
 import { type Condition, PostgresPolls } from "./polls.ts";
 import { NOT_SENT, TOO_MANY_CONNECTIONS } from "./pool.ts";
 import type { PoolSize } from "./pool_sizing.ts";
@@ -52,7 +52,11 @@ export interface PostgresSession {
     how?: Pick<RunOptions, "signal">,
   ): Promise<Row[]>;
   /** As `query`, for a statement that is used often, and whose best plan is the same for all parameters. */
-  prepared<Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]>;
+  prepared<Row>(
+    statement: string,
+    parameters: readonly unknown[],
+    how?: Pick<Statement, "lookups">,
+  ): Promise<Row[]>;
   /**
    * For a poll: resolves with `false` if a condition is false, so that the poll's own statement would find nothing. It waits
    * some ms for other polls, and asks for all in one statement. Never rejects.
@@ -284,8 +288,13 @@ export class PostgresLink<State> implements AsyncDisposable {
       const pooled = address.pooled || result[0]!.pid !== result.state.pid;
       // PgBouncer loses the response to a statement that is sent behind another on one connection.
       client.pipelines = !pooled;
-      const run = (prepare: boolean): PostgresSession["query"] => (sql, parameters = [], how) =>
-        client.query({ sql, parameters, prepare, signal: how?.signal });
+      const run = (prepare: boolean) =>
+      <Row>(
+        sql: string,
+        parameters: readonly unknown[] = [],
+        how?: Pick<Statement, "signal" | "lookups">,
+      ): Promise<Row[]> =>
+        client.query({ sql, parameters, prepare, signal: how?.signal, lookups: how?.lookups });
       const listen: PostgresSession["listen"] = (channel, notified) => client.listen(channel, notified);
       const query = run(false);
       const own = new PostgresPolls(clock);

@@ -18,17 +18,14 @@ import { sortableText } from "../../../os/store/sortable.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { sha256 } from "../../../runtime/util/sha256.ts";
 import { ALIVE, withinBytes } from "./sql.ts";
+import type { Row } from "./watch.ts";
 
 /** How many bytes of a text an index keeps: of a field that is only compared for equality, and of the last field. */
 const KEPT = { equal: 256, last: MAX_INDEXED } as const;
 /** Sorts after all values. */
 const HIGHEST = utf8("t");
 
-/** A statement and its parameters. */
-interface Statement {
-  readonly sql: string;
-  readonly parameters: readonly unknown[];
-}
+type RunStatement = (sql: string, parameters: readonly unknown[]) => Promise<readonly Row[]>;
 
 /** Reads some rows of `muon_kv`. */
 export interface Source {
@@ -72,20 +69,26 @@ export function isInOrder(page: readonly KvEntry[], { order }: DbQuery): boolean
     page.every((entry) => entry.value.length <= KEPT.last || isWhole(fieldOf(entry, order.field)));
 }
 
-/** Returns the statement for a page of an exact plan. Its text depends on no value, so it can be prepared. */
-export function pageSql(plan: IndexPlan, query: DbQuery): Statement {
+/**
+ * Returns a page of an exact plan. The texts of its statements depend on no value, so they can be prepared.
+ *
+ * A running sum of bytes costs the server a tenth more. So the first statement leaves out the values that are larger than their
+ * share of the page, and only then does a second statement read as many rows as fit.
+ */
+export async function readPage(run: RunStatement, plan: IndexPlan, query: DbQuery): Promise<readonly Row[]> {
   const { offset = 0, limit, bytes = Number.MAX_SAFE_INTEGER } = query;
   const source = sourceOf(plan, query);
   const next = source.parameters.length + 1;
+  const size = `$${next + 2}::bigint` as const;
   // If the planner expected fewer rows than a limit, it would collect and sort them all.
-  const walk = source.select(`LIMIT (SELECT $${next}::bigint)`);
-  return {
-    sql: withinBytes(
-      `SELECT key, value, revision FROM (${walk}) walk OFFSET $${next + 1}::bigint`,
-      `$${next + 2}::bigint`,
-    ),
-    parameters: [...source.parameters, Math.min(offset + limit, Number.MAX_SAFE_INTEGER), offset, bytes],
-  };
+  const from = `FROM (${source.select(`LIMIT (SELECT $${next}::bigint)`)}) walk OFFSET $${next + 1}::bigint`;
+  const parameters = [...source.parameters, Math.min(offset + limit, Number.MAX_SAFE_INTEGER), offset];
+  const small = await run(
+    `SELECT key, CASE WHEN octet_length(value) <= ${size} THEN value END AS value, revision ${from}`,
+    [...parameters, Math.floor(bytes / Math.max(1, limit))],
+  );
+  if (small.every(({ value }) => value !== null)) return small;
+  return await run(withinBytes(`SELECT key, value, revision ${from}`, size), [...parameters, bytes]);
 }
 
 /** Returns the rows of a plan's ranges that are alive: in the order of the query, if the plan is ordered. */

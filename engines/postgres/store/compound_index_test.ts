@@ -111,6 +111,19 @@ describe("indexes of several fields in the store postgres", { skip }, () => {
     assert.equal(new Set(store.sent.map(({ text }) => text)).size, 2);
   });
 
+  test("a page of large values ends at its bytes", async () => {
+    await using store = await open((await newDatabase()).url);
+    await store.index("files", "owner,at");
+    await store.commit([1, 30_000, 30_000, 1].map((size, at) => ({
+      key: `files/${at}`,
+      value: utf8(JSON.stringify({ owner: "ann", at, text: "x".repeat(size) })),
+    })));
+    const query = compile("files", { where: { owner: "ann" }, order: "at", limit: 10 });
+    const page = await store.find({ ...query, bytes: 50_000 });
+    assert.deepEqual(page, (await store.find(query)).slice(0, 3));
+    assert.ok(page[2].value.length > 30_000);
+  });
+
   test("an index takes texts of any length", async () => await checkLongTexts((await newDatabase()).url));
 
   test("an index refuses no value, and has the fields that a query sees without it", async () => {

@@ -45,7 +45,7 @@ import {
 import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
 import type { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { Watches } from "../../../os/store/watches.ts";
-import { isInOrder, isWhole, pageSql } from "./compound_index.ts";
+import { isInOrder, isWhole, readPage } from "./compound_index.ts";
 import { PostgresConstraints } from "./constraints.ts";
 import { dumpEntries } from "./dump.ts";
 import {
@@ -240,11 +240,12 @@ export class PostgresKv implements Db, WithOrigin {
   ): Promise<KvEntry[]> {
     const { plans: [best], offset = 0, limit } = query;
     if (isExact(best, query)) {
-      const { sql, parameters } = pageSql(best, query);
-      const rows = best.ranges.length * (offset + limit) <= FEW_ROWS
-        ? await this.#reader.run((session) => session.prepared<Row>(sql, parameters), options)
-        : await this.#searches.query<Row>(sql, parameters, options);
-      return rows.map(entryOf);
+      const isRead = best.ranges.length * (offset + limit) <= FEW_ROWS;
+      const run = (sql: string, parameters: readonly unknown[]): Promise<Row[]> =>
+        isRead
+          ? this.#reader.run((session) => session.prepared<Row>(sql, parameters), options)
+          : this.#searches.query<Row>(sql, parameters, options);
+      return (await readPage(run, best, query)).map(entryOf);
     }
     const hasIndex = this.#hasIndex(query.table);
     // Readiness checks and writes with unique fields make such queries, and must not wait behind searches.

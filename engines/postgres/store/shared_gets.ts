@@ -82,7 +82,10 @@ export class SharedGets {
     const progressed = (): void => gets.forEach(({ options }) => options?.progressed?.());
     try {
       const rows = await this.#link.run(
-        (session) => session.prepared<Omit<Row, "key"> & { readonly at: number }>(GET_EACH, [keys]),
+        (session) =>
+          session.prepared<Omit<Row, "key"> & { readonly at: number }>(GET_EACH, [keys], {
+            lookups: gets.length,
+          }),
         { progressed },
       );
       for (const { at, value, revision } of rows) {

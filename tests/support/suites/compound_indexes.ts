@@ -13,7 +13,7 @@ import { stores } from "../../../os/kv/stores.ts";
 import { table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
 import { search } from "../../../os/store/memory_search.ts";
-import { compile, positionOf } from "../../../os/store/query.ts";
+import { type AnyQuery, compile, positionOf } from "../../../os/store/query.ts";
 import { addIndex } from "../../../os/store/query_abilities.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
@@ -59,7 +59,7 @@ export async function checkCompoundReads(
   }
   const customer = "large";
   const among = { in: ["large", "c1", "c2"] };
-  const cases = [
+  const cases: { where: object; order?: string; offset?: number; most?: number; statements?: number }[] = [
     ...["at", "-at", "state", "-state"].map((order) => ({ where: { customer }, order })),
     ...["at", "-at"].map((order) => ({ where: { customer, at: { from: 0, to: 5_000 } }, order })),
     { where: { customer, state: "paid" }, order: "-cents" },
@@ -80,14 +80,14 @@ export async function checkCompoundReads(
   }
   const keysOf = (entries: readonly { key: string }[]) => entries.map(({ key }) => key);
   for (const { most = 25, statements = 1, ...given } of cases) {
-    const first = compile("orders", { ...given, limit: 20 });
+    const first = compile("orders", { ...given, limit: 20 } as AnyQuery);
     const all = search(ORDERS, { ...first, limit: Infinity });
     // The cursors are in the middle of the rows with one time, and of those with one state.
     for (const at of [undefined, Math.floor(all.length / 4), Math.floor(all.length * 3 / 4)]) {
       const query = {
         ...first,
         bytes: 2 ** 22,
-        after: at === undefined ? undefined : positionOf(all[at], first),
+        after: at === undefined ? undefined : positionOf(all[at]!, first),
       };
       await measure({ ...given, at }, { rows: most, statements }, async () => {
         assert.deepEqual(keysOf(await db.find(query)), keysOf(search(ORDERS, query)));
