@@ -196,7 +196,9 @@ function createEdge(
   checkAnswered(served);
   // `muon check` creates this list before it imports a Worker.
   const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => unknown)[] };
-  muonDescribedEdges?.push((): unknown => served.map((definition) => describeService(definition)));
+  muonDescribedEdges?.push((): unknown =>
+    served.map((definition) => describeService(definition, { interceptors: settings.interceptors }))
+  );
   if (canWarmUp()) {
     const { [WARM_UP]: host } = Object(settings) as { readonly [WARM_UP]?: HostWarmUp };
     // Only speed depends on it. If a part is missing, the first request says so.

@@ -14,8 +14,8 @@ import { checkScopes } from "./auth.ts";
 const NAME = /^[\w.-]+$/;
 
 /**
- * Returns an interceptor that does the same as `guard`, and that the OpenAPI document names as a security scheme. The
- * description checks nothing.
+ * Returns an interceptor that does the same as `guard`, and that the OpenAPI document names as a security scheme. The start
+ * and `muon check` then know it as a guard. The description checks nothing.
  *
  * @throws {TypeError} If the guard is no function, or the description is wrong.
  *

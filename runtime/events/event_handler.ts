@@ -9,7 +9,7 @@ import type { Codecs } from "../codec/codecs.ts";
 import { type ServiceDefinition, type SubscriptionDefinition, timeoutProblem } from "../model/definition.ts";
 import { messageOf, MuonError } from "../model/errors.ts";
 import { isPromise } from "../util/async.ts";
-import { type Handler, intercept, type Interceptor, interceptorsProblem } from "../model/interceptor.ts";
+import { type Handler, type Interceptor, interceptorsProblem } from "../model/interceptor.ts";
 import { mayWrite, roundMs, writes } from "../system/log.ts";
 import { validateDelivered } from "../model/schema/converted_json.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
@@ -17,7 +17,8 @@ import type { OpenSpan, SpanEnd, SpanRecorder } from "../model/span.ts";
 import { isSampled, traceOfEvent, TRACEPARENT, validTraceparent } from "../model/trace.ts";
 import { joinSpan } from "../server/call_span.ts";
 import { BEFORE_INTERCEPTORS, type InterceptorNeeds } from "../server/interceptor_needs.ts";
-import { contextBehind, ServerCall, type ServerCallHost } from "../server/server_call.ts";
+import { interceptOnServer } from "../server/copied_calls.ts";
+import { ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import { withCauses } from "../system/causes.ts";
 import type { EventResult, SubscriptionStats } from "./event_stats.ts";
@@ -81,11 +82,11 @@ export function eventHandler(options: EventHandlerOptions): (delivery: Delivery)
     ...options.interceptors,
     ...subscription.interceptors ?? [],
   ];
-  const intercepted: Handler = intercept(
+  const intercepted: Handler = interceptOnServer(
     interceptors,
     input === undefined
-      ? (invocation) => method(invocation.input, contextBehind(invocation))
-      : async (invocation) => await method(await checked(invocation.input, input), contextBehind(invocation)),
+      ? (invocation) => method(invocation.input, invocation.context!)
+      : async (invocation) => await method(await checked(invocation.input, input), invocation.context!),
   );
   for (const one of interceptors) one.joinSubscription?.(subscription, definition.name);
   const handle: Handler = (call) => {

@@ -21,23 +21,22 @@ export function checkGuards(
   definition: ServiceDefinition,
   process: Intercepted & { readonly log: Logger },
 ): readonly AnyResource[] {
-  const ofAll = [process, definition].flatMap(resourcesOf);
-  const ofMethods = definition.endpoints.flatMap(resourcesOf);
-  const open = definition.endpoints.filter((endpoint) => resourcesOf(endpoint).length === 0);
-  if (ofAll.length === 0 && ofMethods.length > 0 && open.length > 0) {
+  const { endpoints, subscriptions } = definition;
+  const open = endpoints.filter((endpoint) => ![process, definition, endpoint].some(hasGuard));
+  if (open.length > 0 && open.length < endpoints.length) {
     process.log.warn("anyone can call these methods; add allow(…), or allowAnyone if that is intended", {
       service: definition.name,
       methods: open.map(({ member }) => member).join(", "),
     });
   }
-  const overridden = definition.endpoints.filter(ignoresToken);
+  const overridden = endpoints.filter(ignoresToken);
   if (overridden.length > 0 && [process, definition].flatMap(interceptorsOf).some(checksCredential)) {
     process.log.warn(
       "allowPublic has no effect, because a guard of the class or the process runs first; move that guard to the other methods",
       { service: definition.name, methods: overridden.map(({ member }) => member).join(", ") },
     );
   }
-  return [...ofAll, ...ofMethods, ...definition.subscriptions.flatMap(resourcesOf)];
+  return [process, definition, ...endpoints, ...subscriptions].flatMap(resourcesOf);
 }
 
 /** Whether a service or a method has a guard that admits callers whose token is not valid. */
@@ -50,6 +49,11 @@ export function describeGuards(holders: readonly Intercepted[]): readonly GuardD
   return holders.flatMap(interceptorsOf).flatMap((one): GuardDescription | [] =>
     (one as DescribedGuard).guardDescription ?? []
   );
+}
+
+/** A guard is an interceptor of muon that checks callers, or one with a description. */
+function hasGuard(holder: Intercepted): boolean {
+  return resourcesOf(holder).length > 0 || describeGuards([holder]).length > 0;
 }
 
 /** muon's own guards refuse an expired token, even if they admit callers without a token. */

@@ -10,7 +10,6 @@
 
 import { type Context, valueKey } from "../model/context.ts";
 import type { Interceptor } from "../model/interceptor.ts";
-import { contextBehind } from "./server_call.ts";
 
 /** Name of the trailer. Its value is `true` or `false`. */
 export const HANDLER_STARTED = "muon-handler-started";
@@ -29,7 +28,7 @@ export function reportHandlerStart(context: Pick<Context, "values" | "setTrailer
 
 function marking(isBeforeHandler: boolean): Interceptor {
   return (next) => (call) => {
-    (call.values ?? contextBehind(call).values).set(IS_BEFORE_HANDLER, isBeforeHandler);
+    call.values.set(IS_BEFORE_HANDLER, isBeforeHandler);
     return next(call);
   };
 }

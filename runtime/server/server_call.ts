@@ -131,7 +131,7 @@ export interface Carrier {
 const ALWAYS_FORWARDED: readonly string[] = [TRACEPARENT, "tracestate", "baggage", FENCE];
 
 /** A spread copies a field under a symbol, while JSON and the log leave that field out. */
-const ORIGINAL: unique symbol = Symbol("muon.server.call");
+export const ORIGINAL: unique symbol = Symbol("muon.server.call");
 
 /** Leads from a copy to its call. The field is private, so that a printed copy does not show the input that it has replaced. */
 class CallReference {
@@ -144,18 +144,6 @@ class CallReference {
   read(): ServerCall {
     return this.#call;
   }
-}
-
-/**
- * Returns the context of a server's invocation. An interceptor may pass on a copy, which lacks the getters of its class.
- * The context then takes the copy's own metadata, if there is any.
- */
-export function contextBehind(invocation: Invocation): Context {
-  const { context } = invocation;
-  const original = context === undefined ? (invocation as Partial<ServerCall>)[ORIGINAL]?.read() : undefined;
-  if (original === undefined) return context!;
-  if (invocation.metadata !== undefined) original.metadata = invocation.metadata;
-  return original;
 }
 
 /** The context of a handler, and the invocation that interceptors get. */

@@ -6,7 +6,6 @@
 
 import {
   type Handler,
-  intercept,
   type Interceptor,
   interceptorsProblem,
   type Invocation,
@@ -22,8 +21,9 @@ import { Shape } from "../model/schema/json_shape.ts";
 import { accepts, type AnySchema, jsonSchema, validate } from "../model/schema/schema.ts";
 import type { Context } from "../model/context.ts";
 import type { Platform } from "../system/platform.ts";
+import { interceptOnServer } from "./copied_calls.ts";
 import { trackingHandlerStart } from "./handler_start.ts";
-import { contextBehind, type ServerCall } from "./server_call.ts";
+import type { ServerCall } from "./server_call.ts";
 import type { WithOutermost } from "./shortcuts.ts";
 import { streamInput } from "./stream_input.ts";
 
@@ -114,7 +114,10 @@ export function serviceEntry(
     endpoints.set(endpoint.name, {
       definition: endpoint,
       service: definition,
-      handle: intercept(trackingHandlerStart(interceptors), checked(endpoint, method, options.platform)),
+      handle: interceptOnServer(
+        trackingHandlerStart(interceptors),
+        checked(endpoint, method, options.platform),
+      ),
       stats: new EndpointStats(endpoint.readOnly),
       internal: false,
     });
@@ -177,10 +180,10 @@ function checked(
       : checkOutput(result, context);
   };
 
-  if (input === undefined) return (invocation) => run(invocation.input, contextBehind(invocation));
+  if (input === undefined) return (invocation) => run(invocation.input, invocation.context!);
   let takesNothing: boolean | undefined;
   return (invocation: Invocation) => {
-    const context = contextBehind(invocation);
+    const context = invocation.context!;
     if (isStream(invocation.input)) {
       const items = new MappedStream(invocation.input, (item) => validate(input, item, inputName));
       return run(takesStream ? items : streamInput(items, endpoint.name), context);

@@ -14,7 +14,7 @@ import {
   Subscribe,
 } from "../../mod.ts";
 import { edge } from "../../edge.ts";
-import { allow } from "../../os/mod.ts";
+import { accountOf, allow, auth, cached, once } from "../../os/mod.ts";
 import { z } from "zod";
 
 const options = { registry: "memory", broker: "memory", transport: "memory", log: SILENT } as const;
@@ -276,4 +276,58 @@ test("a printed copy does not show the input that it has replaced, and a proxy i
   await service.start();
   const echoed = await service.client<Copies>("copies").echo("s3cret").catch((error) => error.message);
   assert.deepEqual([echoed, printed.match(/hidden|s3cret|Circular/g)], ["s3cret", ["hidden"]]);
+});
+
+test("allow, once and cached work behind a copy, which keeps its own fields", async () => {
+  const seen = [];
+  const copies = new WeakSet();
+  const trim = (next) => async (call) => {
+    const metadata = call.metadata.with({ tenant: call.metadata.get("claimed") });
+    const copy = { ...call, input: call.input.trim(), metadata, note: "own" };
+    copies.add(copy);
+    const output = await next(copy);
+    seen.push(call.input);
+    return output;
+  };
+  const reading = (next) => (call) => {
+    seen.push(call.note, copies.has(call), call.signal === call.context.signal);
+    call.metadata = call.metadata.with({ later: "set" });
+    return next(Object.freeze({ ...call }));
+  };
+  const by = (ctx) => ctx.metadata.get("tenant");
+  let runs = 0;
+  const run = (item, ctx) => `${item} ${by(ctx)} ${ctx.metadata.get("later")} ${++runs}`;
+  @Service("copies", { interceptors: [trim, reading] })
+  class Copies {
+    @Method({ interceptors: [allow("buy")] })
+    allow(item, ctx) {
+      return `${run(item, ctx)} ${accountOf(ctx).id}`;
+    }
+
+    @Method({ interceptors: [once({ by })] })
+    once(item, ctx) {
+      return run(item, ctx);
+    }
+
+    @Method({ interceptors: [cached({ ttl: 60_000, by })] })
+    cached(item, ctx) {
+      return run(item, ctx);
+    }
+  }
+  await using service = createService({ ...options, settings: { kv: "memory:" } }).handle(Copies);
+  await service.start();
+  const client = service.client<Copies>("copies");
+  const as = async (claimed, scopes = []) => ({
+    idempotencyKey: "one key",
+    metadata: { claimed, authorization: `Bearer ${await service.use(auth).issue({ id: "ada", scopes })}` },
+  });
+  assert.equal(await client.allow(" tea", await as("a", ["buy"])), "tea a set 1 ada");
+  assert.deepEqual(seen, ["own", true, true, " tea"]);
+  await assert.rejects(client.allow(" tea", await as("a")), { status: "permission_denied" });
+  for (const member of ["once", "cached"]) {
+    runs = 0;
+    const outputs = [];
+    for (const tenant of ["a", "a", "b"]) outputs.push(await client[member](" tea", await as(tenant)));
+    assert.deepEqual(outputs, ["tea a set 1", "tea a set 1", "tea b set 2"]);
+  }
 });

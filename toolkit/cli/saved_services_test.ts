@@ -100,3 +100,34 @@ test("a missing, damaged or foreign file fails the check, and is not overwritten
   const crash = 'if (process.argv.includes("--describe")) throw new Error("no database");';
   assert.match((await check(crash, "--save", saved)).text, /failed before.*no database/);
 });
+
+test("a method that has lost its last guard is a warning, and the exit code stays", async (t) => {
+  const { saved, check } = await setUp(t);
+  const program = (methods, start = "await run(Notes);") =>
+    `import { Method, run, Service } from "../../mod.ts";
+import { edge } from "../../edge.ts";
+import { allow, allowPublic, describeGuard } from "../../os/mod.ts";
+const own = describeGuard((next) => next, { accepts: ["basic"] });
+@Service("notes") class Notes {
+  ${
+      Object.entries(methods).map(([name, guards]) => `@Method({ interceptors: [${guards}] }) ${name}() {}`)
+        .join("\n")
+    }
+}
+${start}`;
+  const before = { read: "allow()", write: "own", share: "allow(), own", login: "own", open: "" };
+  const after = { read: "", write: "", share: "own", login: "allowPublic", open: "", added: "" };
+  await check(program(before), "--save", saved);
+  const { text, code } = await check(program(after), "--against", saved);
+  assert.deepEqual(
+    [code, text.match(/\S+(?= has lost its last guard)/g)],
+    [0, ["Notes.Read", "Notes.Write"]],
+    text,
+  );
+  const moved = await check(
+    program(after, "export default edge(Notes, { interceptors: [own] });"),
+    "--against",
+    saved,
+  );
+  assert.deepEqual([moved.code, /lost its last guard/.test(moved.text)], [0, false], moved.text);
+});

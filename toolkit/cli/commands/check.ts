@@ -249,10 +249,21 @@ function warningsOf(pair: Pair, accepted: readonly string[]): readonly string[] 
   const { breaking, warnings } = dataChanges(pair.before, pair.after);
   return [
     ...Array.from(notCompared(pair), (value) => `${value} is not compared: it has no JSON Schema`),
+    ...lostGuards(pair).map((endpoint) => `${endpoint} has lost its last guard, so anyone can call it`),
     ...warnings,
     ...breaking.filter(({ name }) => accepted.includes(name))
       .map(({ kind, name, reason }) => `${kind} ${name}: ${reason} (accepted)`),
   ];
+}
+
+/** Returns the methods that had a guard, and have none now. `allowPublic` has no description, and shows as `ignoresToken`. */
+function lostGuards({ before, after }: Pair): readonly string[] {
+  const hasGuard = (method: Described["endpoints"][number]): boolean =>
+    method.guards !== undefined || method.ignoresToken === true;
+  const guarded = new Set(before.endpoints.filter(hasGuard).map(({ name }) => name));
+  return after.endpoints.filter((method) => guarded.has(method.name) && !hasGuard(method)).map(({ name }) =>
+    name
+  );
 }
 
 /** Says how to make a change safely. */
