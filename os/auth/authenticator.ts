@@ -47,7 +47,8 @@ export interface Auth {
    */
   verify(token: string): Promise<Account>;
   /**
-   * Signs a token with the key in the store.
+   * Signs a token with the key in the store. Every such token is a login, which passes `allow("*")`: do not put one into a
+   * link that invites or confirms.
    *
    * @throws {MuonError} `unimplemented` if `--auth` names an OpenID provider.
    */

@@ -203,3 +203,18 @@ test("an identity provider keeps its sessions itself", async () => {
   const mesh = await world.mesh({ settings: { auth: "https://login.example" } });
   await assert.rejects(mesh.use(sessions).endAll("ada"), { status: "unimplemented" });
 });
+
+test("a claim aud that is ignored gets one warning, and the token's own audience gets none", async () => {
+  await using world = await start();
+  const { logins, tokens } = world;
+  await logins.extend(await logins.start(ADA));
+  await tokens.issue(await tokens.verify(await tokens.issue(ADA)));
+  await tokens.issue({ ...ADA, claims: { aud: ["muon"] } });
+  assert.deepEqual(world.logged(/claim aud/), []);
+  const invitation = { ...ADA, claims: { aud: "invitation" } };
+  assert.deepEqual(await world.statuses(await tokens.issue(invitation), await tokens.issue(invitation)), [
+    "ok",
+    "ok",
+  ]);
+  assert.equal(world.logged(/claim aud.*is a login/).length, 1);
+});

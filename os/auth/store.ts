@@ -42,6 +42,11 @@ import { authChanged, BUCKET, PUBLIC_KEYS, REVOKED, SECRETS } from "./layout.ts"
 import { type Session, sessionOf, SessionRecords } from "./session_records.ts";
 import { remember } from "./token_cache.ts";
 
+const IGNORED_AUDIENCE = {
+  message:
+    "the claim aud is ignored, and every issued token is a login; for a link, keep a random code in a bucket",
+};
+
 type Context = PluginContext<Record<never, never>, "auth">;
 
 const SIGNING_KEY = "key";
@@ -72,6 +77,7 @@ export class StoreAuth implements AuthProvider {
   readonly #signed: Map<string, Signed> | undefined;
   /** Counts the changes of keys and revocations. */
   #changes = 0;
+  readonly #warned = new Map<object, unknown>();
 
   constructor(context: Context) {
     const { address, caller } = context;
@@ -176,6 +182,7 @@ export class StoreAuth implements AuthProvider {
       );
     }
     checkScopes(scopes);
+    this.#warnOfAudience(claims?.aud);
     const { caller, system: { clock, entropy, platform } } = this.#context;
     // `muon.kv` gives the key only to the user who runs it, and the edge has no key file.
     if (platform.runtime === "workers" && (await caller.use(stores).of(BUCKET).open()).name === "muon") {
@@ -194,6 +201,16 @@ export class StoreAuth implements AuthProvider {
       jti: uuid(entropy),
     };
     return await outsideOfTime(clock, signJwt({ iss: this.issuer ?? "muon", ...claims, ...own }, key));
+  }
+
+  /** A program that sets `aud` expects that its token is good for nothing else. */
+  #warnOfAudience(aud: unknown): void {
+    if ([aud ?? []].flat().every((name) => name === this.#audience)) return;
+    // The edge creates a provider for each request.
+    const warned = this.#context.resources?.isolate?.memory ?? this.#warned;
+    if (warned.has(IGNORED_AUDIENCE)) return;
+    warned.set(IGNORED_AUDIENCE, true);
+    this.#context.log.warn(IGNORED_AUDIENCE.message);
   }
 
   /** Like {@link StoreAuth.verify}, but returns `undefined` for a token that is not valid. */
