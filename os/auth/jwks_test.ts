@@ -1,10 +1,11 @@
 // test: once
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { Service } from "../../mod.ts";
 import { definePlugin } from "../../plugin.ts";
 import { Issuers } from "../../tests/support/fakes/issuers.ts";
 import { AuthWorld } from "../../tests/support/worlds/auth_world.ts";
-import { auth, osCredentials } from "../mod.ts";
+import { allow, auth, osCredentials, Workflow } from "../mod.ts";
 
 const ISSUER = "https://login.example";
 
@@ -51,4 +52,28 @@ test("a program's own plugin named jwks wins", async () => {
   const plugins = [definePlugin({ kind: "auth", name: "jwks", create })];
   const mesh = await world.mesh({ plugins, settings: { auth: "jwks:own" } });
   assert.equal((await mesh.use(auth).verify("a")).id, "own");
+});
+
+test("the start warns of perAccount only if there are several issuers", async () => {
+  const several = `${ISSUER},https://other.example`;
+  for (
+    const [settings, perAccount, warnings] of [
+      [{ auth: several }, true, 1],
+      [{ auth: `jwks:${ISSUER}/keys`, auth_issuer: several }, true, 1],
+      [{ auth: several }, false, 0],
+      [{ auth: ISSUER }, true, 0],
+      [{ auth: `jwks:${ISSUER}/keys`, auth_issuer: ISSUER }, true, 0],
+    ]
+  ) {
+    @Service("exports")
+    class Exports {
+      @Workflow({ perAccount, interceptors: [allow("*")] })
+      monthly() {}
+    }
+    await using world = new AuthWorld();
+    const issuers = new Issuers(world.clock);
+    for (const url of several.split(",")) await issuers.add(url);
+    await world.serve((service) => service.handle(Exports), { system: issuers.system(), settings });
+    assert.equal(world.logged(/perAccount.*exports.*monthly/).length, warnings, JSON.stringify(settings));
+  }
 });

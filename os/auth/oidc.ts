@@ -4,6 +4,8 @@
  * @module
  */
 
+import { partsOf } from "../../runtime/mesh/own_parts.ts";
+import type { ServiceDefinition } from "../../runtime/model/definition.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Resource } from "../../runtime/model/resource.ts";
 import { definePlugin, type PluginContext } from "../../runtime/plugin/plugin.ts";
@@ -57,6 +59,22 @@ export class OidcAuth implements AuthProvider {
     const { isKeySet, issuers, flags, log } = this.#options;
     if (isKeySet && issuers === undefined) {
       log.warn(`tokens of all tenants that share these keys are accepted; name yours with ${flags.issuer}`);
+    }
+  }
+
+  /** Warns of the workflows whose runs belong to an account's id, if several issuers may give out the same id. */
+  warnOfSharedRuns(services: readonly ServiceDefinition[]): void {
+    const { issuers = this.#issuers, log } = this.#options;
+    if (issuers.length < 2) return;
+    for (const { name: service, jobs = [] } of services) {
+      for (
+        const { member } of jobs.filter(({ workflow }) => workflow !== undefined && "perAccount" in workflow)
+      ) {
+        log.warn(
+          "perAccount ignores the issuer, so users of two issuers who have the same sub share their runs; make the subjects differ",
+          { service, workflow: member },
+        );
+      }
     }
   }
 
@@ -207,6 +225,11 @@ const expected: Resource<Pick<OidcOptions, keyof ClaimRules | "issuers" | "httpO
   }),
 };
 
+const ownServices: Resource<readonly ServiceDefinition[]> = {
+  name: "auth services",
+  open: (context) => partsOf(context).services ?? [],
+};
+
 /** Creates the provider that `--auth` and its flags describe. */
 export function providerFor(
   { address, caller, system, log, resources }: PluginContext<Record<never, never>, "auth">,
@@ -216,7 +239,10 @@ export function providerFor(
   const isolate = resources?.isolate;
   const created = new OidcAuth({ ...caller.use(expected), address, isKeySet, flags, system, log, isolate });
   // The edge creates a provider for each request.
-  if (!isolate?.memory.has(providerFor)) created.warnOfAnyIssuer();
+  if (!isolate?.memory.has(providerFor)) {
+    created.warnOfAnyIssuer();
+    created.warnOfSharedRuns(caller.use(ownServices));
+  }
   isolate?.memory.set(providerFor, true);
   return created;
 }

@@ -165,6 +165,7 @@ function partsOf(
       output,
       signals,
       ...{ editionRows } satisfies LeavesRows,
+      ...settings.perAccount && { perAccount: true },
       inspect: (process, service) => process.use(scheduler).inspectorOf(service, jobs),
       replay: async (journal, how) =>
         (await import("./replay/exported.ts")).check(journal, { ...how, settings }),

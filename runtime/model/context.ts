@@ -31,7 +31,8 @@ export interface ValueKey<T> {
 }
 
 /**
- * Creates a key for a value that the interceptors and the handler of a call share. The value is never sent.
+ * Creates a key for a value that the interceptors and the handler of a call share. The value is never sent. All calls share
+ * the default, so the start warns if that is an array, a `Map` or a `Set` that can be changed.
  *
  * @example
  * ```ts
@@ -41,7 +42,27 @@ export interface ValueKey<T> {
  * ```
  */
 export function valueKey<T>(name: string, initial: T): ValueKey<T> {
+  const isCollection = Array.isArray(initial) || initial instanceof Map || initial instanceof Set;
+  if (isCollection && !collections.has(name) && collections.size < MOST_COLLECTIONS) {
+    collections.set(name, initial);
+  }
   return { name, initial };
+}
+
+/** The defaults that are collections, by the names of their keys. `undefined`: a start has looked at it. */
+const collections = new Map<string, unknown>();
+/** A program may create a key for each call. */
+const MOST_COLLECTIONS = 1_000;
+
+/** Returns the names of the keys whose default a call can change for all other calls. Returns each name only once. */
+export function takeChangeableDefaults(): readonly string[] {
+  const names: string[] = [];
+  for (const [name, initial] of collections) {
+    // `Object.freeze` does not protect the entries of a `Map` or a `Set`.
+    if (initial !== undefined && !(Array.isArray(initial) && Object.isFrozen(initial))) names.push(name);
+    collections.set(name, undefined);
+  }
+  return names;
 }
 
 /** Typed values of one call, local to this process. */

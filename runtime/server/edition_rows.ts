@@ -19,6 +19,7 @@ import { Shape } from "../model/schema/json_shape.ts";
 import { jsonSchema } from "../model/schema/schema.ts";
 import type { Logger } from "../system/log.ts";
 import { warnOfAllNames } from "../util/unknown_options.ts";
+import { takeChangeableDefaults } from "../model/context.ts";
 import { describeGuards } from "./guards.ts";
 import { type Intercepted, interceptorsOf } from "./interceptor_needs.ts";
 import type { Handled } from "./served.ts";
@@ -70,13 +71,22 @@ export function checkAnswered(definitions: readonly ServiceDefinition[]): void {
   if (questions.length > 0) throw new TypeError(`With an edition, muon does not guess:${questions.join("")}`);
 }
 
-/** Logs dropped interceptors, and the unknown options of a service that are close to known ones. Other options may be the program's own. */
+/**
+ * Logs dropped interceptors, shared defaults of values, and the unknown options of a service that are close to known ones.
+ * Other options may be the program's own.
+ */
 export function warnOfMistakes(
   { name, unknownOptions = [], [DROPPED_INTERCEPTORS]: dropped = [] }: ServiceDefinition & {
     readonly [DROPPED_INTERCEPTORS]?: readonly string[];
   },
   log: Logger,
 ): void {
+  for (const key of takeChangeableDefaults()) {
+    log.warn(
+      "all calls share the default of a valueKey; use undefined or a frozen array, and set a value for each call",
+      { key },
+    );
+  }
   for (const member of dropped) {
     log.warn(
       "a subclass drops the interceptors of a method, including its guards: repeat them, or write interceptors: []",

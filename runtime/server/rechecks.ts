@@ -24,7 +24,7 @@ const ENDED = "The permission for this call has ended";
 export type Recheck = () => unknown;
 
 /** The checks of the guards that a call has passed. */
-export const RECHECKS: ValueKey<readonly Recheck[]> = valueKey("rechecks", []);
+export const RECHECKS: ValueKey<readonly Recheck[]> = valueKey("rechecks", Object.freeze([]));
 
 /**
  * Lets a guard check its caller again, every 4 s while a stream of the call is open. If `check` throws `unauthenticated`

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { connect, createService, jsonLogger, Method, Service, system } from "../../mod.ts";
+import { connect, createService, jsonLogger, Method, Service, system, valueKey } from "../../mod.ts";
 import { allow, allowAnyone, allowPublic, describeGuard } from "../../os/mod.ts";
 import { inMemory } from "../../testing.ts";
 import { utf8 } from "../util/bytes.ts";
@@ -71,4 +71,49 @@ test("the start warns of an allowPublic behind a guard of the class or the proce
       assert.equal(/allowPublic has no effect.*"methods":"login"/.test(lines.join()), warns);
     }
   }
+});
+
+async function warningsAtStart(served) {
+  const lines = [];
+  const log = jsonLogger((line) => lines.push(JSON.parse(line)));
+  await using service = createService({ ...inMemory({ isolated: true }), log }).handle(served);
+  await service.start();
+  return lines.filter(({ level }) => level === "warn");
+}
+
+test("the warning about open methods knows a guard with a description", async () => {
+  const own = describeGuard((next) => next, { accepts: ["basic"] });
+  const openMethods = async (ofClass, first, second) => {
+    @Service("incidents", { interceptors: ofClass })
+    class Incidents {
+      @Method({ interceptors: first })
+      first() {}
+
+      @Method({ interceptors: second })
+      second() {}
+    }
+    return (await warningsAtStart(Incidents)).flatMap(({ methods }) => methods ?? []);
+  };
+  assert.deepEqual(await openMethods([], [own], [(next) => next]), ["second"]);
+  assert.deepEqual(await openMethods([], [own], [allowPublic]), []);
+  assert.deepEqual(await openMethods([own], [allow("*")], []), []);
+  assert.deepEqual(await openMethods([], [], []), []);
+});
+
+test("the start warns once of each valueKey whose default a call can change", async () => {
+  @Service("shop")
+  class Shop {
+    @Method({ interceptors: [allow("*")] })
+    list() {}
+  }
+  const warned = async () => (await warningsAtStart(Shop)).flatMap(({ key }) => key ?? []);
+  await warned();
+  const changeable = { array: [], map: new Map(), set: new Set(), "frozen map": Object.freeze(new Map()) };
+  const others = { frozen: Object.freeze([]), later: [], text: "", none: undefined, object: {} };
+  const createKeys = () => Object.entries({ ...changeable, ...others }).map((entry) => valueKey(...entry));
+  createKeys();
+  Object.freeze(others.later);
+  assert.deepEqual(await warned(), Object.keys(changeable));
+  createKeys();
+  assert.deepEqual(await warned(), []);
 });
