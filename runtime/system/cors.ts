@@ -12,11 +12,14 @@ import { MuonError } from "../model/errors.ts";
 export interface PageHeaders {
   /** Returns a header's value; `null` if it is missing. The name must be in lower case. */
   get(name: string): string | null;
+  /** The request that has these headers. @default {its URL is not known} */
+  readonly request?: { readonly url: string };
 }
 
 /** Returns the headers of a request. With HTTP/2, Deno provides the host only in the URL, so it is read from there. */
 export function pageHeaders(request: { readonly headers: PageHeaders; readonly url: string }): PageHeaders {
   return {
+    request,
     get: (name) =>
       request.headers.get(name) ?? (name === "host" ? URL.parse(request.url)?.host ?? null : null),
   };
@@ -53,6 +56,7 @@ export type Page = "own" | "allowed" | "unknown" | "link" | "embedding" | "forei
 /** How long a browser caches the response to a preflight request, in seconds. */
 const MAX_AGE = "7200";
 const ALL = "*";
+const HOST = /^[\w.:[\]-]+$/;
 const HEADER_NAMES = /^[\w!#$%&'*+.^`|~, \t-]{1,4096}$/;
 
 /**
@@ -86,6 +90,7 @@ export function parseOrigin(text: string, from = "cors"): string {
  * - Pages that this process serves itself are allowed: their `Origin` matches the request's `Host`, and `Host` is an IP
  *   address, `localhost`, one of `hosts` or the advertised name. Other names are not trusted, because a foreign site can point its own
  *   name at 127.0.0.1. On a platform that routes by host name, every name is trusted.
+ * - With `servesAnyHost`, a page of another name is allowed for the requests to exactly that name.
  * - Pages of the configured origins are allowed.
  */
 export class Cors {
@@ -93,12 +98,16 @@ export class Cors {
   readonly #advertised: () => string | undefined;
   readonly #hosts: readonly string[];
   readonly #routesByHost: boolean;
+  readonly #servesAnyHost: boolean;
   readonly #setting: string;
   readonly #methods: string;
   /** The last `Host` that was ours. Most requests have the same, which saves parsing it. */
   #ownHost: string | undefined;
 
-  /** @throws {TypeError} If an origin is invalid. */
+  /**
+   * @param site `servesAnyHost`: whether the `hosts` of `defineWeb` have `*`. In a flag, `*` matches no name.
+   * @throws {TypeError} If an origin is invalid.
+   */
   constructor({
     origins,
     hosts = [],
@@ -106,9 +115,10 @@ export class Cors {
     routesByHost = false,
     setting = "--server_cors (or the option cors)",
     methods = "GET, POST",
-  }: CorsOptions) {
+  }: CorsOptions, { servesAnyHost = false }: { readonly servesAnyHost?: boolean | undefined } = {}) {
+    this.#servesAnyHost = servesAnyHost;
     this.#routesByHost = routesByHost;
-    this.#hosts = hosts.map((name) => name.toLowerCase());
+    this.#hosts = hosts.filter((name) => name !== ALL).map((name) => name.toLowerCase());
     this.#setting = setting;
     this.#methods = methods;
     this.#named = new Set(origins.map((origin) => parseOrigin(origin)));
@@ -125,6 +135,7 @@ export class Cors {
     const isSameOrigin = site === "same-origin" || site === "none" && origin === null;
     if (this.#isOwnPage(url, { host: headers.get("host"), isSameOrigin })) return "own";
     const isFromOtherSite = site !== null && !isSameOrigin;
+    if (!isFromOtherSite && this.#servesAnyHost && isPageOfHost(url, { headers, isSameOrigin })) return "own";
     if (origin === null && isFromOtherSite && method !== "GET" && method !== "HEAD") return "embedding";
     if (this.#isKnown(origin ?? `${url?.protocol}//${url?.host}`)) return "allowed";
     if (origin === null && url !== null && this.#hosts.includes(url.host)) return "allowed";
@@ -155,10 +166,15 @@ export class Cors {
    */
   isOwnHost(host: string | null): boolean {
     if (host === this.#ownHost) return true;
-    if (host === null || !/^[\w.:[\]-]+$/.test(host)) return false;
+    if (host === null || !HOST.test(host)) return false;
     const isOwn = this.#isTrusted(URL.parse(`http://${host}`)?.hostname ?? "");
     if (isOwn) this.#ownHost = host;
     return isOwn;
+  }
+
+  /** Whether requests with this `Host` are served. */
+  servesHost(host: string): boolean {
+    return this.isOwnHost(host) || this.#servesAnyHost && HOST.test(host) && URL.canParse(`http://${host}`);
   }
 
   /** Returns the error for a page that may not call. */
@@ -228,6 +244,22 @@ export class Cors {
     return name === hostname ||
       this.#hosts.some((own) => own.startsWith("*.") ? hostname.endsWith(own.slice(1)) : own === hostname);
   }
+}
+
+/** Whether a page has the very origin that its request goes to. Its name alone proves nothing, as anybody can have a name. */
+function isPageOfHost(
+  page: URL | null,
+  { headers, isSameOrigin }: { readonly headers: PageHeaders; readonly isSameOrigin: boolean },
+): boolean {
+  if (page === null) return isSameOrigin;
+  const called = URL.parse(`${page.protocol}//${headers.get("host")}`);
+  // The browser knows the scheme and the port, which a proxy may have changed.
+  if (isSameOrigin) return called?.hostname === page.hostname;
+  if (called?.host !== page.host) return false;
+  // `Host` has no scheme. A forged `X-Forwarded-Proto` can only get its own request refused.
+  const hasTls = headers.request?.url.startsWith("https:") ||
+    /^(?:https|wss)/i.test(headers.get("x-forwarded-proto") ?? "");
+  return page.protocol === "https:" || page.protocol === "http:" && !hasTls;
 }
 
 /**

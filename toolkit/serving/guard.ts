@@ -31,6 +31,8 @@ export interface GuardOptions {
   readonly name: string;
   /** Names of this server beside its addresses, without a port, such as `dash.example.com`. @default {[]} */
   readonly hosts?: readonly string[];
+  /** Whether every name is served, because the `hosts` of its site have `*`. @default {false} */
+  readonly servesAnyHost?: boolean | undefined;
   /**
    * Origins whose pages may call, such as `https://app.example.com`; `*`: all, without cookies. The handler answers them
    * with CORS headers.
@@ -107,6 +109,7 @@ export class Guard {
       name,
       local,
       hosts = [],
+      servesAnyHost,
       origins,
       types = ["application/json"],
       token,
@@ -129,7 +132,7 @@ export class Guard {
     this.#preflights = preflights;
     this.#takesOrigins = origins !== undefined;
     this.#names = new Set(hosts.map((name) => name.toLowerCase()));
-    this.#cors = new Cors({ origins: origins ?? [], hosts });
+    this.#cors = new Cors({ origins: origins ?? [], hosts }, { servesAnyHost });
     this.#checksPages = door === undefined;
     this.#types = new Set(types);
     this.#token = token;
@@ -207,7 +210,7 @@ export class Guard {
   /** On loopback, no other address is a name of this server. */
   #isOwn({ host, hostname }: URL): boolean {
     const isAddress = hostname.startsWith("[") || /^[\d.]+$/.test(hostname);
-    if (!this.#local || !isAddress) return this.#cors.isOwnHost(host);
+    if (!this.#local || !isAddress) return this.#cors.servesHost(host);
     return isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#names.has(hostname);
   }
 

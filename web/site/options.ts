@@ -20,7 +20,8 @@ import { parseRate } from "../access/rate_limit.ts";
 export interface WebOptions<C = Context> {
   /**
    * The site's names, without scheme and port: `shop.example`, or `*.shop.example` for its subdomains. A request for
-   * another name gets 403. `localhost` and IP addresses need no entry.
+   * another name gets 403. `localhost` and IP addresses need no entry. `*` admits every name, such as the domains of
+   * customers, and ends the protection from DNS rebinding.
    *
    * @default {[]}
    */
@@ -129,7 +130,7 @@ export interface ErrorResponse {
 export const WEB_TIMEOUT = 30_000;
 
 const PREFIX = /^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/;
-const HOST_NAME = /^(?:\*\.)?[\w-]+(?:\.[\w-]+)*$/;
+const HOST_NAME = /^(?:\*|(?:\*\.)?[\w-]+(?:\.[\w-]+)*)$/;
 
 /** For each option: what it must be, and the test for that. */
 const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown) => boolean]>> = {

@@ -52,8 +52,9 @@ export class AppRequests {
     const parsed = new URL(sentUrl);
     const { protocol, host, pathname, search } = parsed;
     // A request line may have a whole URL, with any host.
-    const isOwn = this.#names.isOwnHost(host);
-    if (isOwn) this.#origin = parsed.origin;
+    const isListed = this.#names.isOwnHost(host);
+    if (isListed) this.#origin = parsed.origin;
+    const isOwn = isListed || host === sent.headers.get("host");
     if (isNative && isOwn && !isHttps && SENT_PATH.exec(sentUrl)?.[1] === pathname) return sentUrl;
     const url = isOwn ? parsed : new URL(`${protocol}//${pageHeaders(sent).get("host")}${pathname}${search}`);
     if (sentUrl.includes("#")) url.hash = "";

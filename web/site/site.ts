@@ -87,7 +87,7 @@ export class Site {
       hosts: [...options.hosts ?? [], ...web.hosts ?? []],
       setting: "the option cors of defineWeb",
       methods: HTTP_METHODS.join(", "),
-    });
+    }, { servesAnyHost: web.hosts?.includes("*") });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
     if (handlers.includes(browserCalls) || handlers.includes(typedCalls)) {
       handlers.unshift(belowPrefix(methodTimeouts(timeout)));
@@ -96,7 +96,7 @@ export class Site {
     const dispatcher = this.dispatcher = new Dispatcher({
       ...options,
       cors,
-      hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.isOwnHost(host) },
+      hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.servesHost(host) },
       handlers,
       isWeb: true,
       prefix,

@@ -188,6 +188,7 @@ async function start(
       door: web === undefined ? "gateway" : "web",
       address,
       hosts,
+      servesAnyHost: site?.hosts?.includes("*"),
       origins,
       // Each handler says which types it reads.
       types: ["*"],
