@@ -197,7 +197,12 @@ function createEdge(
   // `muon check` creates this list before it imports a Worker.
   const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => unknown)[] };
   muonDescribedEdges?.push((): unknown =>
-    served.map((definition) => describeService(definition, { interceptors: settings.interceptors }))
+    served.map((definition) =>
+      describeService(
+        definition,
+        typeof settings === "function" ? {} : { interceptors: settings?.interceptors },
+      )
+    )
   );
   if (canWarmUp()) {
     const { [WARM_UP]: host } = Object(settings) as { readonly [WARM_UP]?: HostWarmUp };

@@ -51,7 +51,7 @@ const OWN = [
   { origin: `http://${host}` },
   { origin: `https://${host}` },
   { origin: `https://${host}`, "x-forwarded-proto": "https", ...SAME_ORIGIN },
-  { origin: `http://${host}`, "x-forwarded-proto": "http" },
+  { origin: `http://${host}`, "x-forwarded-proto": "http, https" },
   { origin: `https://${host}:8443`, host: `${host}:8443` },
   { origin: `https://${host}`, host: `${host.toUpperCase()}:443` },
   // A proxy has dropped the port, and a form has the policy no-referrer.
