@@ -34,7 +34,7 @@ const question: Question = {
   calls: 300_000,
   quickCalls: 1_500,
   inflight: 16,
-  rounds: 7,
+  rounds: 5,
   warmupRounds: 3,
   variants: [
     { name: SHOPS.peer, kind: "peer", server: { script: "peers/hono_shop.ts" }, load },
