@@ -86,6 +86,13 @@ for (const steps of [10_000, 3, 1]) {
   });
 }
 
+test("a row that has changed and still matches is deleted, although the search has passed it", async () => {
+  await using world = await open({ rows: 4, resource: table("orders", Order) });
+  world.before = () => world.table.set("1/1", { customer: "ann", at: 7 });
+  assert.equal(await deleteMany(world.table, { where: { customer: "ann" } }), 2);
+  assert.equal(await world.table.count(), 2);
+});
+
 test("deleteMany reads along an index that has its rows side by side", async () => {
   const range = { at: { to: 5 } };
   const cases = [

@@ -10,7 +10,7 @@ import { z } from "zod";
 import { connect, type MeshOptions, system } from "../../../mod.ts";
 import { databases } from "../../../os/db/databases.ts";
 import { stores } from "../../../os/kv/stores.ts";
-import { table } from "../../../os/mod.ts";
+import { type Row, table } from "../../../os/mod.ts";
 import type { Db } from "../../../os/store/db.ts";
 import { search } from "../../../os/store/memory_search.ts";
 import { type AnyQuery, compile, positionOf } from "../../../os/store/query.ts";
@@ -143,9 +143,12 @@ export async function checkLongTexts(url: string, { sortsLongTexts = true } = {}
       assert.equal(await indexed.count({ where }), search(all, compile("texts", { where })).length);
       for (const order of [undefined, "title", "-title"]) {
         const keys: string[] = [];
-        for (let after: string | undefined, rows; rows?.length !== 0; after = rows.at(-1)?.cursor) {
-          rows = await Array.fromAsync(indexed.find({ where, order, after, limit: 3 }));
+        let after: string | undefined;
+        for (;;) {
+          const rows: Row<unknown>[] = await Array.fromAsync(indexed.find({ where, order, after, limit: 3 }));
+          if (rows.length === 0) break;
           keys.push(...rows.map(({ key }) => `texts/${key}`));
+          after = rows.at(-1)!.cursor;
         }
         assert.deepEqual(keys, search(all, compile("texts", { where, order })).map(({ key }) => key));
       }
@@ -168,8 +171,9 @@ export async function checkSlowQueryWarning(options: MeshOptions): Promise<void>
     wall: Date.now,
   };
   const large = { where: { customer: "large" }, limit: 20 };
-  const cure = ["customer", "at"];
-  for (const index of [[], ["customer"], ["customer", "at"], ["at", cure]]) {
+  const cure = ["customer", "at"] as const;
+  const declarations: (string | typeof cure)[][] = [[], ["customer"], ["customer", "at"], ["at", cure]];
+  for (const index of declarations) {
     const warnings: string[] = [];
     const log = lineLogger((line) => line.includes("thousands of rows") && warnings.push(line), {
       time: false,
@@ -188,7 +192,7 @@ export async function checkSlowQueryWarning(options: MeshOptions): Promise<void>
     await find({ where: { cents: { from: 0 } }, order: "cents", limit: 1 });
     const expected = index.includes(cure) ? ['"cents"'] : ['"cents"', '["customer", "at"]'];
     await until(() => warnings.length >= expected.length);
-    const named = warnings.map((line) => JSON.parse(/ table=orders index=(".*")$/.exec(line.trim())![1]));
+    const named = warnings.map((line) => JSON.parse(/ table=orders index=(".*")$/.exec(line.trim())![1]!));
     assert.deepEqual(named.sort(), expected, JSON.stringify(index));
     assert.doesNotMatch(warnings.join(), /large/);
   }
