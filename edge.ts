@@ -21,9 +21,9 @@
  */
 
 import { webClock } from "./adapters/workers/clock.ts";
-import { canWarmUp } from "./adapters/workers/hosting.ts";
+import { canWarmUp, isWorkerd } from "./adapters/workers/hosting.ts";
 import { KEEP_ALIVE, liftIdleTimeout, restoreIdleTimeout } from "./adapters/workers/idle_timeout.ts";
-import { createSystem } from "./adapters/workers/mod.ts";
+import { captureContext, createSystem } from "./adapters/workers/mod.ts";
 import { environmentReader, headOf, isContext, peerOf, waitUntilOf } from "./adapters/workers/request.ts";
 import { acceptsSockets, dialWebSocket, upgradeOf } from "./adapters/workers/socket.ts";
 import { scanLater } from "./decorators/from_env.ts";
@@ -45,6 +45,7 @@ import { type HostWarmUp, WARM_UP, warmUp } from "./runtime/edge/warm_up.ts";
 import { describeService } from "./runtime/server/describe_service.ts";
 import { checkAnswered } from "./runtime/server/edition_rows.ts";
 import { withShortcuts } from "./runtime/server/shortcuts.ts";
+import { keepContextForImports } from "./runtime/system/async_context.ts";
 import type { System } from "./runtime/system/platform.ts";
 
 export type { EdgeOptions } from "./runtime/edge/options.ts";
@@ -194,6 +195,7 @@ function createEdge(
     withShortcuts({ definition, implementation: {} }, { edge: true }).definition
   );
   checkAnswered(served);
+  keepContextForImports({ captureContext, endsContexts: isWorkerd() });
   // `muon check` creates this list before it imports a Worker.
   const { muonDescribedEdges } = globalThis as { readonly muonDescribedEdges?: (() => unknown)[] };
   muonDescribedEdges?.push((): unknown =>

@@ -7,8 +7,7 @@
 import process from "node:process";
 import type { HostOptions } from "../../runtime/system/host.ts";
 import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
-import type { DialTlsOptions, System } from "../../runtime/system/platform.ts";
-import { captureContext } from "./async_context.ts";
+import type { DialTlsOptions, RunInContext, System } from "../../runtime/system/platform.ts";
 import { machineClock } from "../machine/clock.ts";
 import { machineFiles } from "../machine/files.ts";
 import {
@@ -105,4 +104,12 @@ function isTerminal(): boolean {
   } catch {
     return false; // stderr is closed.
   }
+}
+
+let hooks: typeof import("node:async_hooks") | undefined;
+
+/** On Bun, the first `AsyncLocalStorage` or `AsyncResource` of a process makes every promise slower. A snapshot does not. */
+function captureContext(): RunInContext {
+  return (hooks ??= process.getBuiltinModule("node:async_hooks")).AsyncLocalStorage
+    .snapshot() as RunInContext;
 }

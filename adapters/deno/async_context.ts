@@ -1,5 +1,6 @@
 /**
- * Async contexts on Deno.
+ * Async contexts on Deno. Deno gives the events of sockets and of `Deno.serve` the context of the latest `import()`, which
+ * may be that of another user's request.
  *
  * @module
  */
@@ -9,19 +10,14 @@ import { captureContext as captureWithNode } from "../machine/async_context.ts";
 
 /** The functions with which Deno's own modules switch contexts. */
 interface Core {
-  getAsyncContext?(): unknown;
-  setAsyncContext?(context: unknown): void;
+  readonly getAsyncContext?: () => unknown;
+  readonly setAsyncContext?: (context: unknown) => void;
 }
 
-/**
- * Captures the current context. Returns a function that runs callbacks in it. Deno's internal functions are much faster
- * than `node:async_hooks`, which is used only if a version does not have them.
- */
+/** Captures the current context. Deno's internal functions do that much faster than `node:async_hooks`. */
 export function captureContext(): RunInContext {
-  const core = coreOfDeno();
-  const get = core?.getAsyncContext;
-  const set = core?.setAsyncContext;
-  if (typeof get !== "function" || typeof set !== "function") return captureWithNode();
+  const { getAsyncContext: get, setAsyncContext: set } = coreOfDeno() ?? {};
+  if (get === undefined || set === undefined) return captureWithNode();
   const held = get();
   return (callback, ...args) => {
     const before = get();
@@ -35,16 +31,17 @@ export function captureContext(): RunInContext {
 }
 
 /**
- * Returns a function that makes the current context active again, for the rest of a socket's event. Deno gives those
- * events the context of the latest `import()`, which may be that of another user's request.
+ * Returns a function that gives an event the current context, also for Deno's own code after the callback. No public API
+ * can do that, so the result is `undefined` if Deno lacks its internal functions.
+ *
+ * @param keepsEmpty Whether an event without any values stays so, because other servers inherit the context, too.
  */
-export function contextResetter(): () => void {
-  const core = coreOfDeno();
-  const held = core?.getAsyncContext?.();
-  return () => core?.setAsyncContext?.(held);
+export function contextResetter(keepsEmpty = false): (() => void) | undefined {
+  const { getAsyncContext: get, setAsyncContext: set } = coreOfDeno() ?? {};
+  const held = get?.();
+  return get && set && (() => keepsEmpty && get() === undefined ? undefined : set(held));
 }
 
 function coreOfDeno(): Core | undefined {
-  const { internal } = Deno as unknown as { readonly internal?: symbol };
-  return internal && (Deno as unknown as Record<symbol, { core?: Core }>)[internal]?.core;
+  return Reflect.get(Deno, Reflect.get(Deno, "internal"))?.core;
 }

@@ -15,7 +15,7 @@ import { hostPort, listenError } from "../web/address.ts";
 import { BACKLOG } from "../web/bounds.ts";
 import { reporter } from "../web/report.ts";
 import { WebMessageSocket } from "../web/web_socket.ts";
-import { captureContext } from "./async_context.ts";
+import { captureContext, contextResetter } from "./async_context.ts";
 import { addressOf, takeServeAddress } from "./serve_address.ts";
 
 /** Delay before a failed server is replaced, in ms. */
@@ -46,6 +46,8 @@ export class DenoListener implements AsyncDisposable {
   readonly #end = new AbortController();
   /** `Deno.serve` may run a request in the async context of the one before it. */
   readonly #run = captureContext();
+  /** Deno reads and cancels a body in the context in which the handler has returned. */
+  readonly #reset = contextResetter(true);
   #server: Deno.HttpServer<Deno.NetAddr>;
   #shut = false;
 
@@ -106,10 +108,11 @@ export class DenoListener implements AsyncDisposable {
   /** Returns the handler for `Deno.serve`. Of a request's async context, it keeps only the span that `OTEL_DENO` has begun. */
   #handler(): ListenerOwner["answer"] {
     const { answer } = this.#owner;
-    if (!hasTelemetry()) return (request, info) => this.#run(answer, request, info);
+    if (!hasTelemetry()) return (request, info) => (this.#reset?.(), this.#run(answer, request, info));
     const contexts = Deno.telemetry.contextManager;
     return (request, info) => {
       const ofRequest = contexts.active();
+      this.#run(() => contexts.with(ofRequest, () => contextResetter(true)))?.();
       return this.#run(() => contexts.with(ofRequest, () => answer(request, info)));
     };
   }

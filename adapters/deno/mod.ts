@@ -69,11 +69,13 @@ export function createSystem(options: SystemOptions = {}): System {
     prompt: true,
     serve: async (host: SiteHostOptions) => {
       prepareSignals();
+      const resetContext = contextResetter();
+      if (!resetContext) host.report?.(MAY_LEAK, "this Deno lacks functions that muon needs: upgrade muon");
       if (host.native) return new (await import("./native_host.ts")).DenoNativeHost(host, clock);
       if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
       await prepareWs();
       const { serveNet } = await import("../net/net_host.ts");
-      return serveNet(host, { clock, captureContext, resetContext: contextResetter() });
+      return serveNet(host, { clock, captureContext, resetContext });
     },
     // The package `ws` is loaded after the start, to keep startup fast.
     dialWebSocket: async (url, dial) => {
@@ -111,6 +113,8 @@ function prepareSignals(): void {
     // This system has no such signal.
   }
 }
+
+const MAY_LEAK = "requests may see the AsyncLocalStorage values of other requests";
 
 /** The permissions that `--allow-all` grants. */
 const PERMISSIONS = ["read", "write", "run", "net", "env", "sys", "ffi"] as const;

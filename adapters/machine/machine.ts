@@ -11,6 +11,7 @@ import { join } from "node:path";
 import process from "node:process";
 import { IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../../runtime/model/endless.ts";
 import { supportTransactions } from "../../runtime/model/open_transaction.ts";
+import { importApart } from "../../runtime/system/async_context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
 import type {
@@ -274,7 +275,7 @@ export function lazyFetch(
 ): typeof globalThis.fetch {
   let fetch: typeof globalThis.fetch | undefined;
   return async (input, init) => {
-    fetch ??= (await import("../net/fetch.ts")).fetchWithNode(tls, how);
+    fetch ??= (await importApart(() => import("../net/fetch.ts"))).fetchWithNode(tls, how);
     return await fetch(input, init);
   };
 }

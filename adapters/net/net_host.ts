@@ -11,13 +11,13 @@ import type { Duplex } from "node:stream";
 import process from "node:process";
 import type { Server as TlsServer, TLSSocket } from "node:tls";
 import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
-import { captureContext as captureOnNode } from "../machine/async_context.ts";
+import { captureContext as captureOnNode, changesResource } from "../machine/async_context.ts";
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import { renewalAge } from "../../runtime/system/connection_times.ts";
 import { LAST_REQUESTS } from "../../runtime/system/hand_over.ts";
 import type { Host, HostOptions, Peer, Protocol, TlsOptions } from "../../runtime/system/host.ts";
 import { ProtocolRouter } from "../../runtime/system/protocol_router.ts";
-import type { Platform } from "../../runtime/system/platform.ts";
+import type { Platform, RunInContext } from "../../runtime/system/platform.ts";
 import { LIMITS, limitsOf } from "../../runtime/model/policy.ts";
 import { hostPort, listenError } from "../web/address.ts";
 import { Arrivals, pollUntil } from "../web/arrivals.ts";
@@ -107,7 +107,8 @@ class NetHost implements Host {
   addresses: readonly string[] = [];
   readonly #options: HostOptions;
   readonly #clock: Clock;
-  readonly #resetContext: NetRuntime["resetContext"];
+  /** Runs the events of sockets on Deno, where they would have the async context of the latest `import()`. */
+  readonly #inEvents: RunInContext | undefined;
   readonly #random = machineRandom();
   readonly #report: Report;
   readonly #mounts: ProtocolRouter;
@@ -133,14 +134,14 @@ class NetHost implements Host {
   constructor(options: SiteHostOptions, { clock, captureContext = captureOnNode, resetContext }: NetRuntime) {
     this.#options = options;
     this.#clock = clock;
-    this.#resetContext = resetContext;
+    this.#inEvents = process.versions.deno === undefined ? undefined : captureContext();
     this.#report = reporter(options);
     this.#mounts = new ProtocolRouter({ onUnserved: options.onUnserved, raw: true });
     const draining = () => this.#draining;
     // muon's clients try another node after status 503, but browsers and proxies do not.
     const refuses = (): boolean => this.#draining && options.exposed !== true;
     const { limits, connectionTimes, tls } = options;
-    const inStartContext = options.keepsContext || resetContext !== undefined ? captureContext() : undefined;
+    const inStartContext = options.keepsContext ? captureContext() : undefined;
     this.#http2 = new NetHttp2({
       clock,
       limits,
@@ -151,23 +152,23 @@ class NetHost implements Host {
       report: this.#report,
       draining: refuses,
     }, () => inStartContext ?? captureContext());
-    this.#http1 = new NetHttp1(
-      {
-        clock,
-        secure: tls !== undefined,
-        mounts: this.#mounts,
-        report: this.#report,
-        connections: this.#connections,
-        keepAlive: KEEP_ALIVE,
-        maxMessage: options.maxMessage ?? LIMITS.maxMessage,
-        draining,
-        refuses,
-        leaving: () => this.#leaving,
-        resetContext,
-      },
-      captureContext,
+    // Only newer versions of Node keep a value of `enterWith` from the next request of a connection.
+    const needsCopy = captureContext !== captureOnNode || changesResource();
+    this.#http1 = new NetHttp1({
+      clock,
+      secure: tls !== undefined,
+      mounts: this.#mounts,
+      report: this.#report,
+      connections: this.#connections,
+      keepAlive: KEEP_ALIVE,
+      maxMessage: options.maxMessage ?? LIMITS.maxMessage,
+      draining,
+      refuses,
+      leaving: () => this.#leaving,
+      resetContext,
+      asOwnRequest: needsCopy ? (begin) => captureContext()(begin) : (begin) => begin(),
       inStartContext,
-    );
+    });
   }
 
   listensOn(server: Server): void {
@@ -243,9 +244,8 @@ class NetHost implements Host {
       this.#connections.delete(socket);
       if (this.#connections.size === 0) this.#idle?.();
     });
-    // These events abort calls, and so run the listeners of their signals.
-    const reset = this.#resetContext;
-    if (reset !== undefined) socket.on("end", reset).on("error", reset).on("close", reset);
+    const [run, emit] = [this.#inEvents, socket.emit];
+    if (run !== undefined) socket.emit = (...args: unknown[]) => run(Reflect.apply, emit, socket, args);
     socket.setNoDelay(true);
     if (this.#options.tls !== undefined && process.versions.deno !== undefined) addBackpressure(socket);
     const { raw } = this.#mounts;
@@ -270,11 +270,7 @@ class NetHost implements Host {
     const { socket } = connection;
     peekVersion(socket, (http2, first) => {
       connection.detached = http2;
-      if (http2) {
-        this.#http2.accept(socket, connection.peer, first);
-        if (this.#resetContext !== undefined) socket.prependListener("data", this.#resetContext);
-        return;
-      }
+      if (http2) return void this.#http2.accept(socket, connection.peer, first);
       this.#limitAge(connection);
       this.#http1.accept(connection, first);
     });

@@ -21,7 +21,6 @@ import { settle, type SettledAnswer } from "../../runtime/system/settled_answer.
 import { answerBy } from "../../runtime/system/web_messages.ts";
 import { LONGEST_HEAD } from "../web/bounds.ts";
 import { broken } from "../web/report.ts";
-import { separatingRequests } from "../machine/async_context.ts";
 import { NodeRequest } from "./bare_request.ts";
 import { continueUnlessRefused, dropEqualRepeats, headOf, sendAnswer } from "./http_bridge.ts";
 import {
@@ -64,7 +63,11 @@ export interface NetHttp1Options extends UpgradesOptions {
   readonly leaving: () => boolean;
   /** Whether new requests get status 503. */
   readonly refuses: () => boolean;
-  /** Enters the async context of the start. @default {the events of sockets never have another request's context} */
+  /** Begins a request in an async context of its own. */
+  readonly asOwnRequest: FastPathHost["asOwnRequest"];
+  /** Gives the requests of `node:http` their async context. @default {that of their socket's events} */
+  readonly inStartContext: RunInContext | undefined;
+  /** Enters the context of the start in `node:http`, which reads without the socket's events. @default {not needed} */
   readonly resetContext?: (() => void) | undefined;
 }
 
@@ -73,22 +76,13 @@ export class NetHttp1 {
   readonly #options: NetHttp1Options;
   readonly #fastPath: FastPathHost;
   readonly #upgrades: Upgrades;
-  readonly #inStartContext: RunInContext | undefined;
-  readonly #asOwnRequest: FastPathHost["asOwnRequest"];
   #http: HttpServer | undefined;
 
-  /**
-   * @param captureContext Keeps the requests of a connection apart.
-   * @param inStartContext Gives requests their async context. By default, they have that of their socket's events.
-   */
-  constructor(options: NetHttp1Options, captureContext: () => RunInContext, inStartContext?: RunInContext) {
-    const { mounts, report, keepAlive } = this.#options = options;
+  constructor(options: NetHttp1Options) {
+    const { mounts, report, keepAlive, asOwnRequest } = this.#options = options;
     this.#upgrades = new Upgrades(options);
-    this.#inStartContext = inStartContext;
-    this.#asOwnRequest = separatingRequests(captureContext);
     this.#fastPath = {
-      // No tracer sees these requests, so they need nothing of their event's context.
-      asOwnRequest: options.resetContext === undefined ? this.#asOwnRequest : captureContext(),
+      asOwnRequest,
       get draining(): boolean {
         return options.draining();
       },
@@ -115,8 +109,8 @@ export class NetHttp1 {
         connection.fastPath = undefined;
         if (process.versions.bun !== undefined) writeHeadsAsBytes(socket);
         const http = this.#http ??= this.#makeHttp();
-        if (this.#inStartContext === undefined) http.emit("connection", socket);
-        else this.#inStartContext(() => http.emit("connection", socket));
+        if (this.#options.inStartContext === undefined) http.emit("connection", socket);
+        else this.#options.inStartContext(() => http.emit("connection", socket));
       },
     });
     socket.emit("data", first);
@@ -134,7 +128,7 @@ export class NetHttp1 {
       ...beforeEachRequest(ignoringOffers(this.#options.mounts), this.#options.resetContext),
     };
     const request = (message: IncomingMessage, response: ServerResponse): void =>
-      void this.#asOwnRequest(() => this.#answer(message, response));
+      void this.#options.asOwnRequest(() => this.#answer(message, response));
     const checkContinue = (message: IncomingMessage, response: ServerResponse): void => {
       continueUnlessRefused(response);
       request(message, response);
@@ -148,12 +142,7 @@ export class NetHttp1 {
     // Deno's `node:http` closes connections after the response if its server is not listening.
     Object.defineProperty(http, "listening", { get: () => !this.#options.draining() });
     http.on("upgrade", (message, socket, head) => {
-      const { connections, resetContext } = this.#options;
-      if (resetContext !== undefined) {
-        resetContext();
-        socket.prependListener("data", resetContext);
-      }
-      const connection = connections.get(socket);
+      const connection = this.#options.connections.get(socket);
       if (connection === undefined) socket.destroy();
       else this.#upgrades.serve(message, connection, head);
     });

@@ -112,7 +112,8 @@ function createAsyncVariable(): AsyncVariable | undefined {
   }
 }
 
-function captureContext(): RunInContext {
+/** Captures the current context. Returns a function that runs callbacks in it. */
+export function captureContext(): RunInContext {
   try {
     const run = asyncStorage()?.snapshot?.();
     if (run !== undefined) return inAnyRequest(run);

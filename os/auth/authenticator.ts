@@ -6,7 +6,7 @@
 
 import { serviceIn } from "../../runtime/mesh/own_parts.ts";
 import type { HasEdition } from "../../runtime/model/edition.ts";
-import { outsideOfTime } from "../../runtime/system/clock.ts";
+import { importApart } from "../../runtime/system/async_context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
@@ -203,9 +203,9 @@ export class Authenticator implements Auth, Disposable {
     if (here === undefined) return "this node has no address";
     const key = `${service} ${proof}`;
     if (system.clock.now() < (this.#proofs.get(key) ?? -Infinity)) return undefined;
-    const { subjectOf, UserKey } = await outsideOfTime(
+    const { subjectOf, UserKey } = await importApart(
+      () => import("../../runtime/system/user_key.ts"),
       system.clock,
-      import("../../runtime/system/user_key.ts"),
     );
     const problem = await new UserKey(system, "owner").problemOf(proof, subjectOf(service, here))
       .catch((error) => this.unavailable(error).detail);

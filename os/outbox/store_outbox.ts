@@ -12,10 +12,9 @@ import type { ResourceContext } from "../../runtime/model/resource.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
-import { captureContext } from "../../runtime/system/async_context.ts";
+import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
 import { untilBeat } from "../../runtime/system/beat.ts";
 import { sleep } from "../../runtime/system/clock.ts";
-import type { RunInContext } from "../../runtime/system/platform.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import { Relay } from "./relay/relay.ts";
 import {

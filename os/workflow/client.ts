@@ -15,7 +15,8 @@ import { MuonError, ofCall, valueText } from "../../runtime/model/errors.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import { Metadata } from "../../runtime/model/metadata.ts";
 import type { Returned, Sendable } from "../../runtime/model/schema/input.ts";
-import { type Clock, outsideOfTime, sleep } from "../../runtime/system/clock.ts";
+import { importApart } from "../../runtime/system/async_context.ts";
+import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { isUnavailable } from "../store/kv.ts";
 import { workflowEndpointsOf } from "./contract.ts";
@@ -216,9 +217,9 @@ export function workflows<T>(
       options?: Pick<CallOptions, "signal" | "timeout">,
     ): Promise<void> => {
       warnOfNames(options, { names: ["signal", "timeout"], of: request.action });
-      const { changeAsOperator } = await outsideOfTime(
+      const { changeAsOperator } = await importApart(
+        () => import("./inspect/operator_call.ts"),
         caller.use(clockOfCaller),
-        import("./inspect/operator_call.ts"),
       );
       const name = typeof service === "string" ? service : service.name;
       await changeAsOperator(caller, { ...request, service: name, workflow, id, account }, options);

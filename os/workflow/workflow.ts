@@ -26,7 +26,7 @@ import type { LeavesRows } from "../../runtime/model/edition.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import { findWorkflow, type JobDefinition, type Scheduler } from "../../runtime/model/job.ts";
 import type { WorkflowInspector } from "../../runtime/model/workflow.ts";
-import { outsideOfTime } from "../../runtime/system/clock.ts";
+import { importApart } from "../../runtime/system/async_context.ts";
 import { type Store, stores } from "../kv/stores.ts";
 import { methodsOf } from "./endpoints.ts";
 import type { Engine } from "./engine.ts";
@@ -218,7 +218,8 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
 
   /** Returns what operators and metrics use. Its code is loaded when somebody asks. */
   async inspectorOf(service: string, jobs: readonly JobDefinition[]): Promise<WorkflowInspector> {
-    const { inspectorOf } = await outsideOfTime(this.#context.system.clock, import("./inspect/operator.ts"));
+    const { clock } = this.#context.system;
+    const { inspectorOf } = await importApart(() => import("./inspect/operator.ts"), clock);
     return inspectorOf(await this.engineOf(service, jobs));
   }
 
@@ -238,6 +239,6 @@ export class WorkflowScheduler implements Scheduler, AsyncDisposable {
   }
 
   async #load(): Promise<typeof import("./engine.ts")> {
-    return this.#module ??= await outsideOfTime(this.#context.system.clock, import("./engine.ts"));
+    return this.#module ??= await importApart(() => import("./engine.ts"), this.#context.system.clock);
   }
 }

@@ -6,7 +6,7 @@
 
 import { checkTopicName } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import { outsideOfTime } from "../system/clock.ts";
+import { importApart } from "../system/async_context.ts";
 import { type Logger, SILENT } from "../system/log.ts";
 import type { Platform, System } from "../system/platform.ts";
 import { warnOfNames } from "../util/unknown_options.ts";
@@ -305,7 +305,7 @@ class Memory implements MemoryBroker {
   }
 
   async findScheduled(query: ScheduledQuery): Promise<readonly ScheduledMessage[]> {
-    const { soonestOf } = await outsideOfTime(this.#options.system.clock, import("./scheduled.ts"));
+    const { soonestOf } = await importApart(() => import("./scheduled.ts"), this.#options.system.clock);
     return await soonestOf(scheduleOf(this.#bus).messages(), query);
   }
 

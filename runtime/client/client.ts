@@ -5,7 +5,7 @@
  * @module
  */
 
-import { captureContext, clockInContext } from "../system/async_context.ts";
+import { captureContext, clockInContext, type RunInContext } from "../system/async_context.ts";
 import type { CallOptions } from "../model/call.ts";
 import type { HasEdition } from "../model/edition.ts";
 import { cutStream, IGNORE_CUT_STREAMS, type IgnoresCutStreams } from "../model/endless.ts";
@@ -14,7 +14,6 @@ import type { Candidate, PickContext } from "../model/selection.ts";
 import type { Interceptor, Invocation } from "../model/interceptor.ts";
 import { interceptPassed, type PassedValue, takeOptions } from "../model/passed_value.ts";
 import { type Logger, SILENT } from "../system/log.ts";
-import type { RunInContext } from "../system/platform.ts";
 import { fixedPolicy } from "../model/policy_provider.ts";
 import type { SpanRecorder } from "../model/span.ts";
 import type { AskOptions } from "../selector/readiness_probes.ts";

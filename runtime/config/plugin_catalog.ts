@@ -9,6 +9,7 @@ import { messageOf } from "../model/errors.ts";
 import type { ResourcePluginKind } from "../model/resource.ts";
 import { didYouMean } from "../util/suggest.ts";
 import type { Registry } from "../registry/registry.ts";
+import { importApart } from "../system/async_context.ts";
 import type { Platform } from "../system/platform.ts";
 import { withoutLogin } from "../system/redact.ts";
 import { StartError } from "../system/start_error.ts";
@@ -31,7 +32,7 @@ const loaded = new WeakMap<PluginLoader, PluginDefinition>();
 export async function loadPlugin(load: PluginLoader): Promise<PluginDefinition> {
   let plugin = loaded.get(load);
   if (plugin === undefined) {
-    loaded.set(load, plugin = (await Promise.resolve(load()).catch(failedImport)).default);
+    loaded.set(load, plugin = (await Promise.resolve(importApart(load)).catch(failedImport)).default);
   }
   return plugin;
 }

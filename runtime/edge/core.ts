@@ -21,6 +21,7 @@ import type { MeshCore } from "../mesh/mesh_core.ts";
 import { createOps, type OpsOptions, unready } from "../server/ops.ts";
 import type { Recorder } from "../tracing/recorder.ts";
 import { type Handled, NOTHING_SERVED, servesNothing } from "../server/served.ts";
+import { captureContext, importApart } from "../system/async_context.ts";
 import { EDGE_SECRET, EdgeKey } from "../system/edge_key.ts";
 import { uuid } from "../system/entropy.ts";
 import type { Peer, Protocol, RequestHead } from "../system/host.ts";
@@ -98,7 +99,8 @@ export class EdgeCore {
    * @throws {StartError | MuonError} If a service needs what the platform or the bundle lacks.
    */
   static async start(how: EdgeCoreOptions, waitUntil: WaitUntil): Promise<EdgeCore> {
-    const core = new EdgeCore(how, (await how.loaders.recorder?.())?.Recorder);
+    const { recorder } = how.loaders;
+    const core = new EdgeCore(how, recorder && (await importApart(recorder)).Recorder);
     await core.#check(await core.#start(), waitUntil);
     return core;
   }
@@ -188,7 +190,7 @@ export class EdgeCore {
    */
   async runJobs(waitUntil: WaitUntil, only?: string): Promise<number> {
     if (this.#how.loaders.jobs === undefined) return Infinity;
-    const { runDueJobs } = await this.#how.loaders.jobs();
+    const { runDueJobs } = await importApart(this.#how.loaders.jobs);
     return await this.#inVisit(
       waitUntil,
       (visit) => runDueJobs(this.#how.services, { ...this.parts, only }, visit),
@@ -208,10 +210,13 @@ export class EdgeCore {
   /** Begins an invocation by the platform. */
   visit(waitUntil: WaitUntil, environment: EdgeEnvironment = this.#how.environment.latest): Visit {
     const lasts = this.settings.host?.lasting === true;
+    const open = (visit: Visit): MeshCore => this.#linked.mesh(visit);
+    // A mesh that lasts must not keep the values of the handler that needs it first.
+    const run = lasts && this.#lasting === undefined ? captureContext(this.parts.system.platform) : undefined;
     return new Visit({
       environment,
       waitUntil,
-      open: (visit) => lasts ? this.#lasting ??= this.#linked.mesh(visit) : this.#linked.mesh(visit),
+      open: lasts ? (visit) => this.#lasting ??= run!(open, visit) : open,
       close: (mesh, visit) => {
         const closing = this.#link?.close(lasts ? undefined : mesh, visit);
         if (this.parts.options.onError === undefined) return closing;
@@ -241,14 +246,14 @@ export class EdgeCore {
       services.some(({ definition: { subscriptions, jobs = [] } }) => subscriptions.length + jobs.length > 0)
     ) {
       if (loaders.events === undefined) throw lacksPart("A service has @Subscribe or @Every", "withEvents");
-      const { subscriptionsOf, pushProtocol, pushProblem } = await loaders.events();
+      const { subscriptionsOf, pushProtocol, pushProblem } = await importApart(loaders.events);
       const subscriptions = this.subscriptions = subscriptionsOf(services, parts);
       const visitOf = (peer: Peer): Visit => this.#visits.get(peer)!;
       const register = (): Promise<void> => this.register();
       if (pushed) this.#door.mount(pushProtocol({ ...parts, subscriptions, visitOf, register }), "proved");
       if (pushed) problemOf = pushProblem;
     }
-    const Link = (await loaders.link?.())?.SystemLink;
+    const Link = loaders.link && (await importApart(loaders.link)).SystemLink;
     if (Link === undefined && (this.#place ?? parts.options.plugins ?? this.#uses[0]) !== undefined) {
       throw lacksPart("A service is advertised, or has plugins or resources", "withCalls");
     }
@@ -326,7 +331,7 @@ export class EdgeCore {
       public: this.#isGuarded ? "routes" : "all",
     });
     const routes = web === undefined && declareRoutes(services)
-      ? (await load()).serviceRoutes(services, { ...how, log, local: false })
+      ? (await importApart(load)).serviceRoutes(services, { ...how, log, local: false })
       : undefined;
     for (const protocol of protocols) this.#door.mount(protocol, "inner", routes);
     if (routes !== undefined) this.#door.mount(routes, "open");

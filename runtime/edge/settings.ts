@@ -19,6 +19,7 @@ import {
   type PluginKind,
   splitUrl,
 } from "../plugin/plugin.ts";
+import { importApart } from "../system/async_context.ts";
 import { LOG_FORMATS, LOG_LEVELS } from "../system/log.ts";
 import { withoutNull } from "../util/without_null.ts";
 import {
@@ -171,7 +172,7 @@ export class EdgeSettings implements ResourceSettings {
   ): Promise<ConfiguredPlugin<K>> {
     const own = this.#plugins.filter((plugin) => plugin.kind === kind);
     const plugin = own.find((one) => one.name === name) ??
-      (Object.hasOwn(builtIn, name) ? (await builtIn[name]!()).default : undefined);
+      (Object.hasOwn(builtIn, name) ? (await importApart(builtIn[name]!)).default : undefined);
     if (plugin !== undefined) {
       return this.configure({ plugin: plugin as unknown as PluginDefinition<K>, settings: { address } });
     }

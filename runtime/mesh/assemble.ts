@@ -15,8 +15,7 @@ import { isConfigured } from "../plugin/plugin.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { byOwnWeight } from "../selector/weights.ts";
 import { createStrategy } from "../selector/strategies.ts";
-import { captureContext } from "../system/async_context.ts";
-import { outsideOfTime } from "../system/clock.ts";
+import { captureContext, importApart } from "../system/async_context.ts";
 import { nameIn } from "../system/namespace.ts";
 import type { Transport } from "../transport/transport.ts";
 import { loadOnce } from "../util/async.ts";
@@ -81,7 +80,7 @@ export async function assemble(
     const run = captureContext(system.platform);
     const balanced = system.platform.lookUpHost && parts.own(
       new BalancedAddresses(async () => {
-        const { createNameSelector } = await outsideOfTime(system.clock, loadResolvedName());
+        const { createNameSelector } = await importApart(loadResolvedName, system.clock);
         // A strategy keeps its state by service, and several addresses may have the same service.
         const strategy = typeof options.selector === "string" ? options.selector : balancing.strategy;
         // A selector outlives the call that needs it first, and must not inherit its async context.

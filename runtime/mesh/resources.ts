@@ -16,9 +16,8 @@ import type {
 } from "../model/resource.ts";
 import { IGNORED_CHANGES, isOnlyBound, REPLACES, resourceProblem } from "../model/resource.ts";
 import type { PluginLoader } from "../config/plugin_catalog.ts";
-import { captureContext } from "../system/async_context.ts";
+import { captureContext, type RunInContext } from "../system/async_context.ts";
 import { neverConnected } from "../system/fetch.ts";
-import type { RunInContext } from "../system/platform.ts";
 import { StartError } from "../system/start_error.ts";
 import { isPromise } from "../util/async.ts";
 import { createPart, type PartContext } from "./create_plugin.ts";

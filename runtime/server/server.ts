@@ -5,9 +5,8 @@
  * @module
  */
 
-import { captureContext } from "../system/async_context.ts";
+import { captureContext, importApart } from "../system/async_context.ts";
 import type { CallStats } from "../model/call_stats.ts";
-import { outsideOfTime } from "../system/clock.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import type { CallHandler, IncomingCall, RefusedCall } from "../transport/transport.ts";
 import { Admission } from "./admission.ts";
@@ -60,7 +59,7 @@ export function createServer(options: ServerOptions): Server {
 /** As {@link createServer}, for a bundle that may leave out protobuf. */
 export function createServerWith(options: ServerOptions, loadProtobuf: LoadProtobuf): Server {
   const { clock, platform = {}, inScope } = options;
-  const endpoints = new EndpointLookup(options, () => outsideOfTime(clock, loadProtobuf()));
+  const endpoints = new EndpointLookup(options, () => importApart(loadProtobuf, clock));
   const outcomes = new CallOutcomes(endpoints, options);
   const runner = new CallRunner(options, outcomes);
   const admission = new Admission(options, { endpoints, outcomes, runner });

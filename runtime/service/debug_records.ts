@@ -4,7 +4,7 @@
  * @module
  */
 
-import { outsideOfTime } from "../system/clock.ts";
+import { importApart } from "../system/async_context.ts";
 import type { DeadLetters } from "../broker/broker.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
@@ -57,8 +57,8 @@ export class Records implements DebugRecords {
   async allow({ peer, metadata }: Pick<Context, "peer" | "metadata">, node: string): Promise<void> {
     if (peer.identity !== undefined) return;
     // Loaded when somebody asks: most services are never asked.
-    const { system, log, address } = this.#options;
-    const { PROOF, subjectOf, UserKey } = await outsideOfTime(system.clock, import("../system/user_key.ts"));
+    const { system, system: { clock }, log, address } = this.#options;
+    const { PROOF, subjectOf, UserKey } = await importApart(() => import("../system/user_key.ts"), clock);
     const proof = metadata.get(PROOF);
     const problem = proof === undefined
       ? "the call proves neither"
@@ -137,7 +137,7 @@ export class Records implements DebugRecords {
 
   async resources(service: ServiceDefinition, only?: readonly string[]): Promise<readonly ResourceReport[]> {
     const { mesh, uses, checkTimeout: timeout, system: { clock } } = this.#options;
-    const { reportResources } = await outsideOfTime(clock, import("./resource_reports.ts"));
+    const { reportResources } = await importApart(() => import("./resource_reports.ts"), clock);
     return await reportResources(mesh.resources, {
       listed: [...service.uses ?? [], ...uses],
       only,

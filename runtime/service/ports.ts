@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../model/errors.ts";
+import { keepContextForImports } from "../system/async_context.ts";
 import type { StoppingHost } from "../system/hand_over.ts";
 import type { Host, Protocol } from "../system/host.ts";
 import { declareRoutes, routesOf } from "../model/http_route.ts";
@@ -250,13 +251,14 @@ export class Ports {
   }
 
   async #openFetchDoor(app: RoutesProtocol | undefined): Promise<FetchDoor> {
-    const { stopping, how: { components: { log, inScope } } } = this.#options;
+    const { stopping, how: { system: { platform }, components: { log, inScope } } } = this.#options;
+    keepContextForImports(platform);
     const { FetchDoor } = await import("./fetch_door.ts");
     // Only the other server knows who can reach it, and by which names.
     const protocols = this.#web === undefined
       ? this.#publicProtocols(await this.#declaredRoutes(false), app)
       : [];
-    return new FetchDoor({ served: this.#web ?? protocols, log, stopping, inScope: inScope?.here });
+    return new FetchDoor({ served: this.#web ?? protocols, log, platform, stopping, inScope: inScope?.here });
   }
 
   #publicProtocols(

@@ -23,6 +23,7 @@ import { checkServiceName, type ServiceDefinition, serviceNameOf } from "../mode
 import { MuonError } from "../model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
+import { importApart } from "../system/async_context.ts";
 import { loggerFor } from "../system/log.ts";
 import type { ModuleLoading, System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
@@ -109,7 +110,7 @@ export class ServiceCore implements Service {
     const life = service.#life;
     const fetch = async (request: Request, options?: FetchOptions): Promise<Response> =>
       await life.parts?.fetchDoor?.fetch(request, options) ??
-        (await import("./fetch_door.ts")).unavailable(request, service.#notOpen().detail);
+        (await importApart(() => import("./fetch_door.ts"))).unavailable(request, service.#notOpen().detail);
     const idle = async (): Promise<void> => await life.parts?.mesh.waited(new AbortController().signal);
     return Object.assign(fetch, { idle });
   }

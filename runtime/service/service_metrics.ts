@@ -8,7 +8,8 @@ import { subscriptionMetrics } from "../events/event_stats.ts";
 import { jobMetrics, type JobStats } from "../mesh/jobs.ts";
 import { serverMetrics } from "../server/metrics.ts";
 import type { OpsOptions } from "../server/ops.ts";
-import { type Clock, outsideOfTime } from "../system/clock.ts";
+import { importApart } from "../system/async_context.ts";
+import type { Clock } from "../system/clock.ts";
 import { counter, gauge } from "../util/metrics_text.ts";
 import { Count } from "./backlog.ts";
 import type { ServiceParts } from "./service_parts.ts";
@@ -30,7 +31,7 @@ export function serviceMetrics(
   const ofWorkflows = async (): Promise<string> => {
     const services = server.services.map(({ definition }) => definition);
     if (!services.some(({ jobs }) => jobs?.some(({ workflow }) => workflow !== undefined))) return "";
-    const { workflowMetrics } = await outsideOfTime(clock, import("./workflow_metrics.ts"));
+    const { workflowMetrics } = await importApart(() => import("./workflow_metrics.ts"), clock);
     readWorkflows ??= await workflowMetrics(services, mesh, clock);
     return await readWorkflows();
   };

@@ -1,11 +1,14 @@
 /**
- * Async contexts. User code that muon calls must not see the `AsyncLocalStorage` values of another call.
+ * Async contexts. Each call, handler of an event, job and step begins in a context of its own, and what a request puts
+ * off never runs in another request's context. What outlives a request captures its context when it is created.
  *
  * @module
  */
 
-import { type Clock, LEFTOVERS, leftoversOf } from "./clock.ts";
+import { type Clock, LEFTOVERS, leftoversOf, outsideOfTime } from "./clock.ts";
 import type { Platform, RunInContext, System } from "./platform.ts";
+
+export type { RunInContext };
 
 /**
  * Captures the current async context.
@@ -45,3 +48,15 @@ export function clockInContext(
 }
 
 const DIRECT: RunInContext = (callback, ...args) => callback(...args);
+
+let ofImports: RunInContext = DIRECT;
+
+/** Imports a module outside of a request's context, which Deno would give to later requests. A virtual clock waits. */
+export function importApart<T>(load: () => Promise<T>, clock?: Clock): Promise<T> {
+  return clock === undefined ? ofImports(load) : outsideOfTime(clock, ofImports(load));
+}
+
+/** Makes {@link importApart} use the current context. Call it at a start whose requests come from another server. */
+export function keepContextForImports(platform: Pick<Platform, "captureContext" | "endsContexts">): void {
+  ofImports = captureContext(platform);
+}

@@ -6,6 +6,7 @@
 
 import { messageOf, valueText } from "../model/errors.ts";
 import { unknownName } from "../util/suggest.ts";
+import { importApart } from "./async_context.ts";
 import { StartError } from "./start_error.ts";
 
 /** The packages that {@link loadPackage} loads. Each is an optional peer dependency. */
@@ -105,7 +106,7 @@ export async function loadPackage<T>(
   },
 ): Promise<T> {
   try {
-    const module = await (provided.get(name) ?? load(name));
+    const module = await (provided.get(name) ?? importApart(() => load(name)));
     if (isPlaceholder(module)) throw new Error(`The bundler has not found the package "${name}"`);
     return module as T;
   } catch (cause) {

@@ -18,6 +18,7 @@ import type {
   SpanStart,
 } from "../model/span.ts";
 import { isSampled, traceIdOf } from "../model/trace.ts";
+import { importApart } from "../system/async_context.ts";
 import { sleep } from "../system/clock.ts";
 import { jsonLine, type Logger, type LogLine, messageText, redact } from "../system/log.ts";
 import { hasTelemetry } from "../system/packages.ts";
@@ -46,7 +47,8 @@ const KEPT_CAUSES = 2;
 export async function registeredTelemetry(
   how: Parameters<typeof OpenTelemetry.load>[0],
 ): Promise<OpenTelemetry | undefined> {
-  return hasTelemetry() ? await (await import("./open_telemetry.ts")).OpenTelemetry.load(how) : undefined;
+  if (!hasTelemetry()) return undefined;
+  return await (await importApart(() => import("./open_telemetry.ts"))).OpenTelemetry.load(how);
 }
 
 /** What {@link Recorder} needs of the system. */

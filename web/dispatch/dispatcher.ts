@@ -23,7 +23,7 @@ import type { Called } from "../access/authorize.ts";
 import { checkedSocket } from "../access/checked_socket.ts";
 import { headOf, headWithToken, requestWithToken } from "../access/query_token.ts";
 import { MethodRouter } from "../calls/router.ts";
-import { serveSocket, wantsSocket } from "../calls/sockets.ts";
+import { serveSocket, type SocketCall, wantsSocket } from "../calls/sockets.ts";
 import { callStyleOf, queryOf } from "../calls/typed_call.ts";
 import { withRoomForBase64 } from "../calls/typed_client.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
@@ -202,7 +202,11 @@ export class Dispatcher {
     }));
     const recheck = async (): Promise<unknown> => (await passed).recheck?.();
     const query = queryOf(head.path);
-    const how = { call: backend.acceptSocket, clock, limits, parameters, query, admitted };
+    // The host calls `serve` after the middleware has returned. The callback of `then` has the middleware's async context.
+    const begun = Promise.withResolvers<SocketCall>();
+    const ended = begun.promise.then((one) => one.signal.aborted ? undefined : backend.acceptSocket(one));
+    const call = (one: SocketCall): Promise<void> => (begun.resolve(one), ended);
+    const how = { call, clock, limits, parameters, query, admitted };
     return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), how) };
   }
 

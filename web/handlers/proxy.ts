@@ -10,6 +10,7 @@ import type { Node, ServiceRecord } from "../../plugin.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import { refuseBodyOfGet } from "../../runtime/rest/body.ts";
 import { ROUTES_ONLY } from "../../runtime/rest/rest_server.ts";
+import { importApart } from "../../runtime/system/async_context.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import { isReady, preferReady } from "../../runtime/model/record/readiness.ts";
@@ -68,7 +69,7 @@ export function proxy(
     const onlyReads = method === "GET" || method === "HEAD";
     const body = onlyReads ? null : request.body;
     if (body === null) headers.delete("content-length");
-    const { sendUpstream } = await import("./upstream.ts");
+    const { sendUpstream } = await importApart(() => import("./upstream.ts"));
     const urls = inOrder(nodes, turn++).map(urlOf);
     // The gateway does not know the format of what it passes on, so it can only close the connection.
     const checks = passed.recheck && repeatCheck(clock, passed.recheck, (error) => left.abort(error));

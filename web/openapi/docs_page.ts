@@ -4,6 +4,7 @@
  * @module
  */
 
+import { importApart } from "../../runtime/system/async_context.ts";
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
@@ -27,8 +28,9 @@ async function fileAt(path: string) {
   const name = path === "/docs"
     ? "docs.html"
     : /^\/(?:docs\/(?=\w+\.\w+$)|(?:docs\/)?(?=packages\/))(.+)$/.exec(path)?.[1];
+  if (name === undefined) return undefined;
   // Each site imports this module, but few need the files.
-  return name === undefined ? undefined : await (await import("../static/page_files.ts")).pageFile(name);
+  return await (await importApart(() => import("../static/page_files.ts"))).pageFile(name);
 }
 
 function answer(status: number, headers: BareAnswer["headers"], body: BareAnswer["body"] = null): BareAnswer {

@@ -7,6 +7,8 @@
  * @module
  */
 
+import { importApart } from "../../runtime/system/async_context.ts";
+
 /** A file, as a browser gets it. */
 export interface PageFile {
   /** Its media type. */
@@ -34,7 +36,7 @@ export async function pageFile(name: string): Promise<PageFile | undefined> {
   const wanted = PACKAGES.find((each) => name === `packages/${each}.js`);
   if (type === undefined || (wanted === undefined && !/^\w+\.\w+$/.test(name))) return undefined;
   // In a project that links a clone, Deno fetches a package only when it is imported.
-  if (wanted !== undefined) await import(wanted);
+  if (wanted !== undefined) await importApart(() => import(wanted));
   const url = wanted === undefined
     ? new URL(`../../toolkit/dashboard/page/${name}`, import.meta.url).href
     : import.meta.resolve(wanted);

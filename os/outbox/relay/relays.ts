@@ -5,9 +5,8 @@
  */
 
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
-import { captureContext } from "../../../runtime/system/async_context.ts";
+import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
 import { waitAtMost } from "../../../runtime/system/clock.ts";
-import type { RunInContext } from "../../../runtime/system/platform.ts";
 import type { RelaySource } from "../outbox_store.ts";
 import type { RelayContext } from "./page_publisher.ts";
 import { Relay } from "./relay.ts";

@@ -4,10 +4,9 @@
  * @module
  */
 
-import { captureContext } from "../../../runtime/system/async_context.ts";
+import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
 import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
-import type { RunInContext } from "../../../runtime/system/platform.ts";
 import { wakeParent } from "../parts.ts";
 import { deleteRun } from "../store/deletion.ts";
 import {
