@@ -172,11 +172,6 @@ export class Cors {
     return isOwn;
   }
 
-  /** Whether requests with this `Host` are served. */
-  servesHost(host: string): boolean {
-    return this.isOwnHost(host) || this.#servesAnyHost && HOST.test(host) && URL.canParse(`http://${host}`);
-  }
-
   /** Returns the error for a page that may not call. */
   refusal(headers: PageHeaders, id: string): MuonError {
     const page = headers.get("origin") ?? URL.parse(headers.get("referer") ?? "")?.origin ?? "unknown";
@@ -244,6 +239,11 @@ export class Cors {
     return name === hostname ||
       this.#hosts.some((own) => own.startsWith("*.") ? hostname.endsWith(own.slice(1)) : own === hostname);
   }
+}
+
+/** Whether a text is a name or an address with an optional port, and nothing else. */
+export function isHost(text: string): boolean {
+  return HOST.test(text) && URL.canParse(`http://${text}`);
 }
 
 /** Whether a page has the very origin that its request goes to. Its name alone proves nothing, as anybody can have a name. */

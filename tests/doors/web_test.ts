@@ -269,7 +269,8 @@ test("a wrong site is refused with its cause", async () => {
   const wrong = [
     [{ host: [] }, /no option "host".*hosts/],
     [{ hosts: ["https://shop.example"] }, /without scheme and port/],
-    [{ hosts: ["*"] }, /list of names/],
+    [{ hosts: ["*shop.example"] }, /list of names/],
+    [{ hosts: ["*.*"] }, /list of names/],
     [{ cors: ["shop.example"] }, /must be origins/],
     [{ timeout: "5s" }, /number of ms/],
     [{ app: () => {} }, /a Hono application/],

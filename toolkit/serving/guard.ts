@@ -95,6 +95,7 @@ export class Guard {
   readonly #types: ReadonlySet<string>;
   readonly #token: string | undefined;
   readonly #local: boolean;
+  readonly #servesAnyHost: boolean;
   readonly #authenticates: boolean;
   readonly #preflights: boolean;
   /** Whether the server has a flag for the origins of pages. */
@@ -109,7 +110,7 @@ export class Guard {
       name,
       local,
       hosts = [],
-      servesAnyHost,
+      servesAnyHost = false,
       origins,
       types = ["application/json"],
       token,
@@ -127,12 +128,13 @@ export class Guard {
     this.#name = name;
     this.#authFlag = authFlag === undefined ? `--${name}_token` : authFlag;
     this.#local = local;
+    this.#servesAnyHost = servesAnyHost;
     this.#isDashboard = isDashboard;
     this.#authenticates = authenticates;
     this.#preflights = preflights;
     this.#takesOrigins = origins !== undefined;
     this.#names = new Set(hosts.map((name) => name.toLowerCase()));
-    this.#cors = new Cors({ origins: origins ?? [], hosts }, { servesAnyHost });
+    this.#cors = new Cors({ origins: origins ?? [], hosts });
     this.#checksPages = door === undefined;
     this.#types = new Set(types);
     this.#token = token;
@@ -210,7 +212,7 @@ export class Guard {
   /** On loopback, no other address is a name of this server. */
   #isOwn({ host, hostname }: URL): boolean {
     const isAddress = hostname.startsWith("[") || /^[\d.]+$/.test(hostname);
-    if (!this.#local || !isAddress) return this.#cors.servesHost(host);
+    if (!this.#local || !isAddress) return this.#servesAnyHost || this.#cors.isOwnHost(host);
     return isLoopback(hostname.replace(/^\[(.*)\]$/, "$1")) || this.#names.has(hostname);
   }
 

@@ -8,7 +8,7 @@ import { HTTP_METHODS } from "../../runtime/model/http_route.ts";
 import { headAnswer } from "../../runtime/rest/empty_answer.ts";
 import { type AppRoute, pathsOf } from "../../runtime/rest/hono_app.ts";
 import type { SiteDoorOptions } from "../../runtime/rest/web.ts";
-import { Cors, type CorsOptions, pageHeaders } from "../../runtime/system/cors.ts";
+import { Cors, type CorsOptions, isHost, pageHeaders } from "../../runtime/system/cors.ts";
 import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { type Answer, pathOf, refuseHost } from "../../runtime/rest/front_door.ts";
@@ -81,13 +81,14 @@ export class Site {
     const { app, metadata, errors, prefix, forwardedProto, timeout = WEB_TIMEOUT } = web;
     this.#options = options;
     if (app !== undefined) checkLastRoute(app);
+    const servesAnyHost = web.hosts?.includes("*") === true;
     const cors = new Cors({
       ...options,
       origins: [...options.origins, ...web.cors ?? []],
       hosts: [...options.hosts ?? [], ...web.hosts ?? []],
       setting: "the option cors of defineWeb",
       methods: HTTP_METHODS.join(", "),
-    }, { servesAnyHost: web.hosts?.includes("*") });
+    }, { servesAnyHost });
     const handlers = [methodsWithoutRoutes, ...options.handlers, ...web.handlers ?? []];
     if (handlers.includes(browserCalls) || handlers.includes(typedCalls)) {
       handlers.unshift(belowPrefix(methodTimeouts(timeout)));
@@ -96,7 +97,10 @@ export class Site {
     const dispatcher = this.dispatcher = new Dispatcher({
       ...options,
       cors,
-      hosts: { setting: "the option hosts of defineWeb", has: (host) => cors.servesHost(host) },
+      hosts: {
+        setting: "the option hosts of defineWeb",
+        has: (host) => cors.isOwnHost(host) || servesAnyHost && isHost(host),
+      },
       handlers,
       isWeb: true,
       prefix,

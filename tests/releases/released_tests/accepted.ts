@@ -22,6 +22,12 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     kind: "corrected wrong result",
     reason: "The test expects that the default of z.date() is not stored.",
   },
+  {
+    file: "tests/doors/web_test.ts",
+    test: "a wrong site is refused with its cause",
+    kind: "corrected wrong result",
+    reason: 'The test expects that hosts: ["*"] is refused, which now admits the domains of customers.',
+  },
 ];
 
 /** The accepted changes of golden files, sorted by file and line. */
