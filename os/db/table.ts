@@ -8,7 +8,7 @@ import { counted } from "../../runtime/client/detachment.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
-import type { AnyResource, Resource, ResourceContext, ResourceFact } from "../../runtime/model/resource.ts";
+import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
@@ -21,12 +21,10 @@ import {
   tryParse,
   type WriteOptions,
 } from "../kv/bucket.ts";
-import type { BucketOptions } from "../kv/bucket_writes.ts";
 import type { Draft } from "../kv/draft.ts";
 import type { Recent } from "../recent.ts";
 import { isCompound, storedIndexesOf } from "../store/compound_index.ts";
 import { LOCKS } from "../store/fence.ts";
-import type { KvEntry } from "../store/kv.ts";
 import { longTextsField, MAX_INDEXED } from "../store/long_texts.ts";
 import { checkName, isField, listOf } from "../store/names.ts";
 import { type StoreCall, stores } from "../kv/stores.ts";
@@ -35,8 +33,7 @@ import { duplicateError, duplicateField, notUniqueField } from "../store/unique.
 import { databases, searchable } from "./databases.ts";
 import { dateFieldsOf } from "./date_fields.ts";
 import { comparableRow, digestFieldOf, isStoredAsRead } from "./row_values.ts";
-import type { DeclaredIndexes, SlowQueries } from "./slow_queries.ts";
-import { TablePages } from "./table_pages.ts";
+import { type SearchedTable, TablePages } from "./table_pages.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
 import type { Db, DbQuery } from "../store/db.ts";
 import {
@@ -162,27 +159,19 @@ const INDEX_CHECK = 60_000;
 const NOT_COMPARED = "a unique field is compared as it was given, not as it is read";
 
 /** What all handlers of a table share. */
-export interface SharedTable extends BucketOptions, DeclaredIndexes {
-  /** The unique fields. @default {none} */
-  readonly unique?: readonly string[];
+export interface SharedTable extends SearchedTable {
   /** Until when the store is taken to keep these fields unique, in ms on the steady clock. */
   uniqueUntil?: number;
   /** By unique field: until when its digests are taken to be unique, and the wait for that. */
   digestChecks?: Map<string, { readonly until: number; readonly waited: Promise<void> }>;
   /** The last report of existing duplicates that was logged. */
   duplicates?: string;
-  /** Has the log and the clock. @default {queries do not create the indexes} */
-  readonly context?: ResourceContext;
   /** Whether queries no longer wait for the indexes. */
   indexed?: boolean;
   /** Until when readiness checks take the indexes for complete, in ms on the steady clock. */
   trustedUntil?: number;
-  /** A row in which queries try what the schema makes of a value. */
-  sample?: KvEntry | undefined;
   /** The reasons of the warnings that were logged. */
   warned?: Set<string>;
-  /** Warns of the queries that lack an index. */
-  slowQueries?: SlowQueries;
 }
 
 /** Implements {@link Table}. */

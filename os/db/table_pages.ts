@@ -4,6 +4,8 @@
  * @module
  */
 
+import type { ResourceContext } from "../../runtime/model/resource.ts";
+import type { BucketOptions } from "../kv/bucket_writes.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { plansFor, storedIndexesOf } from "../store/compound_index.ts";
 import type { Db, DbFilter, DbQuery, DbValue } from "../store/db.ts";
@@ -15,8 +17,7 @@ import { isList } from "../store/sql_search.ts";
 import { searchable } from "./databases.ts";
 import { countInParts, findInParts } from "./long_lists.ts";
 import { withParsedValues } from "./row_values.ts";
-import { SlowQueries } from "./slow_queries.ts";
-import type { SharedTable } from "./table.ts";
+import { type DeclaredIndexes, SlowQueries } from "./slow_queries.ts";
 
 /** Number of rows that are read at a time, at first. */
 export const PAGE = 256;
@@ -25,6 +26,18 @@ export const PAGE = 256;
  * order of keys, each page reads the whole range of the index.
  */
 const GROWTH = { slow: 20, limit: 1_000, rows: 8_192, bytes: 4 * 2 ** 20 } as const;
+
+/** What the searches of all handlers of a table share. */
+export interface SearchedTable extends BucketOptions, DeclaredIndexes {
+  /** The unique fields. @default {none} */
+  readonly unique?: readonly string[];
+  /** Has the log and the clock. @default {queries do not create the indexes} */
+  readonly context?: ResourceContext;
+  /** A row in which queries try what the schema makes of a value. */
+  sample?: KvEntry | undefined;
+  /** Warns of the queries that lack an index. */
+  slowQueries?: SlowQueries;
+}
 
 /** Options of {@link TablePages.find}. */
 export interface PageOptions {
@@ -36,10 +49,10 @@ export interface PageOptions {
 
 /** The searches of one handler in a table. */
 export class TablePages {
-  readonly #shared: SharedTable;
+  readonly #shared: SearchedTable;
   readonly #call: StoreCall | undefined;
 
-  constructor(shared: SharedTable, call: StoreCall | undefined) {
+  constructor(shared: SearchedTable, call: StoreCall | undefined) {
     this.#shared = shared;
     this.#call = call;
   }

@@ -263,7 +263,10 @@ test("a store without indexes of several fields gets an index for each field, an
   assert.equal(await mesh.use(resource).count({ where: { c: 1 } }), 1);
   assert.deepEqual([...indexed], ["d", "a", "b", "c"]);
   await assert.rejects(mesh.use(resource).count({ where: { e: 1 } }), /has no index/);
-  assert.deepEqual(resource.report!(mesh.use(resource)).at(-1), { name: "indexes", value: "d, (a, b, c)" });
+  assert.deepEqual((await resource.report!(mesh.use(resource))).at(-1), {
+    name: "indexes",
+    value: "d, (a, b, c)",
+  });
 });
 
 test("readiness checks look at the indexes once a minute", async () => {

@@ -18,14 +18,13 @@ import { sortableText } from "../../../os/store/sortable.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { sha256 } from "../../../runtime/util/sha256.ts";
 import { ALIVE, withinBytes } from "./sql.ts";
-import type { Row } from "./watch.ts";
 
 /** How many bytes of a text an index keeps: of a field that is only compared for equality, and of the last field. */
 const KEPT = { equal: 256, last: MAX_INDEXED } as const;
 /** Sorts after all values. */
 const HIGHEST = utf8("t");
 
-type RunStatement = (sql: string, parameters: readonly unknown[]) => Promise<readonly Row[]>;
+type RunStatement<Row> = (sql: string, parameters: readonly unknown[]) => Promise<readonly Row[]>;
 
 /** Reads some rows of `muon_kv`. */
 export interface Source {
@@ -75,7 +74,11 @@ export function isInOrder(page: readonly KvEntry[], { order }: DbQuery): boolean
  * A running sum of bytes costs the server a tenth more. So the first statement leaves out the values that are larger than their
  * share of the page, and only then does a second statement read as many rows as fit.
  */
-export async function readPage(run: RunStatement, plan: IndexPlan, query: DbQuery): Promise<readonly Row[]> {
+export async function readPage<Row extends { readonly value: Uint8Array | null }>(
+  run: RunStatement<Row>,
+  plan: IndexPlan,
+  query: DbQuery,
+): Promise<readonly Row[]> {
   const { offset = 0, limit, bytes = Number.MAX_SAFE_INTEGER } = query;
   const source = sourceOf(plan, query);
   const next = source.parameters.length + 1;
