@@ -131,6 +131,8 @@ export class Publisher {
   readonly #looked = new Map<string, number>();
   #warnedOfKey = false;
   #warnedOfRequired = false;
+  /** Learns of each event that the broker has taken. */
+  onPublished: ((topic: string) => void) | undefined;
 
   constructor(options: PublisherOptions) {
     this.#options = options;
@@ -474,6 +476,7 @@ export class Publisher {
         ? { signal }
         : { signal, inSequence: vouched.inSequence },
     );
+    this.onPublished?.(name);
     // An outbox keeps such an event, and says so itself.
     if (receipt?.accepted === 0 && !vouched?.relayed) void this.#checkElsewhere(name);
     if (options.required && receipt.accepted === 0) {

@@ -63,6 +63,8 @@ export interface NeighbourOptions {
   readonly filters: readonly Filter[];
   /** Event handlers in progress. */
   readonly handling: ReadonlySet<Promise<unknown>>;
+  /** Learns of an event that a stopping service of the process has published. */
+  readonly expectEvent: (topic: string) => void;
 }
 
 /** The services of one `createService`, as the others in its process call them. Those may be of another copy of muon, so they read no private field. */
@@ -92,6 +94,17 @@ export class Neighbour implements AsyncDisposable {
   /** Its event handlers in progress. */
   get handling(): NeighbourOptions["handling"] {
     return this.#options.handling;
+  }
+
+  /** Tells all stopping services of an event that its mesh has published. */
+  announceEvent(topic: string): void {
+    // An older copy of muon lacks the method.
+    for (const neighbour of this.#options.neighbours.stopping) neighbour.expectEvent?.(topic);
+  }
+
+  /** Learns of an event that a stopping service has published. */
+  expectEvent(topic: string): void {
+    this.#options.expectEvent(topic);
   }
 
   /** Whether it has a service of this name. */

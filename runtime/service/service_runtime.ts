@@ -311,6 +311,7 @@ export class ServiceRuntime implements ServiceParts {
       records: () => this.own.recordsWithin(this.id, this.server),
       filters: this.how.options.filters ?? [],
       handling: this.subscriptions.handling,
+      expectEvent: (topic) => this.subscriptions.keepStoredQueues(topic),
     });
     this.#closing.push(neighbour);
     return neighbour;

@@ -7,7 +7,7 @@
 import { captureContext } from "../system/async_context.ts";
 import type { DeliveryResult, Subscription } from "../broker/broker.ts";
 import { PausableSubscription } from "../broker/pausable_subscription.ts";
-import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
+import { isPattern, type ServiceDefinition, type SubscriptionDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type ListedQueue, sumOfQueues } from "../model/event.ts";
 import type { Timer } from "../system/clock.ts";
@@ -42,8 +42,12 @@ interface Open {
   readonly stats: SubscriptionStats;
   /** Its queue, if the broker stores the events of that queue. */
   readonly work: SharedWork | undefined;
+  /** Subscribes once more. */
+  readonly subscribe: () => Promise<Subscription>;
+  /** Whether a stop keeps it until the routes have ended. */
+  isKept?: boolean;
   /** Resolves when it has ended, if a stop has ended it before the others. */
-  drained?: Promise<void>;
+  drained?: Promise<void> | undefined;
   /** Why it has ended by itself. */
   ended?: Error | undefined;
   /** Whether the log says that it cannot receive events. */
@@ -208,7 +212,7 @@ export class Subscriptions {
           : subscribe();
         const made = await until(signal, subscribing, lateDrain);
         own(made);
-        return { made, stats, work };
+        return { made, stats, work, subscribe };
       };
     });
     const results = await Promise.allSettled(joins.map((join) => join()));
@@ -290,9 +294,24 @@ export class Subscriptions {
   /** Begins to end the subscriptions whose events the broker stores. {@link Subscriptions.drain} waits for them. */
   leaveStoredQueues(signal: AbortSignal): void {
     for (const open of this.#open) {
-      if (open.work === undefined) continue;
+      if (open.work === undefined || open.isKept) continue;
       open.drained = drainAll([open.made], signal);
       open.drained.catch(() => {});
+    }
+  }
+
+  /** Keeps the stored queues of a topic, or joins them again: a route may wait for the effect of an event that it has published. */
+  keepStoredQueues(published: string): void {
+    for (const open of [...this.#open]) {
+      const { topic } = open.stats.labels;
+      if (open.isKept || topic !== published && !isPattern(topic)) continue;
+      open.isKept = true;
+      if (open.drained === undefined) continue;
+      const made = new PausableSubscription(open.subscribe);
+      this.#options.own(made);
+      this.#open.push({ ...open, made, drained: undefined });
+      // The subscription reports a failure as its problem, and the event waits for another node.
+      made.resume().catch(() => {});
     }
   }
 

@@ -285,15 +285,7 @@ test("a stop leaves its stored queues while a route runs, but not while a neighb
   await until(() => seen.includes("queue 0"));
   method.resolve();
   await added;
-  // Each round gives the queue the time in which the other subscription gets two events.
-  let last = 0;
-  await until(async () => {
-    for (const n of [++last, ++last]) {
-      await other.publish("uploaded", n);
-      await until(() => seen.includes(`node ${n}`));
-    }
-    return !seen.includes(`queue ${last - 1}`);
-  });
+  const last = await untilQueueIsLeft(other, seen);
   route.resolve("done");
   await stopped;
   assert.equal((await exported).text, "done");
@@ -304,6 +296,56 @@ test("a stop leaves its stored queues while a route runs, but not while a neighb
   await next.start();
   await until(() => seen.includes(`next ${last}`));
 });
+
+for (const publisher of ["videos", "site"]) {
+  test(`during a stop, a route of ${publisher} gets the effect of its event from a stored queue of videos`, async () => {
+    const [begun, left, encoded] = Array.from({ length: 3 }, () => Promise.withResolvers());
+    const app = new Hono().get("/encode", async (c) => {
+      begun.resolve();
+      await left.promise;
+      await services[publisher].publish("uploaded", "own");
+      return c.text(await encoded.promise);
+    });
+    const optionsOf = (name) => ({
+      name,
+      log: SILENT,
+      stopTimeout,
+      ...name === publisher && { publicAddress: "127.0.0.1:0", web: defineWeb({ app }) },
+    });
+    const seen = [];
+    await using videos = createService(optionsOf("videos"))
+      .subscribe("uploaded", (n) => void seen.push(`queue ${n}`), { queue: "encode" })
+      .subscribe("uploaded", (n) => void seen.push(`node ${n}`));
+    await using site = createService(optionsOf("site")).subscribe("other", () => {});
+    const services = { videos, site };
+    await Promise.all([videos.start(), site.start()]);
+    await using other = await connect({ log: SILENT });
+    using _ = { [Symbol.dispose]: () => (left.resolve(), encoded.resolve("lost")) };
+    const response = doorAt(services[publisher].publicAddress).send("GET /encode");
+    await begun.promise;
+
+    const stopped = Promise.all([videos.stop(), site.stop()]);
+    await untilQueueIsLeft(other, seen);
+    left.resolve();
+    await until(() => seen.includes("queue own"));
+    encoded.resolve("done");
+    assert.equal((await response).text, "done");
+    await stopped;
+  });
+}
+
+/** Each round gives the queue the time in which the other subscription gets two events. Returns the last event. */
+async function untilQueueIsLeft(mesh, seen) {
+  let last = 0;
+  await until(async () => {
+    for (const n of [++last, ++last]) {
+      await mesh.publish("uploaded", n);
+      await until(() => seen.includes(`node ${n}`));
+    }
+    return !seen.includes(`queue ${last - 1}`);
+  });
+  return last;
+}
 
 function denoTest(name, body) {
   test(
