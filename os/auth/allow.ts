@@ -10,6 +10,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { GuardDescription } from "../../runtime/model/guard_description.ts";
 import type { Guard, Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import { ACCOUNT, CARRIED } from "../../runtime/events/event_credentials.ts";
+import { wholeCall } from "../../runtime/server/copied_calls.ts";
 import { recheck } from "../../runtime/server/rechecks.ts";
 import { isPromise, isStream } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
@@ -110,7 +111,8 @@ function guard(
       if (call.kind !== "unary" && call.kind !== "event") addRecheck(account, call, authorize);
       return authorize(account, call, call.kind === "server" && isOsService(call.service) ? stream : next);
     };
-    return (call) => {
+    return (given) => {
+      const call = wholeCall(given);
       const proof = isOsService(call.service) ? call.metadata.get(OWNER_PROOF) : undefined;
       const account = proof === undefined ? byToken(call) : byProof(call, proof);
       return isPromise(account) ? account.then((found) => enter(found, call)) : enter(account, call);

@@ -10,6 +10,7 @@ import { valueText } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
 import type { Handler, Interceptor, Invocation } from "../../runtime/model/interceptor.ts";
 import type { AnyResource } from "../../runtime/model/resource.ts";
+import { wholeCall } from "../../runtime/server/copied_calls.ts";
 import { withMembers } from "../../runtime/server/served.ts";
 import type { Shortcut, Site, WithOutermost } from "../../runtime/server/shortcuts.ts";
 import { isStream } from "../../runtime/util/async.ts";
@@ -61,7 +62,7 @@ export function shortcut(
     };
     const working: Interceptor = (next) => {
       const handler: Handler = async (call) => single(await next(call));
-      return (call) => (single(call.input), respond(call, handler));
+      return (call) => (single(call.input), respond(wholeCall(call), handler));
     };
     const changed = {
       ...endpoint,

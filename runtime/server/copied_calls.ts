@@ -13,26 +13,46 @@ type Copy = Pick<ServerCall, typeof ORIGINAL>;
 /** The prototype of restored copies. */
 let forwarding: object | undefined;
 
-/** As `intercept`, and each interceptor and the handler get a whole invocation. */
+/** As `intercept`, and the handler gets a whole invocation. So does each interceptor behind a plain copy. */
 export function interceptOnServer(interceptors: readonly Interceptor[], handler: Handler): Handler {
+  if (interceptors.length === 0) return handler;
   const restoring: Interceptor = (next) => (call) => next(call instanceof ServerCall ? call : restored(call));
-  return intercept(interceptors.flatMap((interceptor) => [interceptor, restoring]), handler);
+  return intercept(
+    interceptors.flatMap((interceptor) => [interceptor, restoring]),
+    (call) => handler(wholeCall(call)),
+  );
 }
 
-/** Returns a copy that reads from its call what it lacks. It stays the same object, as a program may use it as a key. */
+/** Returns the invocation, or a stand-in for a copy that could not be restored, such as a frozen one. */
+export function wholeCall(call: Invocation): Invocation {
+  if (isWhole(call)) return call;
+  // A class or a proxy may have these fields without owning them.
+  const { input, metadata, context, [ORIGINAL]: reference } = call as Invocation & Partial<Copy>;
+  if (reference === undefined) return call;
+  const fields = { input, ...metadata && { metadata }, ...context && { context }, [ORIGINAL]: reference };
+  return restored({ ...call, ...fields });
+}
+
+function isWhole(call: Invocation): boolean {
+  return call.context !== undefined && call.use !== undefined;
+}
+
+/** Lets a plain copy read from its call what it lacks. Each copy stays the same object, as a program may use it as a key. */
 function restored(copy: Invocation): Invocation {
   forwarding ??= createForwarding();
   const prototype: unknown = Object.getPrototypeOf(copy);
-  if (prototype !== forwarding && copy.context !== undefined && copy.use !== undefined) return copy;
   const original = (copy as Partial<Copy>)[ORIGINAL]?.read();
   if (original === undefined) return copy;
+  if (prototype !== forwarding) {
+    if (prototype !== Object.prototype || isWhole(copy) || !Reflect.setPrototypeOf(copy, forwarding)) {
+      return copy;
+    }
+  }
   // The handler, and the keys of `once` and `cached`, read the metadata of the context.
   if (Object.hasOwn(copy, "metadata") && !(Object.hasOwn(copy, "context") && copy.context)) {
     original.metadata = copy.metadata ?? original.metadata;
   }
-  if (prototype === forwarding) return copy;
-  const isPlain = prototype === Object.prototype && Object.isExtensible(copy);
-  return Object.setPrototypeOf(isPlain ? copy : { ...copy }, forwarding);
+  return copy;
 }
 
 function createForwarding(): object {

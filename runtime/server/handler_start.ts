@@ -10,6 +10,7 @@
 
 import { type Context, valueKey } from "../model/context.ts";
 import type { Interceptor } from "../model/interceptor.ts";
+import { wholeCall } from "./copied_calls.ts";
 
 /** Name of the trailer. Its value is `true` or `false`. */
 export const HANDLER_STARTED = "muon-handler-started";
@@ -28,7 +29,7 @@ export function reportHandlerStart(context: Pick<Context, "values" | "setTrailer
 
 function marking(isBeforeHandler: boolean): Interceptor {
   return (next) => (call) => {
-    call.values.set(IS_BEFORE_HANDLER, isBeforeHandler);
+    (call.values ?? wholeCall(call).values).set(IS_BEFORE_HANDLER, isBeforeHandler);
     return next(call);
   };
 }

@@ -331,3 +331,41 @@ test("allow, once and cached work behind a copy, which keeps its own fields", as
     assert.deepEqual(outputs, ["tea a set 1", "tea a set 1", "tea b set 2"]);
   }
 });
+
+test("a copy that is frozen or no plain object reaches later interceptors as it is", async () => {
+  class Tenanted {
+    #input = "changed";
+    constructor({ input: _, ...fields }) {
+      Object.assign(this, fields);
+    }
+    get input() {
+      return this.#input;
+    }
+  }
+  for (
+    const copyOf of [
+      (call) => new Tenanted(call),
+      (call) => Object.freeze({ ...call, input: "changed" }),
+      (call) => Object.assign(Object.create({ role: "guest" }), call, { input: "changed" }),
+      (call) => new Proxy({ ...call, input: "changed" }, { setPrototypeOf: () => false }),
+    ]
+  ) {
+    const seen = new Set();
+    const copying = (next) => (call) => {
+      const copy = copyOf(call);
+      return seen.add(copy), next(copy);
+    };
+    const noting = (next) => (call) => (seen.add(call), next(call));
+    @Service("copies")
+    class Copies {
+      @Method({ interceptors: [copying, noting] })
+      echo(input, ctx) {
+        return `${input} ${ctx.metadata.get("tenant")}`;
+      }
+    }
+    await using service = createService(options).handle(Copies);
+    await service.start();
+    const echoed = await service.client<Copies>("copies").echo("sent", { metadata: { tenant: "a" } });
+    assert.deepEqual([echoed, seen.size], ["changed a", 1]);
+  }
+});
