@@ -114,6 +114,18 @@ test("the default of a date is stored by a write and by rewrite, at any depth an
   assert.equal(await links.count({ where: { created: (await links.get("1")).created } }), 1);
 });
 
+test("the default of a date is not stored where 1fa12b9b would lose the fields beside it", async () => {
+  await using mesh = await open();
+  const at = z.date().default(day(1));
+  const Plan = z.object({ plan: z.string(), at });
+  for (const schema of [z.union([Plan, z.object({})]), Plan.catch({ plan: "free", at: day(2) })]) {
+    const plans = mesh.use(table("plans", schema));
+    await plans.set("1", { plan: "pro" });
+    assert.deepEqual(await plans.get("1"), { plan: "pro", at: day(1) });
+    assert.equal(schema.parse(await mesh.use(table("plans", z.any())).get("1")).plan, "pro");
+  }
+});
+
 const Open = z.object({ cents: z.int() });
 const Paid = Open.extend({ paid: z.date() });
 const caught = z.date().nullable().catch(null);
@@ -133,6 +145,7 @@ test("a union or a catch keeps a date", async () => {
       [Paid.catch({ cents: 0 }), paid],
       [z.record(z.string(), z.array(z.union([Paid, Open]))), { all: [paid, { cents: 2 }] }],
       [z.date().or(z.literal("never").catch("never")), day(1)],
+      [z.union([z.iso.date(), z.date()]).nullable().catch(null).array(), [day(1), "2030-01-02"]],
       [z.object({ paid: caught, either }), { paid: day(1), either: { at: day(2).toJSON() } }],
       [z.object({ paid: caught, email, parsed }), { paid: day(1), email: "a", parsed: day(2) }],
     ]

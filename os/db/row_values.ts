@@ -6,6 +6,7 @@
  */
 
 import { parseStored } from "../../runtime/model/schema/converted_json.ts";
+import { runSchema } from "../../runtime/model/schema/rejections.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { toHex, utf8 } from "../../runtime/util/bytes.ts";
 import { sha256 } from "../../runtime/util/sha256.ts";
@@ -62,7 +63,11 @@ export async function comparableRow(
   let best = row;
   const change = async (field: string, value: unknown): Promise<boolean> => {
     const json = JSON.stringify({ ...best.stored as Fields, [field]: value });
-    const result = await parsed(schema, JSON.parse(json));
+    // 1fa12b9b converts only a row that the schema refuses, and must read the same.
+    const asText = defaults.includes(field) && isDate(field)
+      ? await parsed(schema, JSON.parse(json), (_, row) => runSchema(schema, row.value))
+      : undefined;
+    const result = asText ?? await parsed(schema, JSON.parse(json));
     if (result === undefined) return false;
     // Another field that differs at each read, such as a random default, says nothing about this change.
     const isSame = [...Object.keys(read), ...Object.keys(Object(result)), ...unique, field].every((name) =>
@@ -267,10 +272,10 @@ async function foldedForm(schema: StandardSchemaV1, given: DbValue): Promise<DbV
 }
 
 /** Returns what a schema makes of a value, or `undefined` if it refuses the value. */
-async function parsed(schema: StandardSchemaV1, value: unknown): Promise<unknown> {
+async function parsed(schema: StandardSchemaV1, value: unknown, parse = parseStored): Promise<unknown> {
   try {
     const json = JSON.stringify(value);
-    const result = await parseStored(schema, { value, again: () => JSON.parse(json) });
+    const result = await parse(schema, { value, again: () => JSON.parse(json) });
     return result.issues === undefined ? result.value : undefined;
   } catch {
     return undefined; // A transform may throw.

@@ -77,16 +77,20 @@ export class StoredForms {
       this.#hasDates ||= form === given && value !== form.value;
       return runBounded(schema, value);
     };
-    const result = form === given || this.#hasDates || this.#addsDate(given, form)
-      ? rowResult(this.#schema, form, { ...READ, run, isWrite: true })
-      : run(this.#schema, form.value);
+    const converted = (value: unknown): Result =>
+      rowResult(this.#schema, { value, again: form.again }, { ...READ, run, isWrite: true });
+    // 1fa12b9b converts only a value that the schema refuses. It would lose a date in a union or a `catch`, and what is beside it.
+    const result = form === given || this.#hasDates ? converted(form.value) : after(
+      run(this.#schema, form.value),
+      (first) => isValid(first) || !this.#addsDate(given, form) ? first : converted(form.again()),
+    );
     return valueOfResult(result, this.#what, "invalid_argument");
   }
 
   #addsDate(given: Decoded, form: Decoded): boolean {
     if (!dateUseOf(this.#schema).needsDates) return false;
     const before = given.again();
-    return hasNew(before, form.value, (part) => typeof part === "string" && isStoredDate(part)) &&
+    return hasNew(before, form.again(), (part) => typeof part === "string" && isStoredDate(part)) &&
       hasNew(
         before,
         replaceScalars(inputShapeOf(this.#schema), form.again(), DATES),

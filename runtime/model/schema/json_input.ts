@@ -90,7 +90,11 @@ export const DATES: Replacement = {
 
 /** Returns the date of a text, unless the text is none, or a place takes it as it is. */
 export function dateOrText({ members }: Shape, text: string): Date | string {
-  const isTaken = members.some((one) => valuesOf(one)?.includes(text) ?? typesOf(one).includes("string"));
+  const isTaken = members.some((one) => {
+    const takesOnlyDays = one.format === "date" && one.pattern !== undefined;
+    return valuesOf(one)?.includes(text) ??
+      (typesOf(one).includes("string") && !(takesOnlyDays && isStoredDate(text)));
+  });
   return isTaken ? text : dateOf(text) ?? text;
 }
 
