@@ -5,7 +5,7 @@
  */
 
 import { counted } from "../../runtime/client/detachment.ts";
-import { MuonError, valueText } from "../../runtime/model/errors.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
 import { type BucketCore, coreOf } from "../kv/bucket.ts";
 import type { Bucket } from "../kv/bucket_types.ts";
@@ -73,13 +73,12 @@ function checked<Which extends { readonly where?: object; readonly prefix?: stri
   const isPrefix = name === "prefix" && typeof value === "string" && value !== "";
   const isWhere = name === "where" && typeof value === "object" && Object.keys(value ?? {}).length > 0;
   if (other === undefined && (isPrefix || isWhere)) return which;
-  throw new MuonError(
-    "invalid_argument",
-    `deleteMany takes either where or prefix, and neither may be empty: current value is ${
-      valueText(which).slice(0, 100)
-    }`,
-    { id: "muon.kv" },
-  );
+  const got = other === undefined && (name === "where" || name === "prefix")
+    ? `a ${name} that is empty or of another type`
+    : Object.keys(Object(which)).join(" and ").slice(0, 100) || "neither";
+  throw new MuonError("invalid_argument", `deleteMany takes either where or prefix, and got ${got}`, {
+    id: "muon.kv",
+  });
 }
 
 class Deleter {

@@ -126,6 +126,8 @@ test("an empty, misspelt or invalid condition deletes nothing", async () => {
       JSON.stringify(which),
     );
   }
+  await assert.rejects(deleteMany(world.table, { where: {} }), /got a where that is empty/);
+  await assert.rejects(deleteMany(world.table, { were: {}, prefix: "1" }), /got were and prefix/);
   await assert.rejects(deleteMany(orders, { prefix: "1" }), /Write deleteMany\(ctx.use\(bucket\)/);
   await assert.rejects(deleteMany(world.mesh.use(kv("orders", Order)), { where: { at: 1 } }), /Only a table/);
   assert.equal(await world.table.count(), 4);

@@ -149,7 +149,9 @@ function checkedCompound(table: string, fields: unknown): readonly string[] {
   if (isCompound(fields)) return [...fields];
   throw new TypeError(
     `An index of several fields of the table ${table} must list two or three different fields, none of them a list: ` +
-      `current value is ${valueText(fields)}`,
+      `current value is ${
+        Array.isArray(fields) ? `[${fields.map(valueText).join(", ")}]` : valueText(fields)
+      }`,
   );
 }
 
