@@ -244,11 +244,7 @@ test("a row of a plain schema is parsed and validated once", async (t) => {
     const [row] = await Array.fromAsync(rows.find({ order: "paid" }));
     assert.deepEqual([row.value, await rows.get("1"), validate.mock.callCount()], [paid, paid, 3]);
   }
-  await using onDisk = await connect({
-    ...inMemory({ isolated: true }),
-    log: SILENT,
-    settings: { db: "sqlite::memory:" },
-  });
+  await using onDisk = await connect({ log: SILENT });
   const rows = onDisk.use(table("invoices", Paid));
   await rows.set("1", paid);
   const parse = t.mock.method(JSON, "parse");
