@@ -56,9 +56,17 @@ export function withStore(
  */
 export async function harnessOf(
   settings: { readonly kv: string } | { readonly db: string },
-  { time, owns }: { readonly time?: Time; readonly owns?: AsyncDisposable } = {},
+  { time, owns, namespace }: {
+    readonly time?: Time;
+    readonly owns?: AsyncDisposable;
+    readonly namespace?: string;
+  } = {},
 ): Promise<KvHarness> {
-  const options = withStore(settings, time?.system);
+  const options = {
+    ...withStore(settings, time?.system),
+    // A registry that is an object cannot take a namespace.
+    ...namespace && { namespace, registry: "memory", transport: "memory", broker: "memory" },
+  };
   const meshes = [await connect(options), await connect(options)];
   const [here, there] = await Promise.all(
     meshes.map((mesh) => ("db" in settings ? mesh.use(databases) : mesh.use(stores)).of("").open()),

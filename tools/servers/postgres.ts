@@ -29,12 +29,12 @@ export function standbyOf(primary: Server): StartOptions {
 }
 
 /** Returns the options of a server `postgres` that is PgBouncer in transaction mode, in front of another. */
-export function poolerOf(server: Server): StartOptions {
+export function poolerOf(server: Server, user = "postgres"): StartOptions {
   return {
     program: pathOf("pgbouncer"),
     kind: {
       prepare({ folder, ports: [port] }) {
-        writeFileSync(join(folder, "users"), '"postgres" ""\n');
+        writeFileSync(join(folder, "users"), `"${user}" ""\n`);
         writeFileSync(
           join(folder, "pgbouncer.ini"),
           `[databases]\n* = host=127.0.0.1 port=${server.port}\n[pgbouncer]\nlisten_addr = 127.0.0.1\nlisten_port = ${port}\n` +

@@ -36,10 +36,10 @@ const withoutPooler = without("postgres", "pgbouncer");
 const pooler = withoutPooler ? undefined : await startCluster("postgres-pgbouncer");
 after(() => pooler?.[Symbol.asyncDispose]());
 testBroker({
-  name: "postgres behind PgBouncer",
+  name: "postgres with a namespace behind PgBouncer",
   skip: withoutPooler,
   bounded: false,
-  create: (settings) => postgresHarness(pooler.url, settings),
+  create: (settings) => postgresHarness(pooler.url, { ...settings, namespace: "shop" }),
 });
 
 test("behind PgBouncer, a quick retry reaches another member between two of its looks", {

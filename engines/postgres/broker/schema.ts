@@ -26,14 +26,30 @@ const FOR_OTHERS: readonly string[] = ["muon_broker_outgoing", "muon_events"];
 const LOCK_TIMEOUT = "SET LOCAL lock_timeout = '200ms'";
 /** The errors that only postpone an update: a missing privilege, and a table that is in use. */
 const POSTPONING: readonly string[] = ["42501", "55P03", "40P01"];
+const SEQUENCES_MOVED = "the broker's sequences were behind its rows, and are advanced";
 
-const FOUND = `
-SELECT relname AS name, relowner::regrole::text AS owner,
-  substring(obj_description(oid, 'pg_class') FROM '^muon_revision_([0-9]+)$')::int AS revision
-FROM pg_class WHERE relnamespace = $1::text::regnamespace AND relname = ANY ('{${RELATIONS}}')`;
-const HEAD = "SELECT origin AS id, pg_relation_filenode('muon_broker_event')::text AS file FROM muon_broker";
+/** A column for {@link findPlace}: the broker's relations on the search path, and in the schema of the namespace. */
+const FOUND = `(SELECT coalesce(json_agg(relation), '[]') FROM (
+  SELECT relnamespace::regnamespace::text AS schema, relname AS name, relowner::regrole::text AS owner,
+    substring(obj_description(oid, 'pg_class') FROM '^muon_revision_([0-9]+)$')::int AS revision
+  FROM pg_class WHERE relname = ANY ('{${RELATIONS}}')
+    AND relnamespace IN (SELECT oid FROM pg_namespace WHERE nspname = ANY (current_schemas(false)) OR nspname = $3::text)
+) relation) AS relations`;
+const SETTINGS =
+  `current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
+  current_setting('transaction_isolation') AS isolation`;
+const ORIGIN = "origin AS id, pg_relation_filenode('muon_broker_event'::regclass)::text AS file";
+const HEAD = `SELECT ${ORIGIN} FROM muon_broker`;
+/** All that is left to do if the tables are complete and have this format. Otherwise it has no row. */
+const USUAL = `SELECT ${ORIGIN}, muon_broker_catch_up(NULL) AS moved FROM muon_broker
+  WHERE (SELECT bool_and(version = ${VERSION}) FROM muon_broker)`;
+
+interface Catalog extends Readonly<Record<"version" | "encoding" | "isolation", string>> {
+  readonly relations: readonly Relation[];
+}
 
 interface Relation {
+  readonly schema: string;
   readonly name: string;
   readonly owner: string;
   readonly revision: number | null;
@@ -72,17 +88,21 @@ export class BrokerSchema {
    * @throws {MuonError} `failed_precondition`, if the server cannot serve, or this role cannot repair the tables.
    */
   async prepare(session: PostgresSession): Promise<Origin> {
-    await checkServer(session);
-    const { schema, warnings } = await findPlace(session, {
-      ...this.#options,
-      tables: ["muon_broker", "muon_broker_event"],
-      what: "broker",
-      holds: "events",
-    });
-    for (const warning of warnings) this.#warn(session, warning);
-    if (await this.#update(session, schema)) {
+    if (session.readOnly) {
+      throw refusal(session, "it takes no writes, and a broker needs them: name the primary");
+    }
+    const { schema, found } = await this.#find(session);
+    const [usual] = found.length === RELATIONS.length && isCurrent(found)
+      // A newer format may lack a column or the function. The steps below say what is wrong.
+      ? await session.query<Origin & { moved: boolean }>(USUAL).catch(ifUndefined)
+      : [];
+    if (usual !== undefined) {
+      if (usual.moved) this.#warn(session, SEQUENCES_MOVED);
+      return this.#noteOrigin(session, usual, { isAdded: false });
+    }
+    if (await this.#update(session, schema, found)) {
       const [row] = await session.query<{ moved: boolean }>("SELECT muon_broker_catch_up(NULL) AS moved");
-      if (row!.moved) this.#warn(session, "the broker's sequences were behind its rows, and are advanced");
+      if (row!.moved) this.#warn(session, SEQUENCES_MOVED);
     } else if (await isSequenceBehind(session)) {
       throw refusal(
         session,
@@ -94,36 +114,45 @@ export class BrokerSchema {
     return await this.#origin(session);
   }
 
+  /** Checks the server, and returns the broker's schema with the relations that it has. */
+  async #find(session: PostgresSession): Promise<{ readonly schema: string; readonly found: Relation[] }> {
+    const { schema, warnings, more } = await findPlace<Catalog>(session, {
+      ...this.#options,
+      tables: ["muon_broker", "muon_broker_event"],
+      what: "broker",
+      holds: "events",
+      more: { columns: `${SETTINGS}, ${FOUND}`, check: (settings) => checkServer(session, settings) },
+    });
+    for (const warning of warnings) this.#warn(session, warning);
+    return { schema, found: more.relations.filter((relation) => relation.schema === schema) };
+  }
+
   /** Returns whether the functions are up to date afterwards. */
-  async #update(session: PostgresSession, schema: string): Promise<boolean> {
-    const found = await session.query<Relation>(FOUND, [schema]);
-    const head = found.find(({ name }) => name === "muon_broker");
-    if (head !== undefined) {
+  async #update(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<boolean> {
+    if (found.some(({ name }) => name === "muon_broker")) {
       for (const { version } of await session.query<{ version: number }>("SELECT version FROM muon_broker")) {
         checkFormat("the table muon_broker", version, VERSION);
       }
     }
     const missing = RELATIONS.filter((relation) => !found.some(({ name }) => name === relation));
-    const isCurrent = (head?.revision ?? 1) >= REVISION;
-    if (isCurrent && missing.length === 0) return true;
+    if (isCurrent(found) && missing.length === 0) return true;
 
     const lost = missing.filter((name) => !FOR_OTHERS.includes(name));
     // Some functions run as their owner, who must be the owner of the tables.
     const asOwner = found.length === 0 ? "" : `SET LOCAL ROLE ${found[0]!.owner};`;
     try {
-      await session.query(
+      await session.script(
         `${asOwner} ${SCHEMA_LOCK}; ${LOCK_TIMEOUT}; SET LOCAL search_path = ${schema}; ${brokerSql(schema)}`,
       );
     } catch (error) {
       // Another process was faster.
-      if ((await session.query(FOUND, [schema])).length > found.length) {
-        return await this.#update(session, schema);
-      }
+      const now = await this.#find(session);
+      if (now.found.length > found.length) return await this.#update(session, now.schema, now.found);
       if (lost.length > 0) throw explainDenial(session, error, { part: "broker", schema });
       if (!POSTPONING.includes(Object(error).code)) throw error;
       const advice = creationAdvice("broker", "postgres", schema);
       this.#warn(session, `the broker's functions could not be updated (${messageOf(error)}). ${advice}`);
-      return isCurrent;
+      return isCurrent(found);
     }
     if (lost.length > 0 && found.length > 0) {
       this.#options.log.error(
@@ -141,7 +170,11 @@ export class BrokerSchema {
     const [found] = await session.query<Origin>(HEAD);
     if (found === undefined) await session.query(ADD_ORIGIN);
     const origin = found ?? (await session.query<Origin>(HEAD))[0]!;
-    if (this.#originId === undefined ? found === undefined : this.#originId !== origin.id) {
+    return this.#noteOrigin(session, origin, { isAdded: found === undefined });
+  }
+
+  #noteOrigin(session: PostgresSession, origin: Origin, { isAdded }: { readonly isAdded: boolean }): Origin {
+    if (this.#originId === undefined ? isAdded : this.#originId !== origin.id) {
       this.#options.log.error(
         "the broker's tables were emptied or dropped: their events, queues and dead letters are lost",
         { server: session.server },
@@ -158,15 +191,17 @@ export class BrokerSchema {
   }
 }
 
-async function checkServer(session: PostgresSession): Promise<void> {
-  if (session.readOnly) {
-    throw refusal(session, "it takes no writes, and a broker needs them: name the primary");
-  }
-  const [found] = await session.query<Record<"version" | "encoding" | "isolation", string>>(
-    `SELECT current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
-      current_setting('transaction_isolation') AS isolation`,
-  );
-  const { version, encoding, isolation } = found!;
+function isCurrent(found: readonly Relation[]): boolean {
+  return (found.find(({ name }) => name === "muon_broker")?.revision ?? 1) >= REVISION;
+}
+
+/** Returns no rows for the error of a missing column or function, and throws any other. */
+function ifUndefined(error: unknown): never[] {
+  if (["42703", "42883"].includes(Object(error).code)) return [];
+  throw error;
+}
+
+function checkServer(session: PostgresSession, { version, encoding, isolation }: Catalog): void {
   if (Number(version) < 130_000) throw refusal(session, "the broker needs PostgreSQL 13 or later");
   if (encoding !== "UTF8") {
     throw refusal(

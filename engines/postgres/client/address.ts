@@ -37,6 +37,8 @@ export interface PostgresAddress {
   readonly target: "any" | "primary" | "standby";
   /** Whether it says that a pooler is in between. */
   readonly pooled: boolean;
+  /** The schema of a namespace, unless the address has a search path of its own. */
+  readonly schema?: string | undefined;
   /** Maximum number of connections for reads. */
   readonly max: number;
   /** Whether the address has set that number. */
@@ -160,9 +162,8 @@ export async function readPostgresAddress(
   const pooled = given.pgbouncer === "true" || (given.prepare ?? "true") !== "true";
   // A search path in the address stays, so that the store can refuse one that contradicts.
   const hasPath = "search_path" in connection || /search[_-]path/i.test(given.options ?? "");
-  if (options.schema !== undefined && !pooled && !hasPath) {
-    Object.assign(connection, { search_path: options.schema });
-  }
+  const schema = hasPath ? undefined : options.schema;
+  if (schema !== undefined && !pooled) Object.assign(connection, { search_path: schema });
   const target = given.target_session_attrs ?? "any";
   const timeout = Number(given.connect_timeout) || 4;
   const servers = Array.from({ length: count }, async (_, at): Promise<PostgresServer> => {
@@ -206,6 +207,7 @@ export async function readPostgresAddress(
     database,
     target: /only|^standby/.test(target) ? "standby" : /write|primary/.test(target) ? "primary" : "any",
     pooled,
+    schema,
     max: Number(given.max ?? given.connection_limit ?? 3),
     hasMax: (given.max ?? given.connection_limit) !== undefined,
     timeout: timeout * 1_000,

@@ -18,6 +18,9 @@ const BACKOFF = 0.2;
  * analyzed, and a plan that was made for a small table scans all rows, however large the table has become.
  */
 const PLAN_USES = 500;
+/** The type `unknown`. The server infers such a parameter's type, and the package needs no round trip to ask for it. */
+const UNKNOWN = 705;
+const BYTEA = 17;
 
 /** How to reach a server. */
 export interface Login {
@@ -49,6 +52,24 @@ export interface Statement {
 
 /** The rows of a statement, with the id that the server has given its connection. */
 export type Result<Row> = Row[] & { readonly state: { readonly pid: number } };
+
+/** The row of {@link IDENTIFY}. */
+export interface Identity {
+  /** The id of the server's process. */
+  readonly pid: number;
+  /** `on`, if the server takes no writes. */
+  readonly only: string;
+  /** The search path. */
+  readonly path: string;
+}
+
+/** Asks what a connection leads to. It is the first statement of each connection. */
+export const IDENTIFY: Statement = {
+  sql:
+    "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only, current_setting('search_path') AS path",
+  parameters: [],
+  prepare: false,
+};
 
 /** A callback's subscription to a channel. */
 export interface Listening {
@@ -93,9 +114,9 @@ export class PostgresConnection {
     });
   }
 
-  /** Connects. */
-  async open(): Promise<void> {
-    await this.send({ sql: "SELECT", parameters: [], prepare: false });
+  /** Connects, and returns the result of {@link IDENTIFY}. */
+  open(): Promise<Result<unknown>> {
+    return this.send(IDENTIFY);
   }
 
   /** Sends a statement, behind those that are running. */
@@ -104,7 +125,11 @@ export class PostgresConnection {
       this.#planUses = 0;
       this.#sql.unsafe("DISCARD PLANS").execute().catch(() => {});
     }
-    const query = this.#sql.unsafe(sql, parameters as never[], { prepare }).execute();
+    // A program may pass in a wrapper of the package that lacks this function.
+    const typed = parameters.map((value) =>
+      this.#sql.typed?.(value, value instanceof Uint8Array ? BYTEA : UNKNOWN) ?? value
+    );
+    const query = this.#sql.unsafe(sql, typed as never[], { prepare }).execute();
     this.drained = query.then(this.#completed, this.#completed);
     return query as Promise<unknown> as Promise<Result<unknown>>;
   }

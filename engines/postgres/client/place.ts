@@ -17,7 +17,7 @@ export const SCHEMA_LOCK =
   "SELECT pg_advisory_xact_lock(1836412782); SELECT FROM pg_catalog.pg_class LIMIT 0";
 
 /** Options of {@link findPlace}. */
-export interface PlaceOptions {
+export interface PlaceOptions<More = unknown> {
   /** The schema of a namespace. It is created if it is missing. @default {the first of the search path} */
   readonly schema?: string | undefined;
   /** Two tables that must both exist. A role that uses them may read the first. */
@@ -28,31 +28,44 @@ export interface PlaceOptions {
   readonly what: string;
   /** For warnings: what they hold, such as `writes and locks`. */
   readonly holds: string;
+  /** Further columns for the same statement, and their check. It runs before anything is created. @default {none} */
+  readonly more?: { readonly columns: string; readonly check: (row: More) => void };
 }
 
 /** Where tables are, or belong. */
-export interface Place {
+export interface Place<More = unknown> {
   /** The quoted name of the schema. */
   readonly schema: string;
   /** Whether it has the tables. */
   readonly exists: boolean;
   /** What the operator should know of the set-up. */
   readonly warnings: readonly string[];
+  /** The further columns. */
+  readonly more: More;
 }
 
-/** `found`: the schema of the tables that a name without a schema finds. */
-const PLACE = `
-SELECT quote_ident(current_schema()) AS first, current_setting('search_path') AS path,
-  (SELECT relnamespace::regnamespace::text FROM pg_class
-    WHERE oid = to_regclass($1::text) AND to_regclass($2::text) IS NOT NULL) AS found,
-  has_table_privilege(to_regclass($1::text), 'SELECT') AS readable, current_schema() AS name,
+/**
+ * Returns the query for the tables $1 and $2, and the schema $3 of a namespace. `found` is the schema of the tables that the
+ * session's queries find. The server refuses to look into a schema that the role may not use.
+ */
+function placeSql({ qualifier }: PostgresSession, columns = "NULL"): string {
+  const [name, prefix] = qualifier === undefined ? ["current_schema()", "''"] : [
+    "(SELECT nspname FROM pg_namespace WHERE nspname = $3::text AND has_schema_privilege(oid, 'USAGE'))",
+    "name || '.'",
+  ];
+  return `
+SELECT quote_ident(name) AS first, name, current_setting('search_path') AS path, to_regnamespace($3::text) IS NULL AS missing,
+  (SELECT relnamespace::regnamespace::text FROM pg_class WHERE oid = one AND other IS NOT NULL) AS found,
+  has_table_privilege(one, 'SELECT') AS readable,
   current_setting('fsync') = 'off' OR current_setting('synchronous_commit') = 'off' AS volatile,
-  current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local' AS alone`;
+  current_setting('synchronous_standby_names') = '' OR current_setting('synchronous_commit') = 'local' AS alone, ${columns}
+FROM (SELECT ${name} AS name) own, to_regclass(${prefix} || $1::text) one, to_regclass(${prefix} || $2::text) other`;
+}
 
 interface Found
   extends
     Readonly<Record<"first" | "found" | "name", string | null>>,
-    Readonly<Record<"readable" | "volatile" | "alone", boolean>> {
+    Readonly<Record<"missing" | "readable" | "volatile" | "alone", boolean>> {
   readonly path: string;
 }
 
@@ -62,16 +75,33 @@ export function schemaOf(namespace: string | undefined): string | undefined {
 }
 
 /**
- * Looks for tables in the first schema of the search path. It needs no right to create anything if they exist.
+ * Looks for tables in the schema of the namespace, or else in the first schema of the search path. If they exist, it needs one
+ * statement, and no right to create anything.
  *
  * @throws {MuonError} `failed_precondition`, if that schema is missing, or is not that of the namespace.
  */
-export async function findPlace(session: PostgresSession, options: PlaceOptions): Promise<Place> {
-  const { tables, servers, what, holds } = options;
-  if (options.schema !== undefined) await prepareSchema(session, options.schema, what);
-  const [place] = await session.query<Found>(PLACE, tables);
-  const { first, found, name, path, readable, volatile, alone } = place!;
+export async function findPlace<More>(
+  session: PostgresSession,
+  options: PlaceOptions<More>,
+): Promise<Place<More>> {
+  const { tables, servers, what, holds, more } = options;
+  const look = async (): Promise<Found & More> => {
+    const parameters = [...tables, options.schema ?? null];
+    return (await session.query<Found & More>(placeSql(session, more?.columns), parameters))[0]!;
+  };
+  let place = await look();
+  more?.check(place);
+  const path = session.qualifier ?? place.path;
   const wanted = firstOf(path);
+  if (options.schema !== undefined && wanted !== options.schema) {
+    const reason = `the namespace needs the schema ${options.schema}, and the search path is ${path}`;
+    throw refusal(session, `${reason}. Leave it out of the URL`);
+  }
+  if (options.schema !== undefined && place.missing) {
+    await createSchema(session, options.schema, what);
+    place = await look();
+  }
+  const { first, found, name, readable, volatile, alone } = place;
   if (first === null || wanted !== "$user" && wanted !== name) {
     // PostgreSQL would go on to the next schema, which may belong to another environment.
     const reason = `the first schema of the search path ${path} does not exist, or this role may not use it`;
@@ -90,6 +120,7 @@ export async function findPlace(session: PostgresSession, options: PlaceOptions)
     schema,
     exists: schema === found,
     warnings: warnings.filter((warning) => typeof warning === "string"),
+    more: place,
   };
 }
 
@@ -112,20 +143,8 @@ export function explainDenial(
   });
 }
 
-async function prepareSchema(session: PostgresSession, schema: string, part: string): Promise<void> {
-  const [found] = await session.query<{ path: string; missing: boolean }>(
-    "SELECT current_setting('search_path') AS path, to_regnamespace($1::text) IS NULL AS missing",
-    [schema],
-  );
-  if (firstOf(found!.path) !== schema) {
-    throw refusal(
-      session,
-      `the namespace needs the schema ${schema}, and the search path is ${found!.path}. Leave it out of ` +
-        `the URL. Behind a pooler, run: ALTER ROLE name SET search_path = ${schema}`,
-    );
-  }
-  if (!found!.missing) return;
-  await session.query(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
+async function createSchema(session: PostgresSession, schema: string, part: string): Promise<void> {
+  await session.script(`${SCHEMA_LOCK}; CREATE SCHEMA IF NOT EXISTS ${schema}`).catch((error) => {
     if (error?.code !== "42501") throw error;
     throw new MissingTablesError(
       `${creationAdvice(part, "postgres", schema)}, or: CREATE SCHEMA ${schema} AUTHORIZATION role`,

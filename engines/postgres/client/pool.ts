@@ -9,7 +9,7 @@
  */
 
 import { type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
-import { type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
+import { IDENTIFY, type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
 import { PostgresListener } from "./listener.ts";
 import { type PoolSize, PoolSizing } from "./pool_sizing.ts";
 import { ROOM } from "./server_room.ts";
@@ -244,18 +244,26 @@ export class PostgresPool {
       closed: () => this.#lost(connection),
       refused,
     });
-    const failure = await connection.open().then((): undefined => undefined, (error) => ({ error }));
+    const outcome = await connection.open().then((identity) => ({ identity }), (error) => ({ error }));
     if (this.#opening !== connection) return;
     this.#opening = undefined;
-    if (failure === undefined) {
+    if ("identity" in outcome) {
       this.#open.add(connection);
       this.#idle.push(connection);
+      // The connection has just answered this question.
+      for (const { queue } of this.#waiting) {
+        for (const queued of queue) {
+          if (queued.statement === IDENTIFY && queue.delete(queued)) {
+            queued.resolve(outcome.identity as never);
+          }
+        }
+      }
       return this.#dispatch();
     }
     void connection.close();
     if (this.#open.size > 0) return this.#sizing.limit(this.#open.size, "briefly");
-    if (Object(failure.error).code === TOO_MANY_CONNECTIONS) refused();
-    for (const borrower of this.#waiting) this.#reject(borrower, failure.error);
+    if (Object(outcome.error).code === TOO_MANY_CONNECTIONS) refused();
+    for (const borrower of this.#waiting) this.#reject(borrower, outcome.error);
   }
 
   #lost(connection: PostgresConnection): void {

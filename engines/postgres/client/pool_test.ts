@@ -4,6 +4,7 @@ import { createServer } from "node:net";
 import { test } from "node:test";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
+import { IDENTIFY } from "./connection.ts";
 import { PoolShare, poolSizeOf } from "./pool_share.ts";
 import { ROOM } from "./server_room.ts";
 
@@ -295,7 +296,7 @@ test("a waiting statement is not sent after its signal", async () => {
   await clock.advance(1);
   abort.abort();
   await after(20, ...work);
-  assert.deepEqual([...server.open][0].sent, ["SELECT", "10", "1"]);
+  assert.deepEqual([...server.open][0].sent, [IDENTIFY.sql, "10", "1"]);
 });
 
 test("each connection discards its plans after 500 prepared statements", async () => {

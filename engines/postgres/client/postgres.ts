@@ -13,13 +13,13 @@ import { redact } from "../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../runtime/system/packages.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
 import type { PostgresAddress, PostgresServer } from "./address.ts";
-import type { Postgres, Statement } from "./connection.ts";
-import { type Condition, PostgresPolls } from "./polls.ts";
+import { IDENTIFY, type Identity, type Postgres } from "./connection.ts";
 import { NOT_SENT, TOO_MANY_CONNECTIONS } from "./pool.ts";
 import type { PoolSize } from "./pool_sizing.ts";
 import { PoolShare } from "./pool_share.ts";
+import { createSession, type PostgresSession } from "./session.ts";
 
-export type { Postgres };
+export type { Postgres, PostgresSession };
 
 /** How long a query waits for a connection, in ms. Less than an operation does, so that its error has the cause. */
 const PATIENCE = 4_000;
@@ -33,38 +33,8 @@ const GRACE = 500;
 /** The condition that the server takes no writes. */
 export const IS_READ_ONLY = "current_setting('transaction_read_only') = 'on'";
 
-/** Connections to one server. */
-export interface PostgresSession {
-  /** Its server, as `host:port`. */
-  readonly server: string;
-  /** Whether statements may run in different sessions, as behind PgBouncer. */
-  readonly pooled: boolean;
-  /** Whether the server takes no writes. */
-  readonly readOnly: boolean;
-  /**
-   * Runs a statement. Without parameters, it may be several, which are one transaction.
-   *
-   * @param how After `signal`, a statement that waits for a connection is no longer sent.
-   */
-  query<Row>(
-    statement: string,
-    parameters?: readonly unknown[],
-    how?: Pick<RunOptions, "signal">,
-  ): Promise<Row[]>;
-  /** As `query`, for a statement that is used often, and whose best plan is the same for all parameters. */
-  prepared<Row>(
-    statement: string,
-    parameters: readonly unknown[],
-    how?: Pick<Statement, "lookups">,
-  ): Promise<Row[]>;
-  /**
-   * For a poll: resolves with `false` if a condition is false, so that the poll's own statement would find nothing. It waits
-   * some ms for other polls, and asks for all in one statement. Never rejects.
-   */
-  mayHold(...condition: Condition): Promise<boolean>;
-  /** Calls back with each notification, and without one if some may have been missed. Not if it is `pooled` or `readOnly`. */
-  listen(channel: string, notified: (payload?: string) => void): Promise<unknown>;
-}
+/** The servers that have refused a login with the search path of a namespace, as PgBouncer does. */
+const TAKES_NO_PATH = new WeakSet<PostgresServer>();
 
 /** Options of {@link PostgresLink}. */
 export interface PostgresOptions<State> {
@@ -260,11 +230,14 @@ export class PostgresLink<State> implements AsyncDisposable {
     attempt = 0,
   ): Promise<{ readonly client: PoolShare; readonly session: PostgresSession }> {
     const { postgres, address, connections, clock, settings, shared: size, isSlow } = this.#options;
-    const login = server.attempts[attempt]!;
+    const given = server.attempts[attempt]!;
+    const { search_path: _, ...withoutPath } = given.connection as Record<string, unknown>;
+    const sendsPath = address.schema !== undefined && !address.pooled && !TAKES_NO_PATH.has(server);
+    const login = sendsPath || address.schema === undefined ? given : { ...given, connection: withoutPath };
     const client = new PoolShare({
       postgres,
       server: server.text,
-      settings: { ...login, pass: login.pass && (() => login.pass), ...settings },
+      settings: { ...login, pass: given.pass && (() => given.pass), ...settings },
       reload: server.reload,
       clock,
     }, {
@@ -276,41 +249,20 @@ export class PostgresLink<State> implements AsyncDisposable {
     });
     pool.opened.add(client);
     try {
-      const result = await client.query<{ pid: number; only: string }>({
-        sql: "SELECT pg_backend_pid() AS pid, current_setting('transaction_read_only') AS only",
-        parameters: [],
-        prepare: false,
-      });
-      const readOnly = result[0]!.only === "on";
+      const identity = await client.query<Identity>(IDENTIFY);
+      const session = createSession(client, { server: server.text, address, login, identity, clock });
       const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
-      if (wanted === (readOnly ? "primary" : "standby")) throw new Error(`${server.text} is not a ${wanted}`);
-      // A pooler makes up the process id that it tells a client.
-      const pooled = address.pooled || result[0]!.pid !== result.state.pid;
-      // PgBouncer loses the response to a statement that is sent behind another on one connection.
-      client.pipelines = !pooled;
-      const run = (prepare: boolean) =>
-      <Row>(
-        sql: string,
-        parameters: readonly unknown[] = [],
-        how?: Pick<Statement, "signal" | "lookups">,
-      ): Promise<Row[]> =>
-        client.query({ sql, parameters, prepare, signal: how?.signal, lookups: how?.lookups });
-      const listen: PostgresSession["listen"] = (channel, notified) => client.listen(channel, notified);
-      const query = run(false);
-      const own = new PostgresPolls(clock);
-      const { user, database, connection } = login;
-      const shared = PostgresPolls.shared(clock, JSON.stringify([server.text, user, database, connection]));
-      // Behind a pooler, the store and the broker both poll often. The other's table may be locked, which must not block
-      // the only connection.
-      const mayHold: PostgresSession["mayHold"] = (...condition) =>
-        (pooled && client.max > 1 ? shared : own).mayHold(condition, query);
-      return {
-        client,
-        session: { server: server.text, pooled, readOnly, query, prepared: run(!pooled), mayHold, listen },
-      };
+      if (wanted === (session.readOnly ? "primary" : "standby")) {
+        throw new Error(`${server.text} is not a ${wanted}`);
+      }
+      return { client, session };
     } catch (error) {
       const isWanted = pool.opened.delete(client);
       void client.close();
+      if (isWanted && sendsPath && codeOf(error) === POOLER_ERROR) {
+        TAKES_NO_PATH.add(server);
+        return await this.#open(pool, server, attempt);
+      }
       // pg_hba.conf can allow a user only with TLS, or only without.
       if (!isWanted || codeOf(error) !== "28000" || attempt + 1 === server.attempts.length) throw error;
       return await this.#open(pool, server, attempt + 1).catch((second) => {
@@ -364,6 +316,8 @@ function createPool<State>(clock: Clock): Pool<State> {
   };
 }
 
+/** PgBouncer has one code for all its errors. */
+const POOLER_ERROR = "08P01";
 /** The server has ended a session while it was idle, so a statement that was on its way has not run. */
 const IDLE_SESSION = "57P05";
 /** Codes that leave the other statements of a pool alone. The last two are `statement_timeout` and `lock_timeout`. */
@@ -385,9 +339,8 @@ const FAILURES: readonly (readonly [RegExp, Failure | undefined])[] = [
 ];
 
 function failureOf(error: unknown): Failure | undefined {
-  // PgBouncer has one code for all its errors.
   if (
-    codeOf(error) === "08P01" &&
+    codeOf(error) === POOLER_ERROR &&
     /authentication failed|no such (user|database)|unsupported startup|SSL required/i.test(messageOf(error))
   ) {
     return "refused";

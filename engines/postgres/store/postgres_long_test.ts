@@ -24,7 +24,7 @@ let pooled;
 let databases = 0;
 after(() => pooled?.[Symbol.asyncDispose]());
 const behindPooler = {
-  name: "postgres behind PgBouncer",
+  name: "postgres with a namespace behind PgBouncer",
   skip: without("postgres", "pgbouncer"),
   ttl: 500,
   async create() {
@@ -34,7 +34,9 @@ const behindPooler = {
       `CREATE DATABASE test${++databases}`,
       "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname LIKE 'test%'",
     );
-    return await harnessOf({ kv: pooled.url.replace(/postgres$/, `test${databases}`) });
+    return await harnessOf({ kv: pooled.url.replace(/postgres$/, `test${databases}`) }, {
+      namespace: "shop",
+    });
   },
 };
 testStore(behindPooler);

@@ -86,9 +86,11 @@ export async function prepareTables(
     holds: "writes and locks",
   });
   const create = (): Promise<unknown> =>
-    session.query(`${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch((error) => {
-      throw explainDenial(session, error, { part: "store", schema });
-    });
+    session.script(`${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${storeSql(schema)}`).catch(
+      (error) => {
+        throw explainDenial(session, error, { part: "store", schema });
+      },
+    );
   if (!exists) await create();
   let [head] = await session.query<Head>(HEAD);
   if (head === undefined) {
@@ -103,7 +105,7 @@ export async function prepareTables(
 /** Returns the store's origin. Its row is a deleted entry that is never removed, since it does not expire. */
 export async function readOrigin(session: PostgresSession, create: boolean): Promise<number | undefined> {
   const [found] = await session.query<{ origin: string | null; allowed: boolean }>(
-    "SELECT (SELECT revision FROM muon_kv WHERE key = '') AS origin, has_table_privilege('muon_kv', 'INSERT') AS allowed",
+    "SELECT (SELECT revision FROM muon_kv WHERE key = '') AS origin, has_table_privilege('muon_kv'::regclass, 'INSERT') AS allowed",
   );
   if (found!.origin !== null) return Number(found!.origin);
   if (!create || !found!.allowed || session.readOnly) return undefined;
@@ -129,10 +131,10 @@ export async function migrate(
   const { link } = maintenance;
   const { version, schema } = await link.run((_, tables) => Promise.resolve(tables), { signal });
   if (dryRun) return { from: version, to: VERSION };
-  const run = (sql: string) => link.run((session) => session.query(sql), { signal, timeout: INDEXING });
+  const run = (sql: string) => link.run((session) => session.script(sql), { signal, timeout: INDEXING });
   if (version < VERSION) {
     progress?.("adding a column and its index");
-    await run(`${LOCK_TIMEOUT}; ALTER TABLE muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN.column}`);
+    await run(`${LOCK_TIMEOUT}; ALTER TABLE ${schema}.muon_kv ADD COLUMN IF NOT EXISTS ${WRITTEN.column}`);
     await buildIndex(maintenance, { name: "muon_kv_written", definition: () => WRITTEN.index, signal });
     progress?.("replacing the function that writes");
     await run(
@@ -289,7 +291,7 @@ export async function buildIndex(
         `only the owner of muon_kv can create an index${grant}. Run as the owner: ${statements}`,
       );
     }
-    if (needs !== undefined && !busy) await session.query(`${SCHEMA_LOCK}; ${needs}`);
+    if (needs !== undefined && !busy) await session.script(`${SCHEMA_LOCK}; ${needs}`);
     if (small && valid === null && !busy && await finishes(session, atOnce)) return false;
     if (busy) {
       await sleep(clock, BUILDING * random.next(), { signal });
@@ -313,7 +315,7 @@ export async function buildIndex(
 /** Runs statements. Returns `false` if a timeout of the server has ended them. */
 async function finishes(session: PostgresSession, statements: string): Promise<boolean> {
   try {
-    await session.query(statements);
+    await session.script(statements);
     return true;
   } catch (error) {
     if (TIMEOUTS.includes(Object(error).code)) return false;

@@ -34,7 +34,7 @@ const REMOVE_DELETED = `DELETE FROM muon_kv WHERE key = ANY(ARRAY(SELECT key FRO
  * A batch locks its keys in order, but not its unique values, so two batches with the same values would deadlock. They
  * take turns instead. The lock comes before those of the rows.
  */
-const IN_TURN = " FROM pg_advisory_xact_lock(1836412782, 3)";
+const IN_TURN = "pg_advisory_xact_lock(1836412782, 3)";
 const DEADLOCK = "40P01";
 
 interface Commit {
@@ -162,7 +162,10 @@ export class PostgresWriter implements AsyncDisposable {
     );
     const takesTurn = commits.length > 1 && this.uniqueTables.size > 0 &&
       tablesOf(commits).some((table) => this.uniqueTables.has(table));
-    return session.prepared(FORMATS[version]!.write + (takesTurn ? IN_TURN : ""), [json]);
+    // The function finds its tables by the search path. This setting ends with the statement's transaction.
+    const path = session.qualifier && `set_config('search_path', '${session.qualifier}', true)`;
+    const first = [takesTurn && IN_TURN, path].filter(Boolean).join();
+    return session.prepared(FORMATS[version]!.write + (first && ` FROM ${first}`), [json]);
   }
 
   /** The announcement follows its write at once, so that it is made even if this process exits after the response. */

@@ -12,6 +12,7 @@ import type { BrokerHarness, BrokerProcess, BrokerSettings } from "../../../test
 import { realLimit } from "../../../testing/conformance/real_time.ts";
 import { breakableLink } from "../../../tests/support/fakes/breakable_link.ts";
 import { createPostgresBroker, type PostgresBroker, type PostgresBrokerOptions } from "../broker/postgres.ts";
+import { schemaOf } from "../client/place.ts";
 
 const system = await machine();
 
@@ -44,25 +45,28 @@ export function session(
   };
 }
 
-/** Deletes everything in the schema `public`. Running brokers may deadlock with that. */
-export async function empty(url: string): Promise<void> {
-  await sql(url, "DROP SCHEMA public CASCADE; CREATE SCHEMA public").catch((error) =>
-    error.code === "40P01" ? empty(url) : Promise.reject(error)
+/** Deletes everything in a schema. Running brokers may deadlock with that. */
+export async function empty(url: string, schema = "public"): Promise<void> {
+  await sql(url, `DROP SCHEMA IF EXISTS ${schema} CASCADE; CREATE SCHEMA ${schema}`).catch((error) =>
+    error.code === "40P01" ? empty(url, schema) : Promise.reject(error)
   );
 }
 
 /** Creates three brokers of a database, which `clear` empties first. */
 export async function postgresHarness(
   url: string,
-  { attempts, lease = LEASE }: BrokerSettings & { readonly lease?: number },
-  clear = (): Promise<void> => empty(url),
+  { attempts, lease = LEASE, namespace }: BrokerSettings & {
+    readonly lease?: number;
+    readonly namespace?: string;
+  },
+  clear = (): Promise<void> => empty(url, schemaOf(namespace)),
 ): Promise<BrokerHarness> {
   await clear();
   const retry = { attempts, backoff: 40, maxBackoff: 200 };
   const [here, there, other] = await Promise.all([
-    open(url, { retry, maxMessage: 50_000 }),
-    open(url, { retry, lease }),
-    open(url, { retry, lease }),
+    open(url, { retry, namespace, maxMessage: 50_000 }),
+    open(url, { retry, namespace, lease }),
+    open(url, { retry, namespace, lease }),
   ]);
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
@@ -78,6 +82,7 @@ export async function postgresHarness(
       const link = await breakableLink(Number(port));
       const broker = await open(url.replace(host, link.address), {
         retry,
+        namespace,
         system: { ...system, clock: { ...system.clock } },
       });
       started.push({ ...link, broker });
