@@ -1,7 +1,7 @@
 // test: once
 // test: heavy
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
@@ -163,7 +163,7 @@ describe("the first request", () => {
   });
 });
 
-test("staticFiles serves the assets of a Worker, and says which settings they need", async () => {
+test("staticFiles serves the assets of a Worker with their redirects, and says which settings they need", async () => {
   await using stack = new AsyncDisposableStack();
   const directory = await mkdtemp(join(tmpdir(), "muon-assets-"));
   stack.defer(() => rm(directory, { recursive: true }));
@@ -173,7 +173,25 @@ test("staticFiles serves the assets of a Worker, and says which settings they ne
     const assets = { directory, binding: "ASSETS", routerConfig, assetConfig };
     return stack.use(await startWorkers([{ name: "site", main: "tests/fixtures/static_site.ts", assets }]));
   };
-  await assertStaticSite((await start({ html_handling: "none" })).url);
+  const rules = {
+    "/old /about": [["/old?a=1", 302, "/about?a=1"]],
+    "/moved/ /help/ 301": [["/moved/", 301, "/help/"], ["/moved", 404, null]],
+    "/@team https://team.example/ 308": [["/@team", 308, "https://team.example/"]],
+    "/docs /docs/ 307": [["/docs", 307, "/docs/"]],
+    "/page.html /about 307": [["/page.html", 307, "/about"], ["/page", 404, null]],
+    "/gone/index.html /gone/ 301": [["/gone/", 404, null]],
+    "/blog/* /:splat 301": [["/blog/", 301, "/"], ["/blog/a/", 301, "/a/"], ["/blog//a.b/", 301, "/a.b/"]],
+  };
+  await writeFile(join(directory, "_redirects"), Object.keys(rules).join("\n"));
+  const { url } = await start({ html_handling: "none" });
+  await assertStaticSite(url);
+  for (const [path, ...expected] of Object.values(rules).flat()) {
+    for (const method of ["GET", "HEAD"]) {
+      const { status, headers, body } = await fetch(url + path, { method, redirect: "manual" });
+      await body?.cancel();
+      assert.deepEqual([status, headers.get("location")], expected, `${method} ${path}`);
+    }
+  }
 
   const response = await fetch((await start({})).url);
   assert.equal(response.status, 500);
