@@ -23,6 +23,8 @@ export const SESSIONS = `${BUCKET}/sessions/`;
 
 /** What a process that only verifies tokens never reads. */
 export const SECRETS = `${BUCKET}/secrets/`;
+/** The name of the private key among the secrets. */
+export const SIGNING_KEY = "key";
 /** Accounts by id. */
 export const ACCOUNTS = `${SECRETS}accounts/`;
 /** Refresh tokens by their hash. */

@@ -38,7 +38,7 @@ import {
   signJwt,
   verifyJwt,
 } from "./jwt.ts";
-import { authChanged, BUCKET, PUBLIC_KEYS, REVOKED, SECRETS } from "./layout.ts";
+import { authChanged, BUCKET, PUBLIC_KEYS, REVOKED, SECRETS, SIGNING_KEY } from "./layout.ts";
 import { type Session, sessionOf, SessionRecords } from "./session_records.ts";
 import { remember } from "./token_cache.ts";
 
@@ -49,7 +49,6 @@ const IGNORED_AUDIENCE = {
 
 type Context = PluginContext<Record<never, never>, "auth">;
 
-const SIGNING_KEY = "key";
 const THUMBPRINT = /^[\w-]{43}$/;
 
 /** A token whose signature is valid. */

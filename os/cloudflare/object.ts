@@ -69,6 +69,8 @@ export interface ObjectParts {
   readonly sql: ObjectSql;
   /** Makes its alarm look for due work now. */
   readonly wake: () => void;
+  /** The log of its Worker. */
+  readonly log: Logger;
 }
 
 interface ObjectState {
@@ -203,7 +205,7 @@ class MuonObject {
   };
 
   #commit(steps: readonly KvStep[]): number | undefined {
-    this.#wakeAt(this.#workflows.note(steps));
+    this.#wakeAt(this.#workflows.note(steps, { isRestore: this.#sql.restoring !== undefined }));
     const revision = this.#sql.commit(steps);
     const now = this.#system.clock.wall();
     if (this.#sql.needsCleanUp) this.#wakeAt(now);
@@ -227,7 +229,12 @@ class MuonObject {
 
   #adminOperations(): object {
     const wake = (): void => this.#wakeAt(this.#system.clock.wall());
-    const operations = this.#host.adminOperations?.({ operations: this.#operations, sql: this.#sql, wake });
+    const operations = this.#host.adminOperations?.({
+      operations: this.#operations,
+      sql: this.#sql,
+      wake,
+      log: this.#log,
+    });
     if (operations !== undefined) return operations;
     throw ownError(
       "failed_precondition",

@@ -19,7 +19,7 @@ import { endOfRange } from "../store/ranges.ts";
 import { ChangeReports } from "./change_reports.ts";
 
 /** The size of values at which a page ends, in bytes. An object has 128 MB of memory. */
-const PAGE_BYTES = 4_000_000;
+export const PAGE_BYTES = 4_000_000;
 /** How long a watch waits for a change before it is answered, in ms. */
 const LONG_POLL = 20_000;
 /** How long changes are kept at least, for the watches and isolates that have not read them yet, in ms. */
@@ -64,9 +64,10 @@ type Row = Record<string, SqlValue>;
 export class ObjectSql {
   /** The triggers that keep fields unique. They make {@link ObjectSql.commit} throw SQLite's own error. */
   readonly constraints: SqliteConstraints;
+  /** Runs statements on the tables. */
+  readonly database: SqlRunner;
   readonly #storage: ObjectStorage;
   readonly #clock: Clock;
-  readonly #database: SqlRunner;
   readonly #table: KvTable;
   readonly #waiting = new Set<{ readonly prefix: string; wake(): void }>();
   #reports: ChangeReports | undefined;
@@ -81,7 +82,7 @@ export class ObjectSql {
     this.#clock = clock;
     const all = (sql: string, values: readonly SqlValue[]): Row[] =>
       Array.from(storage.sql.exec(sql, ...values), rowOf);
-    const database = this.#database = {
+    const database = this.database = {
       exec: (sql) => void all(sql, []),
       prepare: (sql) => ({
         all: (...values) => all(sql, values),
@@ -111,7 +112,7 @@ export class ObjectSql {
 
   /** Returns what the object has noted about itself. */
   note(name: Note): string | undefined {
-    return this.#database.prepare("SELECT value FROM muon WHERE name=?").get(name)?.value as
+    return this.database.prepare("SELECT value FROM muon WHERE name=?").get(name)?.value as
       | string
       | undefined;
   }
@@ -120,8 +121,8 @@ export class ObjectSql {
   setNote(name: Note, value: string | undefined): void {
     // `REPLACE` would also write a row of the index, which Cloudflare bills.
     const upsert = "INSERT INTO muon VALUES(?,?) ON CONFLICT DO UPDATE SET value=excluded.value";
-    if (value === undefined) this.#database.prepare("DELETE FROM muon WHERE name=?").run(name);
-    else this.#database.prepare(upsert).run(name, value);
+    if (value === undefined) this.database.prepare("DELETE FROM muon WHERE name=?").run(name);
+    else this.database.prepare(upsert).run(name, value);
   }
 
   /** The id of the restore that has not ended, if there is one. */
@@ -170,14 +171,14 @@ export class ObjectSql {
 
   /** Looks at the oldest changes, up to `limit`, and returns the last revision among those that are older than `age` ms. */
   #lastChangeOlderThan(age: number, limit: number): number | undefined {
-    return this.#database.prepare("SELECT revision FROM change WHERE revision<? ORDER BY revision LIMIT ?")
+    return this.database.prepare("SELECT revision FROM change WHERE revision<? ORDER BY revision LIMIT ?")
       .all(nextRevision(0, this.#clock.wall() - age), limit).at(-1)?.revision as number | undefined;
   }
 
   /** Returns the changes under several prefixes, without waiting for any. */
   report(queries: readonly ChangeQuery[]): ChangeReport {
     const now = this.#clock.wall();
-    this.#reports ??= new ChangeReports(this.#database, this.#table, (prefix) => this.entries(prefix));
+    this.#reports ??= new ChangeReports(this.database, this.#table, (prefix) => this.entries(prefix));
     this.#storage.transactionSync(() => this.#table.expire(now));
     return this.#reports.report(queries, now);
   }
@@ -243,17 +244,17 @@ export class ObjectSql {
 
   /** Returns a page of rows. */
   find(query: DbQuery): readonly KvEntry[] {
-    return resultOf(new SqliteSearch(this.#database).find(query, this.#clock.wall()));
+    return resultOf(new SqliteSearch(this.database).find(query, this.#clock.wall()));
   }
 
   /** Counts rows. */
   count(filter: DbFilter): number {
-    return resultOf(new SqliteSearch(this.#database).count(filter, this.#clock.wall()));
+    return resultOf(new SqliteSearch(this.database).count(filter, this.#clock.wall()));
   }
 
   /** Builds an index, or the next part of it. Returns whether it is complete. */
   index({ table, field }: { table: string; field: string }): boolean {
-    return this.#storage.transactionSync(() => buildIndex(this.#database, table, field));
+    return this.#storage.transactionSync(() => buildIndex(this.database, table, field));
   }
 }
 

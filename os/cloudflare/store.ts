@@ -21,7 +21,7 @@ import { OBJECTS, objectsOf } from "./bindings.ts";
 import { type Link, linkTo } from "./link.ts";
 
 /** Most bytes of a key. With its value, it must fit in a row of 2 MB. */
-const MAX_KEY = 8_000;
+export const MAX_KEY = 8_000;
 /** The longest pause before a failed watch starts again, in ms. */
 const WATCH_PAUSE = 30_000;
 

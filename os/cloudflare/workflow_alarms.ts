@@ -33,14 +33,15 @@ export class WorkflowAlarms {
   /**
    * Notes the due runs of a commit that follows in the same turn. Returns the earliest of their times.
    *
-   * @throws {MuonError} `failed_precondition`, if this object cannot wake their workflow.
+   * @throws {MuonError} `failed_precondition`, if this object cannot wake their workflow. A restore may bring the runs of a
+   * workflow that was removed.
    */
-  note(steps: readonly KvStep[]): number {
+  note(steps: readonly KvStep[], { isRestore }: { readonly isRestore: boolean }): number {
     let earliest = Infinity;
     for (const { key, value } of steps) {
       const job = value ? workflowOf(key) : undefined;
       if (job === undefined) continue;
-      if (!this.#jobs.includes(job)) {
+      if (!isRestore && !this.#jobs.includes(job)) {
         const text =
           `The Worker of this store does not have the workflow ${job}. Add muon.flow=cloudflare: to MUON_KV`;
         throw new MuonError("failed_precondition", text, { id: "muon.cloudflare" });

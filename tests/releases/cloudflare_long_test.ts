@@ -7,15 +7,23 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { build } from "esbuild";
 import { until } from "../../testing/conformance/real_time.ts";
+import { writeBackup } from "../../toolkit/store/backup_file.ts";
 import { currentRuntime, ROOT } from "../../tools/runtimes.ts";
 import { releasesSince } from "./stored/fixture.ts";
 import { OBJECTS, queues, startWorkers } from "../support/miniflare.ts";
 import { spawnOn } from "../support/processes.ts";
 import { recentReleases } from "../support/releases.ts";
+import {
+  assertEachLoss,
+  entriesIn,
+  NO_SNAPSHOT,
+  openAccounts,
+  put,
+} from "../support/suites/worker_recovery.ts";
+import { ownerOf, SECRET as ADMIN_SECRET } from "../support/worlds/admin_world.ts";
 
 const WORKER = "tests/fixtures/releases/worker.ts";
 const ADMIN_WORKER = "tests/fixtures/releases/admin_worker.ts";
-const ADMIN_SECRET = "0123456789abcdef0123456789abcdef";
 const TOKEN = "a token of the operator";
 /** When the events for later are due, in ms. The old Worker must have stopped by then. */
 const DELAY = 10_000;
@@ -202,6 +210,45 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
     const variables = { MUON_ADMIN_SECRET: ADMIN_SECRET, ...more };
     return await startWorkers([workerOf(age, { contents, variables, main: ADMIN_WORKER })], state);
   };
+
+  test(
+    `${old.commit}: the new command works with the old Worker, also if requests are lost`,
+    { skip },
+    async () => {
+      await using worker = await start("old", newState());
+      using owner = await ownerOf(worker.url);
+      const [first] = await openAccounts(owner, "main", 1_100);
+      owner.before = (operation) => operation === "dump" && owner.perform("main", "commit", [put(first, 1)]);
+      const output = await owner.muon("store backup ~/file");
+      if (old.commit === "1fa12b9b") assert.match(output, NO_SNAPSHOT);
+      assert.equal((await entriesIn(owner, "file")).length, 1_100);
+      await assertEachLoss(owner, "restore", "after");
+      await assertEachLoss(owner, "copy", "after outage");
+    },
+  );
+
+  test(`${old.commit}: the new Worker takes the runs of a removed workflow, also from the old command`, {
+    skip: skip || old.commit !== "1fa12b9b",
+  }, async () => {
+    const [state, file] = [newState(), join(newState(), "backup.jsonl")];
+    const due = { key: "muon.flow/due/shop/gone/0000000000000001/a", value: new Uint8Array(), revision: 1 };
+    await writeBackup(file, { entries: () => [due], revision: () => 1 }, {
+      store: "",
+      time: 0,
+      progress() {},
+    });
+    {
+      await using first = await start("old", state);
+      const { output } = await runStore(ROOT, first, ["restore", file]);
+      assert.match(output, /lacks the workflow shop\/gone.*deploy the Worker with this version/);
+    }
+    await using second = await start("new", state);
+    for (const args of [["restore", file], ["backup", file]]) {
+      const { code, output } = await runStore(old.folder, second, args);
+      assert.equal(code, 0, output);
+    }
+    await second.printed(/a restore has ended[^]*a backup or a copy reads/);
+  });
 
   for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
     test(`${old.commit}: the ${to} Worker goes on with the dates and the list index of the ${from} one`, {

@@ -80,6 +80,8 @@ export async function run(
       serviceFlags,
       ownVariables,
       timeoutFlag,
+      // The other commands report at once that a Worker is down.
+      repeats: name === "store",
       signal: io.signal,
       ...options,
       code: { logLevel, ...options.code },
@@ -110,6 +112,7 @@ export async function withLine<F extends OwnFlags>(
   { code, signal, ...options }:
     & { readonly flags: F; readonly signal: AbortSignal; readonly serviceFlags?: readonly string[] }
     & { readonly ownVariables?: Pick<RegExp, "test">; readonly timeoutFlag?: string | undefined }
+    & { readonly repeats?: boolean }
     & MainOptions,
   action: (line: CommandLine<F>) => Promise<number>,
 ): Promise<number> {

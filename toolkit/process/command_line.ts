@@ -106,6 +106,7 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
  * @param options `flags`: the command's own. `serviceFlags`: names of muon's flags for services that it knows beside those
  * of a mesh. `ownVariables`: matches its own flags that variables set, too. `timeoutFlag`: its own flag that sets the timeout
  * of all calls, as `--client_request_timeout` does.
+ * `repeats`: whether the first request to a Worker is repeated if it fails.
  * `code`: options for where nothing is said. `system`: time, chance and the machine.
  * @throws {UsageError} That names the flag, variable or file, and what it must be.
  *
@@ -117,11 +118,12 @@ export interface CommandLine<F extends OwnFlags = OwnFlags> extends AsyncDisposa
  */
 export async function readCommandLine<const F extends OwnFlags>(
   args: readonly string[],
-  { flags, serviceFlags = [], ownVariables, timeoutFlag, code = {}, system: given }: {
+  { flags, serviceFlags = [], ownVariables, timeoutFlag, repeats, code = {}, system: given }: {
     readonly flags: F;
     readonly serviceFlags?: readonly string[];
     readonly ownVariables?: Pick<RegExp, "test">;
     readonly timeoutFlag?: string | undefined;
+    readonly repeats?: boolean;
     readonly code?: MeshOptions;
     readonly system?: System;
   },
@@ -154,7 +156,7 @@ export async function readCommandLine<const F extends OwnFlags>(
       throw new UsageError(`--worker and --${flag} name different places: leave one out`);
     }
     const { settingsAt } = await import("../../runtime/service/worker/settings.ts");
-    read = await settingsAt(read.own.worker, { settings: read, code, system, mayRestore: true });
+    read = await settingsAt(read.own.worker, { settings: read, code, system, mayRestore: true, repeats });
   }
   const timeout = timeoutFlag === undefined ? undefined : read.own[timeoutFlag];
   const settings = typeof timeout === "number" && timeout > 0

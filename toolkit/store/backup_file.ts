@@ -13,7 +13,7 @@ import { concat, fromBase64, text, toBase64, toHex, utf8 } from "../../runtime/u
 import { fileReason } from "../../runtime/system/file_error.ts";
 import { removeOnInterruption } from "./interruption.ts";
 import { EVERYTHING, isChosen, isPartial, type Selection } from "./selection.ts";
-import { type Copied, refusal, type Source } from "./transfer.ts";
+import { type Copied, namespaceIn, refusal, type Source } from "./transfer.ts";
 
 const START = '{"muon_backup":';
 /** The format of a backup that has only some buckets. */
@@ -23,7 +23,7 @@ const CHUNK = 2 ** 20;
 
 /** The header of a backup, and a callback for its progress. */
 export interface BackupOptions {
-  /** The store, for people. */
+  /** The store, with its namespace. */
   readonly store: string;
   /** The time, for people, in ms since the epoch. */
   readonly time: number;
@@ -108,6 +108,7 @@ export async function writeBackup(
  */
 export function backupSource(path: string, name: string = path): Source {
   let selection = EVERYTHING;
+  let store = "";
   let revision = 0;
   let unique: readonly DbField[] = [];
   const unreadable = (error: NodeJS.ErrnoException): never => {
@@ -118,6 +119,11 @@ export function backupSource(path: string, name: string = path): Source {
     unique: () => Promise.resolve(unique),
     covers: (key) => isChosen(selection, key),
     isPartial: () => isPartial(selection),
+    origin: () => ({
+      name: `${name} ${JSON.stringify(selection)}`,
+      namespace: namespaceIn(store),
+      isStore: false,
+    }),
     async *entries() {
       if (await startOf(path).catch(unreadable) !== START) {
         throw refusal(`${name} is no backup of muon store`);
@@ -133,6 +139,7 @@ export function backupSource(path: string, name: string = path): Source {
           if (whole) continue;
           hash.update(bytes);
           checkFormat(`the backup ${name}`, line.muon_backup, PARTIAL);
+          store = String(line.store ?? store);
           selection = line.selection ?? selection;
           unique = line.unique ?? unique;
           if (line.entry !== undefined) yield line.entry;
@@ -163,6 +170,7 @@ function lineOf({ key, value, revision, expires }: Copied): string {
 
 interface Line {
   readonly muon_backup?: number;
+  readonly store?: unknown;
   readonly selection?: Selection;
   readonly unique?: readonly DbField[];
   readonly entry?: Copied;

@@ -25,6 +25,7 @@ export interface ChoiceOptions extends Pick<TransferContext, "note"> {
 /** Returns a part of a source. Reading it fails after the last entry if a name is unknown, or if no entry is chosen. */
 export function chosenSource(source: Source, selection: Selection, options: ChoiceOptions): Source {
   if (!isPartial(selection)) return source;
+  const { origin } = source;
   let isChecked = false;
   return {
     revision: () => source.revision(),
@@ -32,6 +33,7 @@ export function chosenSource(source: Source, selection: Selection, options: Choi
       (await source.unique?.() ?? []).filter(({ table }) => isChosen(selection, `${table}/`)),
     covers: (key) => isChosen(selection, key) && (source.covers?.(key) ?? true),
     isPartial: () => true,
+    origin: origin && (() => ({ ...origin(), name: `${origin().name} ${JSON.stringify(selection)}` })),
     async *entries() {
       const groups = new Set<string>();
       let isEmpty = true;

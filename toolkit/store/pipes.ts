@@ -42,17 +42,27 @@ export async function openPipe(
   return { write: (text) => pipe.appendFile(text).catch(failed), [Symbol.asyncDispose]: () => pipe.close() };
 }
 
+/** Creates a folder that only this user can read. It is removed when the result is disposed, or at an interruption. */
+export async function temporaryFolder(
+  signal: AbortSignal,
+): Promise<AsyncDisposable & { readonly path: string }> {
+  const path = await mkdtemp(join(tmpdir(), "muon-restore-"));
+  const removal = removeOnInterruption(signal, path);
+  return {
+    path,
+    async [Symbol.asyncDispose]() {
+      await rm(path, { recursive: true, force: true });
+      removal[Symbol.dispose]();
+    },
+  };
+}
+
 /** Copies a pipe to a temporary file that only this user can read: a restore reads its backup twice. */
 export async function spool(
   name: string,
   streams: StandardStreams,
 ): Promise<AsyncDisposable & { readonly path: string }> {
-  const folder = await mkdtemp(join(tmpdir(), "muon-restore-"));
-  const removal = removeOnInterruption(streams.signal, folder);
-  const remove = async (): Promise<void> => {
-    await rm(folder, { recursive: true, force: true });
-    removal[Symbol.dispose]();
-  };
+  const { path: folder, [Symbol.asyncDispose]: remove } = await temporaryFolder(streams.signal);
   const path = join(folder, "backup.jsonl");
   const copy = async (): Promise<void> => {
     await appendFile(path, "", { mode: 0o600 });

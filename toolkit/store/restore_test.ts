@@ -6,8 +6,10 @@ import { join } from "node:path";
 import { test } from "node:test";
 import * as z from "zod";
 import { Method, Service, Subscribe, topic } from "../../mod.ts";
+import { encode } from "../../os/cloudflare/link.ts";
 import { event, Every, kv, table, Workflow, workflows } from "../../os/mod.ts";
 import { runMuon } from "../../tests/support/command.ts";
+import { put } from "../../tests/support/suites/worker_recovery.ts";
 import { adminWorld, SECRET } from "../../tests/support/worlds/admin_world.ts";
 
 const MINUTE = 60_000;
@@ -107,11 +109,19 @@ test("a restore brings expiries and unique rules, into a store that has only the
   assert.equal(await mesh.use(users).count(), 300);
 });
 
-test("a backup or a copy says if the store has changed between its pages", async () => {
+/** The response of a Worker whose release has no snapshots. */
+function withoutSnapshots() {
+  const body = encode({ status: "unimplemented", detail: "no such operation" });
+  return new Response(body, { status: 500, headers: { "muon-admin": "1" } });
+}
+
+test("without snapshots, a backup or a copy says if the store has changed between its pages", async () => {
   using world = await filled(1_100);
+  world.before = (operation) => operation === "snapshot" && withoutSnapshots();
   assert.doesNotMatch(await world.muon("store backup ~/file"), /snapshot|exit/);
   assert.equal(readFileSync(join(world.folder, "file"), "utf8").match(/"users\//g).length, 1_100);
-  world.before = (operation) => operation === "dump" && world.played.call("Note", "a");
+  world.before = (operation) =>
+    operation === "snapshot" ? withoutSnapshots() : operation === "dump" && world.played.call("Note", "a");
   assert.match(await world.muon("store backup ~/file"), /so the file is no snapshot of one moment\n$/);
   assert.match(
     await world.muon("store copy cloudflare: cloudflare:MUON/b --buckets notes --allow_lower_tokens"),
@@ -125,6 +135,7 @@ test("a backup in which a unique value has moved is restored with all rows, and 
   await mesh.use(table("vips", z.any(), { unique: ["email"] })).set("a", { email: "a" });
   let pages = 0;
   world.before = async (operation) => {
+    if (operation === "snapshot") return withoutSnapshots();
     if (operation !== "dump" || ++pages !== 2) return;
     await mesh.use(users).delete("u10");
     await mesh.use(users).set("zy", { email: "e10" });
@@ -280,14 +291,74 @@ test("an event in the outbox follows a move to SQLite and back", async () => {
   using world = await target();
   const local = (line) =>
     runMuon(`${line} --kv sqlite:~/kv.db --registry memory`.replaceAll("~", world.folder), world.options);
-  await local("store restore ~/file");
+  assert.match(
+    await local("store restore ~/file"),
+    /run muon events --reassign 'cloudflare' with their settings/,
+  );
   assert.match(await local("events --reassign cloudflare"), /Reassigned 1 event to memory/);
+  await local("store backup ~/early");
+  assert.match(
+    await world.muon("store restore ~/early cloudflare:MUON/early --allow_lower_tokens"),
+    /the Worker does not publish them. Run muon events --reassign 'memory' --to 'cloudflare'/,
+  );
   assert.match(await local("events --reassign memory --to cloudflare"), /Reassigned 1 event/);
   await local("store backup ~/back");
   await world.played.clock.advance(1_000);
-  assert.match(await world.muon("store restore ~/back"), RESTORED);
+  assert.match(await world.muon("store restore ~/back"), /^\d+ entries from .*\n$/);
   await world.played.clock.advance(MINUTE);
   assert.ok(world.done.has("event"));
+});
+
+test("the runs of a removed workflow are restored, and go on when it is back", async () => {
+  using world = await target();
+  world.played.deploy(Idle, { MUON_ADMIN_SECRET: SECRET });
+  assert.match(await world.muon("store restore ~/file"), RESTORED);
+  assert.deepEqual([/restore has begun/, /restore has ended/].map((line) => world.played.logged(line)), [
+    1,
+    1,
+  ]);
+  await world.played.clock.advance(2 * MINUTE);
+  assert.equal(world.played.logged(/alarm has failed/), 0);
+  const [due] = (await world.perform("main", "list", { prefix: "muon.flow/due/" })).entries;
+  await assert.rejects(
+    world.perform("main", "commit", [{ ...due, revision: undefined }]),
+    /does not have the workflow/,
+  );
+
+  const shop = new Shop();
+  world.played.deploy(shop, { MUON_ADMIN_SECRET: SECRET });
+  await world.played.fetch("/healthz");
+  await world.played.clock.advance(MINUTE);
+  assert.ok(shop.done.has("run"));
+});
+
+test("a restore or a copy warns if it brings the signing key into another namespace", async () => {
+  using world = await adminWorld(Idle);
+  await world.perform("main", "commit", ["muon.auth/secrets/key", "notes/a"].map((key) => put(key, {})));
+  await world.muon("store backup ~/plain");
+  const local = (line) =>
+    runMuon(
+      `store ${line} --allow_lower_tokens --force --kv sqlite:~/kv.db --registry memory`.replaceAll(
+        "~",
+        world.folder,
+      ),
+      world.options,
+    );
+  assert.match(
+    await local("restore ~/plain --namespace shop"),
+    /key of a store without a namespace.*--except muon.auth/,
+  );
+  await local("backup ~/named --namespace shop");
+  const ofShop = /signing key of the namespace shop,/;
+  assert.match(await local("restore ~/named --namespace staging"), ofShop);
+  assert.match(
+    await local("copy sqlite:~/kv.db sqlite:~/kv.db --from_namespace shop --namespace test"),
+    ofShop,
+  );
+  assert.match(await world.muon("store restore ~/named --force --allow_lower_tokens"), ofShop);
+  for (const line of ["plain", "named --namespace shop", "named --namespace staging --except muon.auth"]) {
+    assert.match(await local(`restore ~/${line}`), /^(Fencing.*\n)?\d entr.*\n$/);
+  }
 });
 
 test("a Worker that has got a namespace can copy its earlier entries", async () => {

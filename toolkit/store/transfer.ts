@@ -6,7 +6,7 @@
 
 import { keeps, weaknessOf } from "../../os/store/abilities.ts";
 import { LOCKS } from "../../os/store/fence.ts";
-import type { Kv, KvDumped, KvStep } from "../../os/store/kv.ts";
+import type { Kv, KvDumped, KvEntry, KvStep } from "../../os/store/kv.ts";
 import { QUEUE } from "../../os/sync/lock_queue.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { sleep } from "../../runtime/system/clock.ts";
@@ -19,8 +19,8 @@ import { checkUniqueFields, uniqueFieldsOf } from "./unique_fields.ts";
 
 export type { Copied, OpenStore, Source, TransferContext, TransferOptions };
 
-/** The keys with which a store's revision is learned. */
-const PROBES = "muon.probe/";
+/** The command's own keys, such as those with which it learns a store's revision. */
+export const PROBES = "muon.probe/";
 /** Events are published in the order of their revisions. */
 const EVENTS = "muon.outbox";
 /** Limits of the writes that are under way at a time: their number, and their bytes. */
@@ -33,11 +33,13 @@ const CLOCKS = { since: 1e15, skew: 5_000_000, pause: 150 } as const;
 /**
  * Returns the entries of a store, without locks: their holders' tokens would not be valid in another store.
  *
+ * @param snapshot Is read in the place of the store.
  * @throws {MuonError} `failed_precondition`, if the store cannot tell when entries expire, unless `withoutExpiries` is set.
  */
 export function storeSource(
   store: OpenStore,
   context: TransferContext & { readonly withoutExpiries: boolean },
+  snapshot?: Pick<Source, "entries">,
 ): Source {
   const { kv, url } = store;
   const { system: { clock }, signal, note } = context;
@@ -46,15 +48,22 @@ export function storeSource(
       `The store ${url} cannot tell when its entries expire. Name the store behind it, or add --without_expiries to keep them for ever`,
     );
   }
+  const dump = async function* (): AsyncIterable<Copied> {
+    const entries: AsyncIterable<KvDumped> = kv.dump?.({ signal }) ?? kv.list("", { signal });
+    for await (const { key, value, revision, ttl } of entries) {
+      yield { key, value, revision, expires: ttl && Math.ceil(clock.wall() + ttl) };
+    }
+  };
   let highest = 0;
   return {
     async *entries() {
-      const entries: AsyncIterable<KvDumped> = kv.dump?.({ signal }) ?? kv.list("", { signal });
-      for await (const { key, value, revision, ttl } of entries) {
-        highest = Math.max(highest, revision);
-        if (isData(key)) yield { key, value, revision, expires: ttl && Math.ceil(clock.wall() + ttl) };
+      for await (const entry of snapshot?.entries() ?? dump()) {
+        signal.throwIfAborted();
+        highest = Math.max(highest, entry.revision);
+        if (isData(entry.key)) yield entry;
       }
     },
+    origin: () => ({ name: url, namespace: namespaceIn(url), isStore: true }),
     unique: () => uniqueFieldsOf(kv),
     revision: () =>
       probe(store, context).catch((error) => {
@@ -67,6 +76,11 @@ export function storeSource(
         return highest;
       }),
   };
+}
+
+/** Returns the namespace in the `url` of an {@link OpenStore}, which is also in the header of its backups. */
+export function namespaceIn(url: string): string {
+  return / \(namespace ([^ ]+)\)$/.exec(url)?.[1] ?? "";
 }
 
 /** What {@link transfer} has done, in entries. */
@@ -146,12 +160,7 @@ export async function transfer(
     await writer.flush();
     if (existing !== "replace") return result;
     result.deleted = [...inTheWay].filter((key) => !kept.has(key)).length;
-    for await (const { key } of target.kv.list("", { signal })) {
-      if (!covers(key) || kept.has(key)) continue;
-      await writer.add({ key, value: null });
-      result.deleted++;
-    }
-    await writer.flush();
+    result.deleted += await deleteWhere(target, options, ({ key }) => covers(key) && !kept.has(key));
     return result;
   } catch (cause) {
     if (signal.aborted) throw cause;
@@ -161,6 +170,23 @@ export async function transfer(
     options.note(advice);
     throw cause;
   }
+}
+
+/** Deletes the entries, other than locks, that `isChosen` accepts. Returns their number. */
+export async function deleteWhere(
+  { kv }: OpenStore,
+  context: TransferContext,
+  isChosen: (entry: KvEntry) => boolean,
+): Promise<number> {
+  const writer = new Writer(kv, context);
+  let deleted = 0;
+  for await (const entry of kv.list("", { signal: context.signal })) {
+    if (!isData(entry.key) || !isChosen(entry)) continue;
+    await writer.add({ key: entry.key, value: null });
+    deleted++;
+  }
+  await writer.flush();
+  return deleted;
 }
 
 function cannotKeep({ kv, url }: OpenStore, buckets: string): MuonError {

@@ -29,6 +29,18 @@ export interface Source {
   readonly covers?: ((key: string) => boolean) | undefined;
   /** Whether `covers` refuses any key, once the entries have been read. @default {false} */
   isPartial?(): boolean;
+  /** Says where the entries come from, once they have been read. @default {that is not known} */
+  readonly origin?: (() => Origin) | undefined;
+}
+
+/** Where the entries of a source come from. */
+export interface Origin {
+  /** The store or the file, with the chosen buckets. It stays the same when the entries change. */
+  readonly name: string;
+  /** The namespace of the store that had the entries; empty: none. */
+  readonly namespace: string;
+  /** Whether it is a store. Under the name of a file, there may later be the backup of another store. */
+  readonly isStore: boolean;
 }
 
 /** An open store. */

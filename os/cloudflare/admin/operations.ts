@@ -9,9 +9,7 @@ import { ownError } from "../../../runtime/model/own_errors.ts";
 import type { KvDumped, KvStep } from "../../store/kv.ts";
 import { failureOf, type Operations } from "../link.ts";
 import type { ObjectParts } from "../object.ts";
-
-/** The most entries in a page of a dump. */
-const PAGE = 1_000;
+import { PAGE, readSnapshot, type SnapshotRequest, type SnapshotResponse } from "./snapshot.ts";
 
 /** The result of one commit in a batch. */
 export interface CommitOutcome {
@@ -37,6 +35,8 @@ export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
   commitEach(commits: readonly (readonly KvStep[])[]): Promise<readonly CommitOutcome[]>;
   /** Returns the entries after a key, with the time that they have left. */
   dump(after: string): DumpPage;
+  /** As `dump`, with the changes of the earlier pages. */
+  snapshot(request: SnapshotRequest): SnapshotResponse;
   /** Performs another of these operations, unless a restore has not ended. */
   ifWhole(request: { readonly operation: string; readonly input: unknown }): unknown;
   /** See `LiveStore`. */
@@ -47,8 +47,15 @@ export interface AdminOperations extends Omit<Operations, "wake" | "resend"> {
   endRestore(id: string): void;
 }
 
+/** Performs one of these operations in an object. */
+export type AdminLink = <K extends keyof AdminOperations>(
+  operation: K,
+  input: Parameters<AdminOperations[K]>[0],
+  signal?: AbortSignal,
+) => Promise<Awaited<ReturnType<AdminOperations[K]>>>;
+
 /** Returns the operations of one object. */
-export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOperations {
+export function adminOperations({ operations, sql, wake, log }: ObjectParts): AdminOperations {
   const { wake: _wake, resend: _resend, ...ofStore } = operations;
   const mustBeWhole = (): void => {
     if (sql.restoring === undefined) return;
@@ -56,6 +63,10 @@ export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOp
       "failed_precondition",
       "The store has only a part of its entries, because a restore has not ended",
     );
+  };
+  const beforePage = (after: string): void => {
+    mustBeWhole();
+    if (after === "") log.info("a backup or a copy reads the store");
   };
   const all: AdminOperations = {
     ...ofStore,
@@ -78,13 +89,18 @@ export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOp
       }
       return outcomes;
     },
+    snapshot(request) {
+      beforePage(request.after);
+      return readSnapshot(sql, request);
+    },
     dump(after) {
-      mustBeWhole();
+      beforePage(after);
       return { ...sql.list({ prefix: "", after, limit: PAGE }, { withTtl: true }), revision: sql.revision() };
     },
     restoring: () => sql.restoring,
     beginRestore(id) {
       sql.restoring = id;
+      log.warn("a restore has begun, and the store is closed until its end");
     },
     endRestore(id) {
       if (sql.restoring !== id) {
@@ -94,6 +110,7 @@ export function adminOperations({ operations, sql, wake }: ObjectParts): AdminOp
         );
       }
       sql.restoring = undefined;
+      log.info("a restore has ended, and the store is open");
       wake();
     },
   };

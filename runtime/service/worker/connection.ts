@@ -9,6 +9,8 @@ import type { Marshal } from "../../codec/codec.ts";
 import { UsageError } from "../../config/usage_error.ts";
 import { MuonError, type Status } from "../../model/errors.ts";
 import { ownError } from "../../model/own_errors.ts";
+import { backoff } from "../../model/policy.ts";
+import { sleep } from "../../system/clock.ts";
 import type { EdgeKey } from "../../system/edge_key.ts";
 import { fetchOf, whyFetchFailed } from "../../system/fetch.ts";
 import { isLoopback } from "../../system/host_port.ts";
@@ -27,8 +29,13 @@ import { text } from "../../util/bytes.ts";
 
 /** How long a request may take, in ms. A watch waits for 20 s, and an object may compute for 30 s. */
 const PATIENCE = 60_000;
+/** The pauses before the repeats of a request, and for how long after the first failure they begin, in ms. */
+const REPEATS = { backoff: 100, maxBackoff: 1_000, time: 4_000 } as const;
 /** No Worker has the memory for a larger response. */
 const RESPONSE: Reading = { limit: 128 * 2 ** 20, what: "answer", id: "muon.cloudflare" };
+
+const OWN_HOST =
+  "If the Worker is behind a path or a login, give it a host without either, such as its workers.dev";
 
 /** Options of {@link WorkerConnection}. */
 export interface WorkerConnectionOptions {
@@ -102,6 +109,23 @@ export class WorkerConnection {
     }
   }
 
+  /** Repeats some requests for a few seconds while they fail with `unavailable`. They must be safe to repeat. */
+  async repeating<T>(send: (isRepeat: boolean) => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const { clock } = this.#system;
+    let end: number | undefined;
+    for (let attempt = 1;; attempt++) {
+      try {
+        return await send(attempt > 1);
+      } catch (error) {
+        end ??= clock.now() + REPEATS.time;
+        if (!(error instanceof MuonError && error.status === "unavailable") || clock.now() >= end) {
+          throw error;
+        }
+      }
+      await sleep(clock, backoff(REPEATS, attempt, 1), { signal });
+    }
+  }
+
   async #outputOf(response: Response): Promise<unknown> {
     const code = response.status;
     if (!response.headers.has(ADMIN_RESPONSE)) {
@@ -110,7 +134,7 @@ export class WorkerConnection {
         ? this.#error("unavailable", `responds with HTTP ${code}: see its log`)
         : this.#error(
           "failed_precondition",
-          `responds with HTTP ${code}: check the URL, and that it exports withAdmin(app)`,
+          `responds with HTTP ${code}: check the URL, and that it exports withAdmin(app). ${OWN_HOST}`,
         );
     }
     const body = await readBody(response, RESPONSE);
@@ -131,6 +155,6 @@ function parseUrl(given: string): URL {
   const isLocal = url?.protocol === "http:" && isLoopback(url.hostname.replaceAll(/[[\]]/g, ""));
   if ((isLocal || url?.protocol === "https:") && url.href === `${url.origin}/`) return url;
   throw new UsageError(
-    "The URL of a Worker must be like https://shop.example.com, or http://localhost:8787 on this machine",
+    `The URL of a Worker must be like https://shop.example.com, or http://localhost:8787 on this machine. ${OWN_HOST}`,
   );
 }

@@ -20,7 +20,7 @@ import { partsAt } from "./parts.ts";
  * Returns the settings with the namespace, the services, the broker and the stores of a Worker.
  *
  * @param own `code`: the options that the program has passed. `mayRestore`: whether the process may use a store that
- * is half restored.
+ * is half restored. `repeats`: whether the first request is repeated if it fails.
  * @throws {UsageError} If the URL or the secret cannot be used, or the process is in another namespace.
  * @throws {MuonError} If the Worker refuses, or does not respond.
  */
@@ -31,13 +31,15 @@ export async function settingsAt(
     readonly code: MeshOptions;
     readonly system: System;
     readonly mayRestore?: boolean;
+    readonly repeats?: boolean | undefined;
   },
 ): Promise<Settings> {
   const { settings, code, system, mayRestore = false } = own;
   const { tls, namespace: ofProcess } = withSettings(code, settings);
   const secret = settings.resources.setting(ADMIN_SECRET)?.value;
   const worker = new WorkerConnection(url, { secret, system, tls });
-  const found = await worker.request<WorkerSettings>("settings");
+  const ask = (): Promise<WorkerSettings> => worker.request("settings");
+  const found = await (own.repeats ? worker.repeating(ask) : ask());
   // A project's namespace keeps its processes apart from others on one machine, so its Worker may have none.
   const namespace = found.namespace === undefined ? settings.options.namespace : ofProcess;
   if (namespace !== undefined && namespace !== found.namespace) {

@@ -13,6 +13,7 @@ import { isStoreUrl, OpenedStores } from "../../store/opened_stores.ts";
 import { isPipe, openPipe, spool } from "../../store/pipes.ts";
 import { restore } from "../../store/restore.ts";
 import type { Selection } from "../../store/selection.ts";
+import { type Snapshot, takeSnapshot } from "../../store/snapshot.ts";
 import {
   groupsIn,
   hasEntries,
@@ -24,6 +25,7 @@ import {
   type TransferContext,
 } from "../../store/transfer.ts";
 import { uniqueFieldsOf } from "../../store/unique_fields.ts";
+import { withWarnings } from "../../store/warnings.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { printBuckets, printEntry, printRows } from "../store_entries.ts";
@@ -51,6 +53,8 @@ const chosen: Resource<readonly string[]> = {
     return [...new Set([context.use(stores).urlOf(""), ...named])];
   },
 };
+
+const brokerName: Resource<string> = { name: "name of the broker", open: (context) => context.brokerName() };
 
 export default defineCommand({
   summary: "Shows, backs up, restores, copies and migrates a store",
@@ -136,17 +140,21 @@ export default defineCommand({
         allowsEmpty: flags.force === true,
         groupsOfTarget: target && (() => groupsIn(target, context)),
       });
-    const sourceOf = async (store: OpenStore) => {
-      if (flags.force || await hasEntries(store, context)) return storeSource(store, reading);
-      throw refusal(`${store.url} ${EMPTY}, or add --force`);
+    /** Checks a store, and reads it if its services go on writing. */
+    const prepare = async (store: OpenStore): Promise<Snapshot | undefined> => {
+      if (!flags.force && !await hasEntries(store, context)) {
+        throw refusal(`${store.url} ${EMPTY}, or add --force`);
+      }
+      const live = liveStoreOf(store.kv);
+      return live && await takeSnapshot(live, { ...context, progress });
     };
     const openSource = async (url: string): Promise<OpenStore> => {
       const store = await opened.inspect(url, source);
       if (store.isCreated || flags.force) return await opened.open(url, source);
       throw refusal(`${store.url} does not exist: check its address and namespace`);
     };
-    const noteChanges = ({ kv, url }: OpenStore, result: string): void => {
-      if (!liveStoreOf(kv)?.changedDuringDump()) return;
+    const noteChanges = ({ kv, url }: OpenStore, snapshot: Snapshot | undefined, result: string): void => {
+      if (!(snapshot?.lacksChanges ?? liveStoreOf(kv)?.changedDuringDump())) return;
       context.note(`${url} has changed meanwhile, so the ${result} is no snapshot of one moment`);
     };
     if (action === "get") return await printEntry(io, words, { mesh, opened, namespace });
@@ -177,9 +185,14 @@ export default defineCommand({
     }
     if (action === "backup") {
       const store = await openSource(urlOf(words[1]));
+      await using snapshot = await prepare(store);
       const about = { store: store.url, time: Math.round(system.clock.wall()), selection, progress };
-      await backUp(io, choose(await sourceOf(store)), { ...about, signal: io.signal, to: words[0]! });
-      noteChanges(store, "file");
+      await backUp(io, choose(storeSource(store, reading, snapshot)), {
+        ...about,
+        signal: io.signal,
+        to: words[0]!,
+      });
+      noteChanges(store, snapshot, "file");
       return 0;
     }
     const from = action === "copy" ? await openSource(words[0]!) : undefined;
@@ -190,8 +203,12 @@ export default defineCommand({
     await using piped = from === undefined && await isPipe(words[0]!)
       ? await spool(words[0]!, io)
       : undefined;
-    const all = from === undefined ? backupSource(piped?.path ?? words[0]!, words[0]!) : await sourceOf(from);
-    const part = choose(all, to);
+    await using snapshot = from && await prepare(from);
+    const all = from === undefined
+      ? backupSource(piped?.path ?? words[0]!, words[0]!)
+      : storeSource(from, reading, snapshot);
+    const isWorker = liveStoreOf(to.kv) !== undefined;
+    const part = withWarnings(choose(all, to), { namespace, broker: mesh.use(brokerName), isWorker });
     const result = await restore(
       part,
       to,
@@ -199,11 +216,13 @@ export default defineCommand({
         ...context,
         existing: flags.replace ? "replace" : flags.force ? "overwrite" : "refuse",
         allowLowerTokens: flags.allow_lower_tokens === true,
+        beforeWrites: () => Promise.resolve(part.warnings().forEach(context.note)),
         progress,
       },
     );
-    if (from !== undefined) noteChanges(from, "copy");
-    if (from !== undefined && await heldLocks(from, context) > 0) context.note(IN_USE);
+    if (from !== undefined) noteChanges(from, snapshot, "copy");
+    // The copy is complete, so a source that has gone away must not fail the command.
+    if (from !== undefined && await heldLocks(from, context).catch(() => 0) > 0) context.note(IN_USE);
     return print(io, { from: from?.url ?? words[0]!, to: to.url, ...result });
   },
 });

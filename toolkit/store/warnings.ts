@@ -1,0 +1,59 @@
+/**
+ * Finds the entries of a restore or a copy that belong to the place which they come from.
+ *
+ * @module
+ */
+
+import { BUCKET, SECRETS, SIGNING_KEY } from "../../os/auth/layout.ts";
+import { brokerIn, OUTBOX } from "../../os/outbox/outbox_entries.ts";
+import type { Source } from "./transfer_types.ts";
+
+/** Where the entries go. */
+export interface Destination {
+  /** Its namespace; empty: none. */
+  readonly namespace: string;
+  /** The name of the command's broker. With `--worker`, that is the Worker's broker. */
+  readonly broker: string;
+  /** Whether it is the store of a Worker, which `muon events` cannot reach. */
+  readonly isWorker: boolean;
+}
+
+/** Returns the same source, and the warnings about it, which are known after its entries were read. */
+export function withWarnings(source: Source, destination: Destination): Source & { warnings(): string[] } {
+  const brokers = new Set<string>();
+  let hasSigningKey = false;
+  return {
+    ...source,
+    async *entries() {
+      for await (const entry of source.entries()) {
+        const { key } = entry;
+        hasSigningKey ||= key === SECRETS + SIGNING_KEY;
+        if (key.startsWith(OUTBOX.lanes) || key.startsWith(OUTBOX.later)) brokers.add(brokerIn(key));
+        yield entry;
+      }
+    },
+    warnings() {
+      const { namespace = destination.namespace } = source.origin?.() ?? {};
+      const others = [...brokers].filter((broker) => broker !== destination.broker);
+      return [
+        ...hasSigningKey && namespace !== destination.namespace ? [keyWarning(namespace)] : [],
+        ...others.map((broker) => eventWarning(broker, destination)),
+      ];
+    },
+  };
+}
+
+function keyWarning(namespace: string): string {
+  const from = namespace === "" ? "a store without a namespace" : `the namespace ${namespace}`;
+  return `The entries include the signing key of ${from}, so the services there accept the tokens that are issued here. ` +
+    `Unless the application moves, write to an empty store with --except ${BUCKET}`;
+}
+
+function eventWarning(other: string, { broker, isWorker }: Destination): string {
+  const start = `Events in the outbox wait for the broker ${other}`;
+  const command = `muon events --reassign '${other}'`;
+  return isWorker
+    ? `${start}, so the Worker does not publish them. Run ${command} --to '${broker}' on a store outside of a Worker ` +
+      "that has these entries, and bring them here again with --replace"
+    : `${start}. If the services of this store have another broker, run ${command} with their settings`;
+}
