@@ -26,7 +26,9 @@ after(() => workers[Symbol.asyncDispose]());
 test("a backup and a copy have the entries of one moment, and the Worker logs them", async () => {
   using owner = await ownerOf(workers.url);
   await assertSnapshots(owner);
-  await workers.printed(/a backup or a copy reads[^]*a restore has begun[^]*a restore has ended/);
+  for (const line of [/a copy reads the store/, /restore has begun/, /restore has ended/]) {
+    await workers.printed(line);
+  }
 });
 
 test("a backup warns if the log no longer reaches back", async () => {

@@ -46,6 +46,18 @@ async function bank(accounts = 1_100) {
   return Object.assign(world, { keys, commit, backUp, assertExact, forget });
 }
 
+/** Makes a folder, which does not exist yet, the one for temporary files. */
+function temporaryIn({ folder }) {
+  const { TMPDIR } = process.env;
+  return {
+    path: process.env.TMPDIR = join(folder, "temporary"),
+    [Symbol.dispose]() {
+      if (TMPDIR === undefined) delete process.env.TMPDIR;
+      else process.env.TMPDIR = TMPDIR;
+    },
+  };
+}
+
 test("a backup and a copy have the entries of one moment", async () => {
   using world = await adminWorld(Shop);
   await assertSnapshots(world);
@@ -84,18 +96,26 @@ test("changes that need several requests are all in the backup, also if the late
   });
 });
 
-test("changes that do not fit in memory wait in a file, and no response has them all", async () => {
-  using world = await bank();
-  const { keys, commit } = world;
-  const large = (at, text) => put(keys[at], text.repeat(1_900_000));
-  let requests = 0;
-  await world.assertExact(async (request) => {
-    requests = request;
-    for (let at = 0; request === 2 && at < 20; at++) await commit(large(2 * at, "a"));
-    if (request === 6) await commit(put(keys[0]), put(keys[1], 1), put(keys[2], 2));
-  });
-  assert.equal(requests, 8);
-});
+test(
+  "changes that do not fit in memory wait in a file, and no response has them all",
+  { skip: NEEDS_POSIX },
+  async () => {
+    using world = await bank();
+    const { keys, commit } = world;
+    const large = (at, text) => put(keys[at], text.repeat(1_900_000));
+    using temporary = temporaryIn(world);
+    mkdirSync(temporary.path);
+    const hasFile = [];
+    await world.assertExact(async (request) => {
+      hasFile.push(
+        readdirSync(temporary.path, { recursive: true }).some((name) => name.endsWith("changes.jsonl")),
+      );
+      for (let at = 0; request === 2 && at < 20; at++) await commit(large(2 * at, "a"));
+      if (request === 6) await commit(put(keys[0]), put(keys[1], 1), put(keys[2], 2));
+    });
+    assert.deepEqual(hasFile, [false, false, false, true, true, true, true]);
+  },
+);
 
 test("the log must only reach back to the previous page", async () => {
   using world = await bank();
@@ -135,18 +155,12 @@ test("a backup ends with a warning if the writers stay faster", async () => {
 
 test("a backup leaves no temporary file, and works without them", { skip: NEEDS_POSIX }, async () => {
   using world = await bank();
-  const { TMPDIR } = process.env;
-  const folder = process.env.TMPDIR = join(world.folder, "temporary");
-  try {
-    const output = await world.backUp(() => world.commit(put("a/b", 1)));
-    assert.match(output, /set TMPDIR[^]*1100 entries[^]*no snapshot/);
-    mkdirSync(folder);
-    await world.assertExact(() => assert.equal(readdirSync(folder).length, 1));
-    const refused = await world.backUp(() => world.perform("main", "beginRestore", "other"));
-    assert.match(refused, /^error .*a restore has not ended/);
-    assert.deepEqual(readdirSync(folder), []);
-  } finally {
-    if (TMPDIR === undefined) delete process.env.TMPDIR;
-    else process.env.TMPDIR = TMPDIR;
-  }
+  using temporary = temporaryIn(world);
+  const output = await world.backUp(() => world.commit(put("a/b", 1)));
+  assert.match(output, /set TMPDIR[^]*1100 entries[^]*no snapshot/);
+  mkdirSync(temporary.path);
+  await world.assertExact(() => assert.equal(readdirSync(temporary.path).length, 1));
+  const refused = await world.backUp(() => world.perform("main", "beginRestore", "other"));
+  assert.match(refused, /^error .*a restore has not ended/);
+  assert.deepEqual(readdirSync(temporary.path), []);
 });

@@ -28,6 +28,18 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     kind: "corrected wrong result",
     reason: 'The test expects that hosts: ["*"] is refused, which now admits the domains of customers.',
   },
+  {
+    file: "toolkit/store/restore_test.ts",
+    test: "a backup or a copy says if the store has changed between its pages",
+    kind: "corrected wrong result",
+    reason: "The test expects that the backup of a Worker is no snapshot.",
+  },
+  {
+    file: "toolkit/store/restore_test.ts",
+    test: "a backup in which a unique value has moved is restored with all rows, and without that rule",
+    kind: "corrected wrong result",
+    reason: "The test expects that the backup of a Worker is no snapshot.",
+  },
 ];
 
 /** The accepted changes of golden files, sorted by file and line. */
