@@ -12,6 +12,7 @@ import type { StoreKind } from "../kv/kinds.ts";
 import { type Store, type Stores, stores } from "../kv/stores.ts";
 import { parseUrls } from "../kv/urls.ts";
 import { type Db, DB_METHODS } from "../store/db.ts";
+import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
 
 const asDb = ({ default: plugin }: { readonly default: Plugin<"kv", Record<never, never>> }) => ({
   default: definePlugin({ ...plugin, name: plugin.name, kind: "db" }),
@@ -80,7 +81,8 @@ export function searchable(kv: Kv): Db {
   if (DB_METHODS.every((method) => method in kv)) return kv as Db;
   throw new MuonError(
     "unimplemented",
-    `The store ${kv.name} cannot search tables. Choose one that can: --db postgres://HOST/DATABASE, or --db sqlite:` +
+    `The store ${kv.name} cannot search tables. Choose one that can: --db postgres://HOST/DATABASE` +
+      (unsharedFilesOf(kv) === undefined ? ", or --db sqlite:" : "") +
       (kv.name === "deno" ? ' (on Deno Deploy, use denoDeploy of "@muon/muon/deno")' : ""),
     { id: "muon.db" },
   );

@@ -255,7 +255,11 @@ export class Store {
 
   async #open(): Promise<Kv> {
     const { kind, ...choice } = this.#kind;
-    if (/^sqlite:?$/.test(this.#given)) this.#context.use(localStore);
+    const { unsharedFiles } = partsOf(this.#context);
+    if (/^sqlite:?$/.test(this.#given)) {
+      this.#context.use(localStore);
+      unsharedFiles?.use("store");
+    }
     const opened = await this.#context.plugin<Kv>(kind, { ...choice, url: this.#given }).catch((error) => {
       // A server that is down is no wrong setting, so it must not end the start.
       throw isUnavailable(error?.cause) ? error.cause : error;
@@ -282,6 +286,7 @@ export class Store {
         })
         : opened,
     );
+    for (const part of [opened, kv]) unsharedFiles?.attachTo(part);
     this.#outbox.opened(kv);
     return this.#kv = kv;
   }

@@ -8,6 +8,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import { COMPOUND_INDEXES, compoundOf } from "./compound_index.ts";
 import type { Db, DbField, DbFilter, DbQuery } from "./db.ts";
 import { listOf } from "./names.ts";
+import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
 
 /**
  * Checks a query against the abilities of a store.
@@ -16,11 +17,12 @@ import { listOf } from "./names.ts";
  * @throws {MuonError} `unimplemented`.
  */
 export function checkQuery(
-  { name, can, queryOptions }: Pick<Db, "name" | "can" | "queryOptions">,
+  store: Pick<Db, "name" | "can" | "queryOptions">,
   { table, where, has = [], order, offset }: DbFilter & Pick<DbQuery, "order" | "offset">,
   hasIndex: (field: string) => boolean = () => true,
 ): void {
-  const refusal = (what: string, advice?: string) => refusalOf(name, what, advice);
+  const { can, queryOptions } = store;
+  const refusal = (what: string, advice?: string) => refusalOf(store, what, advice);
   if (has.length > 0 && !queryOptions?.includes("has")) {
     throw refusal(`search the list ${has[0]!.field} of ${table} with has`);
   }
@@ -50,7 +52,7 @@ export function addIndex(db: Db, { table, field }: DbField): Promise<void> {
     return indexEachField(db, { table, field });
   }
   if (listOf(field) === undefined || db.queryOptions?.includes("has")) return db.index(table, field);
-  return Promise.reject(refusalOf(db.name, `index the list ${listOf(field)} of ${table}`));
+  return Promise.reject(refusalOf(db, `index the list ${listOf(field)} of ${table}`));
 }
 
 /** Creates an index for each field of an index such as `customer,at`. */
@@ -65,13 +67,14 @@ export async function indexEachField(db: Db, { table, field }: DbField): Promise
  */
 export function addUnique(db: Db, unique: DbField): Promise<void> {
   if (db.addUnique !== undefined) return db.addUnique(unique);
-  return Promise.reject(refusalOf(db.name, `keep ${unique.field} of ${unique.table} unique`));
+  return Promise.reject(refusalOf(db, `keep ${unique.field} of ${unique.table} unique`));
 }
 
-function refusalOf(store: string, what: string, advice: string = "Choose"): MuonError {
+function refusalOf(store: Pick<Db, "name">, what: string, advice: string = "Choose"): MuonError {
+  const able = unsharedFilesOf(store) === undefined ? "sqlite, postgres or mysql" : "postgres or mysql";
   return new MuonError(
     "unimplemented",
-    `The store ${store} cannot ${what}. ${advice} sqlite, postgres or mysql with --db`,
+    `The store ${store.name} cannot ${what}. ${advice} ${able} with --db`,
     { id: "muon.db" },
   );
 }

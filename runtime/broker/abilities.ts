@@ -4,7 +4,8 @@
  * @module
  */
 
-import type { BrokerAbilities } from "./broker.ts";
+import { unsharedFilesOf } from "../system/unshared_files.ts";
+import type { Broker, BrokerAbilities } from "./broker.ts";
 
 /** The abilities of the brokers that keep their events in a database. */
 const DATABASE_BROKER: BrokerAbilities = {
@@ -110,19 +111,26 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
  *
  * @param ability The ability that is needed.
  * @param others Names of plugins that have it.
+ * @param part The broker or the registry in use. If the files of its process are not shared, `sqlite` is left out.
  *
  * @example
  * ```ts
  * brokersThat("replay"); // "; these brokers can: sqlite (--broker sqlite)"
  * ```
  */
-export function brokersThat(ability: keyof BrokerAbilities, others: readonly string[] = []): string {
-  const own = Object.keys(BROKER_ABILITIES).filter((name) => BROKER_ABILITIES[name]![ability]);
+export function brokersThat(
+  ability: keyof BrokerAbilities,
+  others: readonly string[] = [],
+  part?: object,
+): string {
+  const sharesFiles = part === undefined || unsharedFilesOf(part) === undefined;
+  const own = Object.keys(BROKER_ABILITIES)
+    .filter((name) => BROKER_ABILITIES[name]![ability] && (sharesFiles || name !== "sqlite"));
   const able = [...own, ...others].map((name) => `${name} (--broker ${name})`);
   return able.length === 0 ? "" : `; these brokers can: ${able.join(", ")}`;
 }
 
 /** As {@link brokersThat}, for a broker that may be Cloudflare's. A Worker has neither flags nor files. */
-export function brokersInsteadOf(broker: string, ability: keyof BrokerAbilities): string {
-  return broker === "cloudflare" ? "" : brokersThat(ability);
+export function brokersInsteadOf(broker: Pick<Broker, "name">, ability: keyof BrokerAbilities): string {
+  return broker.name === "cloudflare" ? "" : brokersThat(ability, [], broker);
 }

@@ -191,7 +191,9 @@ class DriverBroker implements Broker {
   ): Promise<number> {
     const { schedule } = this.#driver;
     if (schedule === undefined) {
-      const detail = `the ${this.name} broker cannot keep an event for later${brokersThat("schedule")}`;
+      const detail = `the ${this.name} broker cannot keep an event for later${
+        brokersThat("schedule", [], this)
+      }`;
       throw new MuonError("unimplemented", detail, { id: "muon.broker", notProcessed: true });
     }
     if (typeof at !== "number" || !(Math.abs(at) <= LATEST)) {

@@ -102,11 +102,12 @@ export function postponeRefusal(topic: string, broker: string): string {
  * ```
  */
 export function checkSubscribe(
-  { name, can }: Pick<Broker, "name" | "can">,
+  broker: Pick<Broker, "name" | "can">,
   { topic, queue, durable, concurrency, retry, from, postpones }: SubscribeOptions & {
     readonly topic: string;
   },
 ): void {
+  const { name, can } = broker;
   checkTopicName(topic);
   if (isPattern(topic) && !can.wildcard) {
     throw new MuonError("unimplemented", patternRefusal(topic, name), { id: "muon.broker" });
@@ -115,7 +116,7 @@ export function checkSubscribe(
     throw new MuonError(
       "unimplemented",
       `the ${name} broker does not keep events for subscribers that are not running: it cannot make a subscription durable` +
-        brokersInsteadOf(name, "durable"),
+        brokersInsteadOf(broker, "durable"),
       { id: "muon.broker" },
     );
   }
@@ -123,15 +124,19 @@ export function checkSubscribe(
     throw new MuonError(
       "unimplemented",
       `the ${name} broker does not keep events: a subscription can only begin with new ones${
-        brokersInsteadOf(name, "replay")
+        brokersInsteadOf(broker, "replay")
       }`,
       { id: "muon.broker" },
     );
   }
   if (postpones === true && can.postpone !== true) {
-    throw new MuonError("unimplemented", postponeRefusal(topic, name) + brokersInsteadOf(name, "postpone"), {
-      id: "muon.broker",
-    });
+    throw new MuonError(
+      "unimplemented",
+      postponeRefusal(topic, name) + brokersInsteadOf(broker, "postpone"),
+      {
+        id: "muon.broker",
+      },
+    );
   }
   const problem = retryProblem(retry);
   if (problem !== undefined) throw new RangeError(`Subscription to "${topic}": ${problem}`);

@@ -91,7 +91,7 @@ export class LazyBroker implements Broker {
     const what = ability === "schedule" ? "keeps no events for later" : "does not keep events";
     return new MuonError(
       "unimplemented",
-      `The ${this.name} broker ${what}${brokersInsteadOf(this.name, ability)}`,
+      `The ${this.name} broker ${what}${brokersInsteadOf(this, ability)}`,
       {
         id: "muon.broker",
         notProcessed: true,

@@ -298,7 +298,7 @@ export class Publisher {
     return new MuonError(
       "unimplemented",
       `The ${this.#options.broker.name} broker keeps no events for later on "${topic}". Use an outbox${
-        brokersInsteadOf(this.#options.broker.name, "schedule")
+        brokersInsteadOf(this.#options.broker, "schedule")
       }`,
       { id: "muon.client", notProcessed: true },
     );
@@ -311,7 +311,7 @@ export class Publisher {
     this.#warnedOfKey = true;
     log.warn(
       `an event has a key, but the ${broker.name} broker keeps no order${
-        brokersInsteadOf(broker.name, "ordered")
+        brokersInsteadOf(broker, "ordered")
       }`,
       {
         topic,
@@ -372,7 +372,7 @@ export class Publisher {
       throw new MuonError(
         "unimplemented",
         `Cannot read "${name}": the ${broker.name} broker does not keep events${
-          brokersInsteadOf(broker.name, "replay")
+          brokersInsteadOf(broker, "replay")
         }`,
         { id: "muon.client", notProcessed: true },
       );

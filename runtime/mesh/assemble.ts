@@ -31,6 +31,7 @@ import { TRACE_PAYLOADS } from "../model/span.ts";
 import { Payloads } from "../tracing/payloads.ts";
 import { Recorder } from "../tracing/recorder.ts";
 import { scopeRunner } from "../system/scopes.ts";
+import { hasUnsharedFiles, UnsharedFiles } from "../system/unshared_files.ts";
 
 const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
 
@@ -97,6 +98,10 @@ export async function assemble(
     };
     const transports = await createTransports(transport, { parts, builtIn });
     const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
+    const unsharedFiles = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn })
+      ? new UnsharedFiles(log)
+      : undefined;
+    for (const part of [registry, made]) unsharedFiles?.attachTo(part);
     // Earlier releases in the same process keep objects with other members under other names.
     const neighbours = sharedBy(
       system.clock,
@@ -126,6 +131,7 @@ export async function assemble(
       transports,
       broker: made,
       brokerName,
+      unsharedFiles,
       // A program's own registry is not read for a publication.
       findElsewhere: made.can?.uncounted || !Object.hasOwn(builtIn.plugins.registry, registry.name)
         ? undefined

@@ -27,6 +27,7 @@ import type { BuiltIn } from "../config/plugin_catalog.ts";
 import type { ResourceSettings } from "../config/resource_settings.ts";
 import type { PartOptions } from "./part_factory.ts";
 import type { Recorder } from "../tracing/recorder.ts";
+import type { UnsharedFiles } from "../system/unshared_files.ts";
 
 /** The parts of a mesh or a service. */
 export interface Components {
@@ -50,6 +51,8 @@ export interface Components {
   readonly broker: Broker;
   /** Returns the name and address of the broker, without credentials. @default {its name} */
   readonly brokerName?: () => string;
+  /** Warns of default files that other processes cannot read. @default {the files may be shared} */
+  readonly unsharedFiles?: UnsharedFiles | undefined;
   /** Finds the subscribers on other brokers, for an event that nobody has taken. @default {none are known} */
   readonly findElsewhere?: FindElsewhere | undefined;
   /** Encode and decode values. */

@@ -152,6 +152,7 @@ export class MeshCore implements Mesh, Outgoing {
         findElsewhere,
         recorder,
         os: components.os,
+        unsharedFiles: components.unsharedFiles,
         outgoing: this,
         services,
         tls: options.tls,

@@ -15,7 +15,7 @@ import type { Components } from "./components.ts";
 export const OWN_PARTS: unique symbol = Symbol.for("muon.parts");
 
 /** The parts. */
-export type OwnParts = Pick<Components, "broker" | "findElsewhere" | "recorder" | "os"> & {
+export type OwnParts = Pick<Components, "broker" | "findElsewhere" | "recorder" | "os" | "unsharedFiles"> & {
   readonly tls: DialTlsOptions | undefined;
   /** Makes the calls of handlers. */
   readonly outgoing: Outgoing;

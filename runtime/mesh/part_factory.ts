@@ -32,6 +32,8 @@ export interface PartOptions {
   readonly service?: string | undefined;
   /** How other processes reach this one. @default {they cannot} */
   readonly advertised?: Advertised | undefined;
+  /** The host on which the service listens. @default {there is no service} */
+  readonly listensOn?: string | undefined;
   /** Says which flag or variable chose what, for errors. @default {code chose everything} */
   readonly origins?: Origins | undefined;
   /** Cancels the wait for plugins. */

@@ -32,7 +32,7 @@ export function checkAbilities(
   const { broker, plugins, origins } = using;
   const refuse = (why: string, ability: keyof BrokerAbilities) => {
     const able = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
-    const instead = brokersThat(ability, able.map((plugin) => plugin.name));
+    const instead = brokersThat(ability, able.map((plugin) => plugin.name), broker);
     // The registry chooses the default broker.
     throw origins.wrong(
       ["broker", "registry"],

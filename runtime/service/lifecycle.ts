@@ -141,6 +141,7 @@ export class Lifecycle {
         secure: tls !== undefined,
         cors: options.cors ?? [],
       },
+      listensOn: partsOptions.listen.hostname,
       origins,
       signal: halted,
       withScope: options.withScope,

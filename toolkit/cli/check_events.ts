@@ -14,6 +14,7 @@ import {
   UNSTORED_QUEUES,
   withSeparateStores,
 } from "../../runtime/service/one_host.ts";
+import { UNSHARED_WARNINGS } from "../../runtime/system/unshared_files.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { Health } from "../../runtime/server/debug.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
@@ -29,14 +30,24 @@ const EVENTS: Subject = { kind: "events" };
 
 /** Returns the services with defaults that are meant for one host. */
 export function checkDefaults(records: readonly ServiceRecord[]): readonly Finding[] {
-  const finding = (warning: string) => (service: string): Finding => {
-    const [what, next] = warning.split("; ");
-    return { ok: "warn", what: `${service}: ${what}`, next: next! };
-  };
   return [
     ...Array.from(new Set(records.filter(losesEvents).map(({ name }) => name)), finding(UNSTORED_QUEUES)),
     ...withSeparateStores(records).map(finding(SEPARATE_STORES)),
   ];
+}
+
+/** Returns the services that say that they use a default file which other nodes cannot read. */
+export function checkUnsharedFiles({ answers }: Survey): readonly Finding[] {
+  return [...UNSHARED_WARNINGS].flatMap(([file, warning]) => {
+    const using = answers.filter(({ value }) => value?.recent?.unsharedFiles?.includes(file));
+    return Array.from(new Set(using.map(({ record }) => record.name)), finding(warning));
+  });
+}
+
+/** Returns the function that turns a warning of the log into a finding about a service. */
+function finding(warning: string): (service: string) => Finding {
+  const [what, next] = warning.split("; ");
+  return (service) => ({ ok: "warn", what: `${service}: ${what}`, next: next! });
 }
 
 /** Returns a finding if services use different brokers. */

@@ -5,7 +5,7 @@
  */
 
 import { checkCalls, checkDeliveries, checkMissingServices, checkSites } from "./check_calls.ts";
-import { checkBrokers, checkDefaults, checkKeptEvents } from "./check_events.ts";
+import { checkBrokers, checkDefaults, checkKeptEvents, checkUnsharedFiles } from "./check_events.ts";
 import { checkJobs } from "./check_jobs.ts";
 import { checkHealth, checkNodes, checkSettings } from "./check_nodes.ts";
 import { checkRegistry, checkRoutes, checkVersions } from "./check_records.ts";
@@ -41,6 +41,7 @@ export const CHECKS: readonly Check[] = [
   { find: checkRules, cost: "deployed" },
   { find: ({ registered }) => checkBrokers(registered), cost: "free" },
   { find: ({ registered }) => checkDefaults(registered), cost: "free" },
+  { find: checkUnsharedFiles, cost: "free" },
   { find: checkSigningKeys, cost: "deployed" },
   { find: checkWorkflows, cost: "asks" },
   { find: checkKeptEvents, cost: "asks" },

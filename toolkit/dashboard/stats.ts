@@ -32,7 +32,7 @@ interface Sender {
 type NamedTotals = RecentTotals & { readonly name: string };
 
 /** How a service does now on one node. */
-export interface Recent extends Pick<RecentStats, "jobs" | "ignoredConfigs"> {
+export interface Recent extends Pick<RecentStats, "jobs" | "ignoredConfigs" | "unsharedFiles"> {
   readonly calls: readonly NamedTotals[];
   readonly events: readonly NamedTotals[];
 }
@@ -125,7 +125,9 @@ function readSite(site: Readonly<Record<string, unknown>>): NonNullable<Counted[
   };
 }
 
-function readRecent({ calls, events, jobs, ignoredConfigs }: Readonly<Record<string, unknown>>): Recent {
+function readRecent(
+  { calls, events, jobs, ignoredConfigs, unsharedFiles }: Readonly<Record<string, unknown>>,
+): Recent {
   const totals = (given: unknown, key: string): NamedTotals[] =>
     list(given).map(fields).map((row) => ({ name: text(row[key]), ...readTotals(row) }))
       .filter(({ requests }) => requests > 0);
@@ -136,6 +138,7 @@ function readRecent({ calls, events, jobs, ignoredConfigs }: Readonly<Record<str
       { method: text(method), name: text(name), time: count(time), status: text(status) || "ok" }
     )),
     ignoredConfigs: list(ignoredConfigs).map(text),
+    ...unsharedFiles !== undefined && { unsharedFiles: list(unsharedFiles).map(text) },
   };
 }
 

@@ -158,7 +158,8 @@ export class HttpPublisher implements Omit<Broker, "subscribe"> {
     this.#mustFindSubscribers();
     if (!this.#told) {
       this.#told = true;
-      this.#log.info(`events are not kept for subscribers that are not running${brokersThat("durable")}`, {
+      const instead = brokersThat("durable", [], this.#options.registry);
+      this.#log.info(`events are not kept for subscribers that are not running${instead}`, {
         broker: this.name,
       });
     }

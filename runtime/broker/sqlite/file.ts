@@ -38,6 +38,8 @@ export interface EventsFileOptions {
   readonly retention: number | undefined;
   /** Logs deletions that users may want to know about. */
   readonly log: Logger;
+  /** Called when the process first publishes or subscribes to a topic. @default {nothing is called} */
+  readonly onUse?: () => void;
 }
 
 /** The open file. */
@@ -147,6 +149,7 @@ export class EventsFile implements AsyncDisposable {
     const retained = this.#retained[role];
     if (retained.has(topic)) return;
     retained.add(topic);
+    this.#options.onUse?.();
     writer.write(() => {
       const stored = history.retention(topic);
       const next = nextRetention(stored, { topic, role, own, usual: DISK_RETENTION, log });

@@ -10,6 +10,7 @@ import { type Logger, SILENT } from "../../system/log.ts";
 import { fileIn } from "../../system/namespace.ts";
 import type { Platform, System } from "../../system/platform.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
+import { unsharedFilesOf } from "../../system/unshared_files.ts";
 import { BROKER_ABILITIES } from "../abilities.ts";
 import type { Broker, DeadLetters, LegacyDeadLetters, RetryPolicy } from "../broker.ts";
 import { createBroker } from "../create_broker.ts";
@@ -70,12 +71,20 @@ export interface SqliteBroker extends Broker {
  * ```
  */
 export function createSqliteBroker(options: SqliteBrokerOptions): SqliteBroker {
+  return sqliteBrokerOf(options, () => false);
+}
+
+/** @param hasDefaultFile Whether nobody has chosen the place of the file. */
+function sqliteBrokerOf(options: SqliteBrokerOptions, hasDefaultFile: () => boolean): SqliteBroker {
   const { system, path: given, namespace, log = SILENT, retention, retry, maxMessage } = options;
   const { clock } = system;
   const lease = checkLease(options.lease);
   if (retention !== undefined) checkRetention(retention);
   const path = (): string => fileIn(namespace, typeof given === "string" ? given : given());
-  const file = new EventsFile({ system, path, log, retention });
+  const onUse = (): void => {
+    if (hasDefaultFile()) unsharedFilesOf(broker)?.use("broker");
+  };
+  const file = new EventsFile({ system, path, log, retention, onUse });
   const letters = new SqliteLetters(file, clock);
   const broker = createBroker({
     name: "sqlite",
@@ -142,7 +151,7 @@ export default definePlugin({
   namespaces: true,
   flags: { broker_retention: RETENTION_FLAG, broker_lease: LEASE_FLAG },
   create: ({ address, namespace, options, system, log, limits, registry }) =>
-    createSqliteBroker({
+    sqliteBrokerOf({
       namespace,
       system,
       log,
@@ -151,13 +160,18 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,
       lease: options.broker_lease,
-    }),
+    }, () => address === undefined && !hasChosenDirectory(registry, system.platform)),
 });
 
 /** Returns the path of the events file. If the user chose a registry directory, the file is in there. */
-function eventsFile({ platform }: System, { name, address }: Registry): string {
-  const chosen = name === "file" && address !== undefined && !isDefault(address, platform);
-  return chosen ? `${address}/events/events.db` : `${platform.stateDirectory}/muon/events.db`;
+function eventsFile({ platform }: System, registry: Registry): string {
+  return hasChosenDirectory(registry, platform)
+    ? `${registry.address}/events/events.db`
+    : `${platform.stateDirectory}/muon/events.db`;
+}
+
+function hasChosenDirectory({ name, address }: Registry, platform: Platform): boolean {
+  return name === "file" && address !== undefined && !isDefault(address, platform);
 }
 
 function isDefault(directory: string, platform: Platform): boolean {
