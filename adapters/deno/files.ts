@@ -4,11 +4,11 @@
  * @module
  */
 
-import type { FileInfo, Files } from "../../runtime/system/platform.ts";
+import type { FileInfo, Files, FollowsLinks } from "../../runtime/system/platform.ts";
 import { absolute, unlessExists, unlessMissing, watchPath } from "../machine/paths.ts";
 
 /** The machine's file system on Deno. */
-export const denoFiles: Files = {
+export const denoFiles: Files & FollowsLinks = {
   async read(path) {
     return await unlessMissing(Deno.readFile(path));
   },
@@ -38,18 +38,8 @@ export const denoFiles: Files = {
     return names;
   },
 
-  async stat(path): Promise<FileInfo | undefined> {
-    const found = await unlessMissing(Deno.lstat(path));
-    return found && {
-      size: found.size,
-      modified: found.mtime?.getTime() ?? 0,
-      mode: (found.mode ?? 0) & 0o7777,
-      owner: found.uid ?? 0,
-      // The inode number alone is not enough: the system soon reuses that of a deleted file.
-      identity: `${found.ino} ${found.birthtime?.getTime()}`,
-      kind: found.isFile ? "file" : found.isDirectory ? "directory" : "other",
-    };
-  },
+  stat: async (path) => infoOf(await unlessMissing(Deno.lstat(path))),
+  statTarget: async (path) => infoOf(await unlessMissing(Deno.stat(path))),
 
   absolute,
   async makeDirectory(path, options = {}) {
@@ -62,3 +52,15 @@ export const denoFiles: Files = {
 
   watch: watchPath,
 };
+
+function infoOf(found: Deno.FileInfo | undefined): FileInfo | undefined {
+  return found && {
+    size: found.size,
+    modified: found.mtime?.getTime() ?? 0,
+    mode: (found.mode ?? 0) & 0o7777,
+    owner: found.uid ?? 0,
+    // The inode number alone is not enough: the system soon reuses that of a deleted file.
+    identity: `${found.ino} ${found.birthtime?.getTime()}`,
+    kind: found.isFile ? "file" : found.isDirectory ? "directory" : "other",
+  };
+}

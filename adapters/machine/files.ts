@@ -5,7 +5,7 @@
  */
 
 import process from "node:process";
-import type { FileInfo, Files } from "../../runtime/system/platform.ts";
+import type { FileInfo, Files, FollowsLinks } from "../../runtime/system/platform.ts";
 import { absolute, unlessExists, unlessMissing, watchPath } from "./paths.ts";
 
 /** Looked up at each use: the built package loads this file on Deno, too, which starts faster without `node:fs`. */
@@ -14,7 +14,7 @@ function fs(): typeof import("node:fs/promises") {
 }
 
 /** The machine's file system on Node and Bun. Deno has `adapters/deno/files.ts`. */
-export const machineFiles: Files = {
+export const machineFiles: Files & FollowsLinks = {
   async read(path) {
     const bytes = await unlessMissing(fs().readFile(path));
     return bytes && new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.length);
@@ -46,18 +46,8 @@ export const machineFiles: Files = {
     return await unlessMissing(fs().readdir(path)) ?? [];
   },
 
-  async stat(path): Promise<FileInfo | undefined> {
-    const found = await unlessMissing(fs().lstat(path));
-    return found && {
-      size: found.size,
-      modified: found.mtimeMs,
-      mode: found.mode & 0o7777,
-      owner: found.uid,
-      // The inode number alone is not enough: the system soon reuses that of a deleted file.
-      identity: `${found.ino} ${found.birthtimeMs}`,
-      kind: found.isFile() ? "file" : found.isDirectory() ? "directory" : "other",
-    };
-  },
+  stat: async (path) => infoOf(await unlessMissing(fs().lstat(path))),
+  statTarget: async (path) => infoOf(await unlessMissing(fs().stat(path))),
 
   absolute,
   async makeDirectory(path, options = {}) {
@@ -70,3 +60,15 @@ export const machineFiles: Files = {
 
   watch: watchPath,
 };
+
+function infoOf(found: import("node:fs").Stats | undefined): FileInfo | undefined {
+  return found && {
+    size: found.size,
+    modified: found.mtimeMs,
+    mode: found.mode & 0o7777,
+    owner: found.uid,
+    // The inode number alone is not enough: the system soon reuses that of a deleted file.
+    identity: `${found.ino} ${found.birthtimeMs}`,
+    kind: found.isFile() ? "file" : found.isDirectory() ? "directory" : "other",
+  };
+}

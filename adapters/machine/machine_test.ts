@@ -171,6 +171,11 @@ describe("files", () => {
       assert.equal(found?.kind, "file");
       assert.ok(Math.abs(found.modified - clock.wall()) < 60_000);
       assert.deepEqual(await files.list(inner), ["x.json"]);
+      const link = join(inner, "link");
+      await symlink(path, link);
+      assert.equal((await files.stat(link))?.kind, "other");
+      assert.deepEqual(await files.statTarget(link), found);
+      await files.remove(link);
       await files.remove(path);
       await files.remove(path);
       assert.deepEqual(await files.list(inner), []);

@@ -19,6 +19,7 @@ export type Extra =
   | "tlsKeyFile"
   | "tlsCaFile"
   | "tlsClientCaFile"
+  | "tlsServerName"
   | "timeout"
   | "retries"
   | "configFile"
@@ -325,6 +326,15 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     mesh: true,
     help: "PEM file with the authorities that verify servers",
     initial: "the system's",
+  },
+  tls_server_name: {
+    sets: "tlsServerName",
+    yields: true,
+    sharesVariables: true,
+    kind: "text",
+    mesh: true,
+    help: "Name that the certificate of each called node must have",
+    initial: "the node's address",
   },
   tls_client_ca_file: {
     sets: "tlsClientCaFile",

@@ -33,6 +33,7 @@ import type { OwnFlag, OwnFlags, OwnFlagValues } from "../model/custom_flags.ts"
 import { type ConfiguredPlugin, isConfigured, type PluginDefinition } from "../plugin/plugin.ts";
 import type { PluginCatalog } from "./plugin_catalog.ts";
 import { type ResourceSettings, resourceSettings, settingInCode } from "./resource_settings.ts";
+import { NODE_NAME } from "../system/fetch.ts";
 
 /** Options of {@link readSettings}. */
 export interface ReadOptions {
@@ -155,7 +156,7 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     }
   }
   const origins = new Origins(from);
-  const { tlsEnabled, tlsCertFile, tlsKeyFile, tlsCaFile, tlsClientCaFile, ...rest } = found;
+  const { tlsEnabled, tlsCertFile, tlsKeyFile, tlsCaFile, tlsClientCaFile, tlsServerName, ...rest } = found;
   const {
     timeout,
     retries,
@@ -200,7 +201,11 @@ export async function readSettings(platform: Platform, options: ReadOptions): Pr
     options: { ...plain as ServiceOptions, ...plugins.options },
     origins,
     policy: defined({ timeout, retries }),
-    tls: { ...await readTls(), ...defined({ enabled: tlsEnabled }) },
+    tls: {
+      ...await readTls(),
+      ...defined({ enabled: tlsEnabled }),
+      ...tlsServerName ? { [NODE_NAME]: tlsServerName } : {},
+    },
     ...(files ? { readTls } : {}),
     own: valuesOf(own, {
       line,
@@ -261,7 +266,7 @@ export function withSettings(options: ServiceOptions, settings: Settings): Servi
     ...(filters.length === 0 ? {} : { filters: [...options.filters ?? [], ...filters] }),
     ...(weights.length === 0 ? {} : { weights: [...options.weights ?? [], ...weights] }),
     // A copy: renewed certificates are written into it.
-    ...(options.tls === undefined && Object.keys(tls).length === 0
+    ...(options.tls === undefined && Reflect.ownKeys(tls).length === 0
       ? {}
       : { tls: { ...options.tls, ...tls } }),
     ...(Object.keys(settings.policy).length === 0

@@ -150,6 +150,7 @@ describe("each flag", () => {
       "tls_cert_file",
       "tls_client_ca_file",
       "tls_key_file",
+      "tls_server_name",
     ]);
   });
 

@@ -64,6 +64,8 @@ export interface SiteDoorOptions extends LocalDoorOptions {
   readonly server?: "native";
   /** Counts the responses. @default {they are not counted} */
   readonly stats?: SiteStats | undefined;
+  /** Returns whether the process is ready, for `/readyz` at its port. @default {that path is not served} */
+  readonly isReady?: (() => boolean) | undefined;
 }
 
 /** What the edge knows about a request. */

@@ -101,6 +101,12 @@ export function readinessOf(parts: ServiceParts): Omit<OpsOptions, "metrics"> {
   };
 }
 
+/** Whether the node is ready by the last result of its checks. It starts no check. */
+export function wasReady(parts: ServiceParts): boolean {
+  return parts.how.health() === "ok" && parts.readiness.failing === undefined &&
+    deafnessOf(parts).length === 0;
+}
+
 /** Returns the subscriptions that keep the node from being ready, each with its problem. */
 function deafnessOf(
   { how: { handled, routes }, subscriptions }: ServiceParts,

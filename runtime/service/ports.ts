@@ -22,6 +22,7 @@ import type { MeshCore } from "../mesh/mesh_core.ts";
 import { routeProcess } from "../mesh/own_parts.ts";
 import type { FetchDoor } from "./fetch_door.ts";
 import { servePublic } from "./public_port.ts";
+import { readinessProtocol } from "../rest/readiness_probe.ts";
 import type { DeclaredRoutes } from "../rest/service_routes.ts";
 import { createRoutes, routesFirst, routesOr, type RoutesProtocol } from "./routes.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
@@ -52,6 +53,8 @@ export interface PortsOptions {
   readonly accept: CallHandler;
   /** Returns the options of `/healthz`, `/readyz` and `/metrics`. */
   readonly ops: () => OpsOptions;
+  /** Returns whether the node is ready, by the last result of its checks. */
+  readonly isReady: () => boolean;
   /** Takes the work that a request leaves behind. */
   readonly mesh: Pick<MeshCore, "waitUntil" | "use">;
   /** Aborted when the service stops. */
@@ -182,7 +185,9 @@ export class Ports {
       });
       this.appRoutes = app?.paths ?? [];
       if (app !== undefined) mounted.push(app);
-      if (open !== undefined) await this.listenPublic(signal, this.#publicProtocols(declared, app));
+      if (open !== undefined) {
+        await this.listenPublic(signal, this.#publicProtocols(declared, app, { hasProbe: true }));
+      }
       const serve = platform.serve({
         ...listen,
         started: this.#started.promise,
@@ -264,14 +269,17 @@ export class Ports {
   #publicProtocols(
     declared: DeclaredRoutes | undefined,
     app: RoutesProtocol | undefined,
+    { hasProbe = false } = {},
   ): readonly Protocol[] {
     const { mesh, stopping, how: { onlySite, options: { web }, components: { log, inScope } } } =
       this.#options;
+    // Another server has its own `/readyz`, and so has a platform on the edge.
+    const isReady = hasProbe ? this.#options.isReady : undefined;
     if (web === undefined) {
       this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
-      return declared === undefined
-        ? [app ?? []].flat()
-        : [declared, ...routesOr(declared.otherMethods, app)];
+      const rest = declared === undefined ? [app ?? []].flat() : routesOr(declared.otherMethods, app);
+      const probe = isReady === undefined ? [] : routesOr(readinessProtocol(isReady), app).slice(0, 1);
+      return [declared ?? [], probe, rest].flat();
     }
     if (app !== undefined) {
       log.warn(
@@ -285,6 +293,7 @@ export class Ports {
       clock: withSharedTimers(this.#options.how.system.clock),
       stopping,
       stats: this.siteStats,
+      isReady,
       waitUntil: (work) => mesh.waitUntil(work),
       process: () => mesh.use(routeProcess),
     };

@@ -28,7 +28,7 @@ import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { renewTls } from "./tls_renewal.ts";
 import { closeAll, type Deadline, deadlineIn, Phases } from "../mesh/phases.ts";
 import { warnOfMesh } from "./mesh_warnings.ts";
-import { debugInfoOf, readinessOf } from "./node_report.ts";
+import { debugInfoOf, readinessOf, wasReady } from "./node_report.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
 import { addressCheck, OwnRecords } from "./own_records.ts";
 import type { ServiceParts } from "./service_parts.ts";
@@ -155,7 +155,13 @@ export class ServiceRuntime implements ServiceParts {
     Object.assign(noteAndAccept, this.server.accept);
     const accept = this.readiness.hasChecks ? noteAndAccept : this.server.accept;
     offerPacking(accept);
-    this.ports = new Ports({ ...shared, accept, ops: () => this.#ops, mesh: this.mesh });
+    this.ports = new Ports({
+      ...shared,
+      accept,
+      ops: () => this.#ops,
+      isReady: () => wasReady(this),
+      mesh: this.mesh,
+    });
     this.subscriptions = new Subscriptions({
       ...shared,
       outgoing: this.mesh,

@@ -69,6 +69,15 @@ export function withServerNames(
   });
 }
 
+/** The key of `--tls_server_name` in TLS options. Plugins get the same options for their servers, and ignore a symbol. */
+export const NODE_NAME: unique symbol = /* @__PURE__ */ Symbol.for("muon.tls.nodeName");
+
+/** Returns TLS options that accept only the name of `--tls_server_name`; `undefined` if that flag is not set. */
+export function withNodeName(tls: PeerTlsOptions | undefined): PeerTlsOptions | undefined {
+  const name = (tls as { readonly [NODE_NAME]?: string } | undefined)?.[NODE_NAME];
+  return name === undefined ? undefined : withServerNames(tls, [name], { only: true });
+}
+
 const responses = new WeakMap<ReadableStream, Response>();
 
 /**

@@ -419,6 +419,12 @@ export interface System {
   readonly platform: Platform;
 }
 
+/** What muon's own {@link Files} can do in addition. */
+export interface FollowsLinks {
+  /** As {@link Files.stat}, for the file at the end of all links. @default {links are not followed} */
+  statTarget?(path: string): Promise<FileInfo | undefined>;
+}
+
 /** What muon's own platforms say about the way in which their runtime loads modules. */
 export interface ModuleLoading {
   /** Whether a saved file evaluates the program again within its process, as under `bun --hot`. @default {false} */

@@ -8,7 +8,7 @@
 import { messageOf, MuonError } from "../model/errors.ts";
 import { fromBase64, text, toBase64, utf8 } from "../util/bytes.ts";
 import { outsideOfTime } from "./clock.ts";
-import type { System } from "./platform.ts";
+import type { FileInfo, FollowsLinks, System } from "./platform.ts";
 import { checkFormat, markerIn } from "../model/stored_format.ts";
 import { isOutOfFiles, RAISE_FILE_LIMIT } from "./system_error.ts";
 
@@ -19,6 +19,8 @@ export const PROOF = "muon-proof";
 const SIZE = 32;
 /** How long a proof is valid, and how far two clocks may differ, in ms. */
 const VALID = 60_000;
+/** The user id of root. */
+const ROOT = 0;
 const FORM = /^(\d{1,15})\.([A-Za-z\d+/]{43}=)$/;
 
 /**
@@ -91,10 +93,10 @@ export class UserKey {
       const info = await files!.stat(path);
       if (info === undefined) return undefined;
       if (uid !== undefined && info.owner !== undefined && info.owner !== uid) {
-        throw unusable(`${path} belongs to another user`, "remove it");
-      }
-      // A link has no mode of its own.
-      if (info.kind === "file" && info.mode !== undefined && (info.mode & 0o077) !== 0) {
+        const isLinkOfRoot = info.kind === "other" && info.owner === ROOT;
+        checkMounted(path, isLinkOfRoot ? await (files as FollowsLinks).statTarget?.(path) : info);
+      } else if (info.kind === "file" && info.mode !== undefined && (info.mode & 0o077) !== 0) {
+        // A link has no mode of its own.
         throw unusable(`other users may read ${path}`, "remove it, and a new one is created");
       }
       const content = text((await files!.read(path))!);
@@ -119,6 +121,19 @@ export class UserKey {
     }
     // Another process may have written its own in the meantime.
     return (await this.#read())!;
+  }
+}
+
+/** Accepts a key that root has given to a group, as Kubernetes does with a mounted Secret. Root can read any key anyway. */
+function checkMounted(path: string, file: FileInfo | undefined): void {
+  if (file?.kind !== "file" || file.owner !== ROOT) {
+    throw unusable(`${path} belongs to another user`, "remove it");
+  }
+  if (file.mode === undefined || (file.mode & 0o037) !== 0) {
+    throw unusable(
+      `other users may read or change ${path}`,
+      "give it the mode 0440, which for a Secret is defaultMode: 0440",
+    );
   }
 }
 

@@ -52,3 +52,30 @@ test("a key file that others can read, or that contains no key, is refused", asy
   await files.writeAtomic(PATH, new Uint8Array([65, 65, 65, 65]), { mode: 0o600 });
   await assert.rejects(caller.proofFor("greeter-1"), /contains no key; remove it/);
 });
+
+test("a key of root is accepted, also behind a link of root, if only its group may read it", async () => {
+  const { clock, files, caller } = users();
+  const proof = await caller.proofFor("greeter-1");
+  const check = (entry, target?) => {
+    const system = createVirtualSystem({ clock });
+    const mounted = {
+      read: (path) => files.read(path),
+      stat: async () => entry,
+      statTarget: async () => target,
+    };
+    const platform = Object.create(system.platform, { uid: { value: 1000 }, files: { value: mounted } });
+    return new UserKey({ ...system, platform }).problemOf(proof, "greeter-1");
+  };
+  const file = (owner, mode) => ({ kind: "file", owner, mode });
+  const link = (owner) => ({ kind: "other", owner, mode: 0o777 });
+  assert.equal(await check(file(0, 0o440)), undefined);
+  assert.equal(await check(link(0), file(0, 0o640)), undefined);
+  for (const mode of [0o444, 0o460, 0o442, undefined]) {
+    await assert.rejects(check(file(0, mode)), /defaultMode: 0440/);
+    await assert.rejects(check(link(0), file(0, mode)), /defaultMode: 0440/);
+  }
+  const foreign = [[file(7, 0o440)], [link(7), file(0, 0o440)], [link(0), file(7, 0o440)], [link(0)]];
+  for (const [entry, target] of [...foreign, [{ kind: "directory", owner: 0, mode: 0o440 }]]) {
+    await assert.rejects(check(entry, target), /belongs to another user/);
+  }
+});

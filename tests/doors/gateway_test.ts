@@ -121,6 +121,7 @@ test("nothing that is not declared can be called at the gateway, from any page o
         // A preflight request calls nothing.
         if (method === "OPTIONS" && response.status === 204) continue;
         if (path === "/healthz" && method === "GET" && text === '{"status":"ok"}') continue;
+        if (path === "/readyz" && method === "GET" && text === '{"status":"ready"}') continue;
         // `GET /orders/remove` is the declared route with the id "remove".
         if (path === "/orders/remove" && method === "GET" && response.status === 200) continue;
         assert.ok([401, 403, 404, 405, 415].includes(response.status), what);

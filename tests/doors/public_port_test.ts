@@ -30,7 +30,7 @@ test("the public port serves only routes, and closes after the last response", a
   assert.equal(await status(service.publicAddress, "/"), 200);
   for (const path of ["/metrics", "/healthz", "/readyz"]) {
     assert.equal(await status(service.address, path), 200);
-    assert.equal(await status(service.publicAddress, path), 404);
+    assert.equal(await status(service.publicAddress, path), path === "/readyz" ? 200 : 404);
   }
   for (const path of ["/greeter.Greeter/Hello", "/greeter.Debug/Describe", "/"]) {
     assert.equal(await status(service.publicAddress, path, "POST"), 404);

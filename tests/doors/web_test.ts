@@ -104,7 +104,6 @@ test("an empty site serves only routes", async () => {
         "POST /shop/list",
         "POST /shop.Shop/Hidden",
         "GET /openapi.json",
-        "GET /readyz",
       ]
     ) {
       assert.equal((await door.send(line)).status, 404, line);

@@ -12,6 +12,8 @@ import { createMemoryRegistry } from "../../runtime/registry/memory.ts";
 import { RENEWAL } from "../../runtime/service/tls_renewal.ts";
 import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { CA_CERT, CLIENT_CERT, CLIENT_KEY, SERVER_CERT, SERVER_KEY } from "../fixtures/tls.ts";
+import { runMuon } from "../support/command.ts";
+import { NEEDS_LINUX } from "../support/systems.ts";
 
 const memory = { registry: "memory", broker: "memory", log: SILENT } as const;
 const definition: ServiceDefinition = {
@@ -229,3 +231,53 @@ for (const transport of ["http", "mucp", "grpc"]) {
     });
   }
 }
+
+test(
+  "with --tls_server_name, a node must show that name, whatever its address",
+  { skip: NEEDS_LINUX },
+  async () => {
+    const real = await system();
+    const registry = createMemoryRegistry({ system: real });
+    const options = { registry, broker: "http", log: SILENT, tls: { ca: CA_CERT }, grpc: true };
+    const naming = (name) => {
+      const env = { value: (key) => key === "MUON_TLS_SERVER_NAME" ? name : undefined };
+      return { ...real, platform: Object.create(real.platform, { env }) };
+    };
+    // The certificate is for localhost and 127.0.0.1.
+    const rows = [
+      ["127.0.0.2", undefined, false],
+      ["127.0.0.2", "localhost", true],
+      ["127.0.0.1", "other.example", false],
+    ];
+    for (const [host, name, isAccepted] of rows) {
+      const tls = { cert: SERVER_CERT, key: SERVER_KEY };
+      // A record cannot choose another name than the flag.
+      const metadata = name === "other.example" ? { muon_server_names: "localhost" } : {};
+      await using service = createService({ ...options, tls, metadata, address: `${host}:0` })
+        .handle(definition, { hello: () => "hi" }).subscribe("a", () => {});
+      await service.start();
+      for (const transport of ["ws", "http", "mucp", "grpc"]) {
+        const { grpc: _, ...client } = options;
+        await using mesh = await connect({ ...client, transport, system: naming(name) });
+        const call = mesh.call("test.secure", "Secure.Hello", undefined, { retries: 0 });
+        const result = await Promise.resolve(call).catch((error) => error.status);
+        assert.equal(result, isAccepted ? "hi" : "unavailable", `${transport} ${host} ${name}`);
+        if (transport !== "ws") continue;
+        const { accepted } = await mesh.publish("a", {}).catch(() => ({ accepted: 0 }));
+        assert.equal(accepted, Number(isAccepted), `event ${host} ${name}`);
+      }
+    }
+  },
+);
+
+test("muon call reaches a forwarded port with TLS, without the registry", async () => {
+  const tls = { cert: SERVER_CERT, key: SERVER_KEY };
+  await using service = createService({ ...memory, namespace: "shop", tls }).handle(definition, {
+    hello: () => "hi",
+  });
+  await service.start();
+  const line = `call test.secure hello --node wss://${service.address} --tls_server_name`;
+  const code = { ...memory, tls: { ca: CA_CERT } };
+  assert.equal(await runMuon(`${line} localhost`, { code }), '"hi"\n');
+  assert.match(await runMuon(`${line} other.example`, { code }), /certificate|cert's/);
+});

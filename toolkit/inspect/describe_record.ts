@@ -6,6 +6,9 @@
 
 import { toNode } from "../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../plugin.ts";
+import type { CallOptions } from "../../runtime/model/call.ts";
+import type { Caller } from "../../runtime/model/context.ts";
+import { UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 import type { Description } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { describeNodes } from "../../web/gateway/describe_nodes.ts";
@@ -46,4 +49,19 @@ export async function describeRecord(
     return undefined;
   });
   return withMethods({ ...record, describe: description }, description);
+}
+
+/**
+ * Returns a record with the methods of the service at the `address` of some call options, without the registry.
+ *
+ * @throws {MuonError} If no such service responds there.
+ */
+export async function describeAt(
+  mesh: Pick<Caller, "call">,
+  name: string,
+  options: CallOptions,
+): Promise<Described> {
+  const describe = await mesh.call<Description>(name, "Debug.Describe", undefined, options);
+  const record = { name, version: "", metadata: { [UNLISTED]: "true" }, endpoints: [], nodes: [] };
+  return withMethods({ ...record, describe }, describe);
 }

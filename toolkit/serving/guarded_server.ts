@@ -26,6 +26,9 @@ import { checkedOption, OptionError } from "../../runtime/config/option_error.ts
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
 import { LOGGED } from "../../web/gateway/outside_error.ts";
+import { pathOf } from "../../runtime/rest/front_door.ts";
+import { asksForReadiness, readinessAnswer } from "../../runtime/rest/readiness_probe.ts";
+import { responseOf } from "../../runtime/system/response.ts";
 
 /** Fewest characters of a token. */
 const SHORTEST_TOKEN = 16;
@@ -48,6 +51,11 @@ export interface Handlers extends Pick<SiteProtocol, "hasApp" | "native"> {
   readonly answer?: (request: BareRequest, peer: Peer) => BareAnswer | Promise<BareAnswer>;
   /** Takes the WebSockets that `sockets` does not. */
   readonly upgrade?: (request: BareRequest, peer: Peer) => ProxyAnswer | Promise<ProxyAnswer>;
+  /**
+   * Returns the result for a `/readyz` that the guard refuses, as a load balancer may ask by any name; `undefined`: the
+   * refusal stays.
+   */
+  readonly isReady?: () => boolean | undefined;
 }
 
 /** Paths of a server with their own handlers, origins and content types. Its names and its token apply to them, too. */
@@ -167,10 +175,18 @@ export async function serveGuarded(
 /** Returns the protocol whose handlers get the requests that a guard lets through. */
 function behind(
   guard: Guard,
-  { name, matches, fetch, answer, upgrade, door, hasApp }: Section & Pick<GuardOptions, "name" | "door">,
+  { name, matches, fetch, answer, upgrade, door, hasApp, isReady }:
+    & Section
+    & Pick<GuardOptions, "name" | "door">,
 ): SiteProtocol {
-  const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
+  const refuse = (request: BareRequest): Response | undefined => {
     const refused = guard.refuse(request);
+    const { method } = request;
+    const ready = refused && asksForReadiness({ method, path: pathOf(request) }) ? isReady?.() : undefined;
+    return ready === undefined ? refused : responseOf(readinessAnswer(method, ready));
+  };
+  const guarded = (respond: NonNullable<typeof answer>) => async (request: BareRequest, peer: Peer) => {
+    const refused = refuse(request);
     const response = refused === undefined ? await respond(request, peer) : answerOf(refused);
     return door === "web" ? response : guard.protectAnswer(response, request);
   };
@@ -180,7 +196,7 @@ function behind(
     hasApp,
     upgradesOnlySockets: true,
     async fetch(request, peer, connection) {
-      const response = guard.refuse(request) ?? await fetch(request, peer, connection);
+      const response = refuse(request) ?? await fetch(request, peer, connection);
       return door === "web" ? response : guard.protect(response, request);
     },
     ...(answer && { answer: guarded(answer) }),

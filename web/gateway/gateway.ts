@@ -43,6 +43,9 @@ import { MeshBackend } from "./mesh_backend.ts";
 import { settingsOf } from "../site/define.ts";
 import { WEB_TIMEOUT } from "../site/options.ts";
 import { Site } from "../site/site.ts";
+import { asksForReadiness, ownResponseToProbe, readinessAnswer } from "../../runtime/rest/readiness_probe.ts";
+import { type Answer, pathOf } from "../../runtime/rest/front_door.ts";
+import type { SiteArrival } from "../site/last_handler.ts";
 
 /** Options of {@link createGateway}. */
 export interface GatewayOptions extends AdmissionOptions {
@@ -165,18 +168,22 @@ export interface CommandRules {
   readonly requests?: RequestRecorder | undefined;
   /** The value of `--api_auth`, for the OpenAPI document. @default {none} */
   readonly auth?: string | undefined;
+  /** Whether the gateway serves `/readyz`. @default {false} */
+  readonly hasProbe?: boolean;
 }
 
 /** A gateway as a command serves it. */
 export interface CommandGateway extends ListedGateway {
   /** As {@link Gateway.fetch}, also for the runtime's own server. */
   respond(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response>;
+  /** Whether the gateway has seen the services that it expects, and does not stop. */
+  isReady(): boolean;
 }
 
 /** As {@link createGateway}, for a command. */
 export async function openGateway(
   options: GatewayOptions,
-  { hosts, refusesEmbedding, webTimeout, auth, requests }: CommandRules,
+  { hosts, refusesEmbedding, webTimeout, auth, requests, hasProbe }: CommandRules,
 ): Promise<CommandGateway> {
   const settings = options.web && settingsOf(options.web);
   const web = settings && { ...settings, timeout: webTimeout ?? settings.timeout ?? WEB_TIMEOUT };
@@ -219,6 +226,8 @@ export async function openGateway(
   const shared = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
   const stopping = new AbortController();
   const background = new BackgroundWork(log);
+  const isReady = (): boolean => !stopping.signal.aborted && backend.absences.awaited.size === 0;
+  const probe = hasProbe ? isReady : undefined;
   const site = web &&
     new Site(web, {
       ...shared,
@@ -229,6 +238,7 @@ export async function openGateway(
       inTurn,
       trustedProxies,
       stopping: stopping.signal,
+      isReady: probe,
       waitUntil: (work) => background.add(work),
       process: () => mesh.use(routeProcess),
     });
@@ -242,10 +252,19 @@ export async function openGateway(
     readsQueryToken: authorize !== undefined,
     handlers: [methodTimeouts(options.defaultTimeout), ...handlers],
   });
+  const answerProbe = async (request: BareRequest, arrival: ApiArrival): Promise<Awaited<Answer>> =>
+    await ownResponseToProbe(
+      (unserved) => dispatcher.answer(request, { ...arrival, unserved }),
+      (own) => own,
+    ) ??
+      readinessAnswer(request.method, isReady());
   const front = site ?? {
     answer: recording(
       requests,
-      (request: BareRequest, arrival: ApiArrival) => dispatcher.answer(request, arrival),
+      (request: BareRequest, arrival: SiteArrival): Answer =>
+        arrival.isReady && asksForReadiness({ method: request.method, path: pathOf(request) })
+          ? answerProbe(request, arrival)
+          : dispatcher.answer(request, arrival),
       ({ status }) => status,
     ),
   };
@@ -253,7 +272,8 @@ export async function openGateway(
   const streamAt = (path: string): ReturnType<Routes["match"]> =>
     site === undefined ? dispatcher.settings.router.streamAt(path.split("?", 1)[0]!) : undefined;
   const respond: CommandGateway["respond"] = async (request, peer, connection) =>
-    await site?.fetch(request, peer, connection) ?? responseOf(await front.answer(request, { peer }));
+    await site?.fetch(request, peer, connection) ??
+      responseOf(await front.answer(request, { peer, isReady: probe }));
   await backend.open();
   return {
     get routes(): Routes {
@@ -264,8 +284,9 @@ export async function openGateway(
       return (site ?? dispatcher).paths;
     },
     respond,
+    isReady,
     fetch: (request, { peer = { address: "" } } = {}) => respond(request, peer),
-    answer: (request, peer) => front.answer(request, { peer }),
+    answer: (request, peer) => front.answer(request, { peer, isReady: probe }),
     upgrade: (request, peer) => refuseUpgrade(request) ?? front.answer(request, { peer, isUpgrade: true }),
     takesSocket: (path) => streamAt(path) !== undefined,
     socket(socket, peer, head) {

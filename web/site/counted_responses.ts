@@ -14,7 +14,7 @@ export interface CountingOptions<R> {
   /** `undefined`: nothing is counted. */
   readonly stats: SiteStats | undefined;
   /** Whether a request is a load balancer's probe. Probes would hide the failures of a site with few visitors. */
-  readonly isProbe: (request: BareRequest) => boolean;
+  readonly isProbe: (request: BareRequest, arrival: SiteArrival) => boolean;
   readonly statusOf: (result: Awaited<R>) => number;
 }
 
@@ -25,7 +25,7 @@ export function counting<R>(
 ): (request: BareRequest, arrival: SiteArrival) => R {
   if (stats === undefined) return respond;
   return (request, arrival) => {
-    if (isProbe(request)) return respond(request, arrival);
+    if (isProbe(request, arrival)) return respond(request, arrival);
     let ofMethod: Answer | undefined;
     const count = (status: number): void => {
       if (ofMethod === undefined) return stats.addOwn(status);

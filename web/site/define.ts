@@ -122,6 +122,7 @@ function openDoor(
     answer: (request, peer) =>
       site.answer(request, {
         peer: app === undefined ? peer : withDestination(peer, request, sentUrlOf(request)),
+        isReady: options.isReady,
       }),
     fetch: (request: Request, peer: Peer, connection?: NativeConnection) =>
       site.fetch(request, withDestination(peer, request, request.url), connection),

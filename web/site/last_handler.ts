@@ -46,6 +46,8 @@ export interface SiteArrival extends ApiArrival {
   readonly context?: object | undefined;
   /** Set if the site has `server: "native"`, and the runtime's server has received the request. */
   readonly connection?: NativeConnection | undefined;
+  /** Returns whether the process is ready. @default {the site has no `/readyz`, as on the edge and in another server} */
+  readonly isReady?: (() => boolean) | undefined;
 }
 
 /** One request to the application. */
@@ -125,7 +127,10 @@ export class LastHandler implements Dispatch {
       cors: corsOf(context, passed.headers.get("origin")),
       metadata: this.metadataOf(context),
       hasPassed: (method) => this.#isFor(called = method, passed),
-      unserved: () => isUnserved = true,
+      unserved() {
+        isUnserved = true;
+        arrival.unserved?.();
+      },
       onCall: arrival.onCall,
     });
     answer = passage?.fromDoor?.(answer) ?? answer;

@@ -13,6 +13,12 @@ import { answerOf } from "../../runtime/system/web_messages.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { type Answer, pathOf, refuseHost } from "../../runtime/rest/front_door.ts";
 import { warningOfPages } from "../../runtime/rest/page_warning.ts";
+import {
+  asksForReadiness,
+  ownResponseToProbe,
+  READINESS,
+  readinessAnswer,
+} from "../../runtime/rest/readiness_probe.ts";
 import { refuse } from "../../runtime/rest/rest_server.ts";
 import type { BareAnswer, BareRequest, Peer } from "../../runtime/system/host.ts";
 import type { NativeConnection } from "../../runtime/system/native_server.ts";
@@ -42,7 +48,7 @@ export interface SiteOptions
     Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
     Pick<DispatcherOptions, "apiAuth" | "requests">,
     Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
-    Pick<SiteDoorOptions, "stats">,
+    Pick<SiteDoorOptions, "stats" | "isReady">,
     CorsOptions {
   /** Lets a request wait before the application runs. @default {it runs at once} */
   readonly inTurn?: InTurn | undefined;
@@ -117,18 +123,25 @@ export class Site {
     this.#ownRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
     this.#ownPaths = pathsOf(this.#ownRoutes);
-    const isProbe = (request: BareRequest): boolean => pathOf(request) === HEALTH;
+    const isProbe = (request: BareRequest, arrival: SiteArrival): boolean =>
+      pathOf(request) === HEALTH || this.#asksForReadiness(request, arrival);
     const observed = <R>(
       respond: (request: BareRequest, arrival: SiteArrival) => R,
       statusOf: (result: Awaited<R>) => number,
     ): (request: BareRequest, arrival: SiteArrival) => R | Promise<Awaited<R>> =>
       recording(options.requests, counting(respond, { stats: options.stats, isProbe, statusOf }), statusOf);
     this.respond = observed(
-      (request, arrival) => this.#respond(request, arrival),
+      (request, arrival) =>
+        this.#asksForReadiness(request, arrival)
+          ? this.#readiness(request, arrival)
+          : this.#respond(request, arrival),
       ({ response, upgrade }) => (upgrade ?? response).status,
     );
     this.#answerWithoutApp = observed(
-      (request, arrival): Answer => this.#health(request) ?? dispatcher.answer(request, arrival),
+      (request, arrival): Answer =>
+        this.#asksForReadiness(request, arrival)
+          ? this.#readiness(request, arrival).then(({ response }) => answerOf(response))
+          : this.#health(request) ?? dispatcher.answer(request, arrival),
       ({ status }) => status,
     );
   }
@@ -171,7 +184,8 @@ export class Site {
   /** Responds to the request of another server. With a `connection`, that server also accepts the WebSockets of methods. */
   async fetch(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response> {
     const isUpgrade = connection !== undefined && wantsSocket(request);
-    const { response, upgrade } = await this.respond(request, { peer, connection, isUpgrade });
+    const { isReady } = this.#options;
+    const { response, upgrade } = await this.respond(request, { peer, connection, isUpgrade, isReady });
     if (upgrade === undefined || connection === undefined) return response;
     if (upgrade.opened === undefined) {
       throw new TypeError('With server: "native", a handler cannot open a tunnel');
@@ -213,6 +227,22 @@ export class Site {
       const answer = refuse(request, result);
       return { response: responseOf(errorAnswer?.(answer, request) ?? answer) };
     });
+  }
+
+  #asksForReadiness(request: BareRequest, { isReady, isUpgrade }: SiteArrival): boolean {
+    return isReady !== undefined && !isUpgrade &&
+      asksForReadiness({ method: request.method, path: pathOf(request) }) &&
+      !this.declares(READINESS);
+  }
+
+  /** A load balancer may ask by any name, but only the site's own names reach the program. */
+  async #readiness(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
+    const serve = (unserved: () => void): Promise<SiteResponse> =>
+      this.#respond(request, { ...arrival, unserved });
+    const own = refuseHost(request, this.#settings) === undefined
+      ? await ownResponseToProbe(serve, ({ response }) => response)
+      : undefined;
+    return own ?? { response: responseOf(readinessAnswer(request.method, arrival.isReady!())) };
   }
 
   /** A load balancer has no password, and may ask by any name. */

@@ -33,7 +33,7 @@ import { HttpPublisher, type HttpPublisherOptions } from "./publisher.ts";
 import { receiver } from "./receiver.ts";
 import { BROADCAST, recordOf, type Subscriber, subscriberAt } from "./wire.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
-import { fetchOf } from "../../system/fetch.ts";
+import { fetchOf, withNodeName } from "../../system/fetch.ts";
 
 /** Options of {@link createHttpBroker}. */
 export interface HttpBrokerOptions extends HttpPublisherOptions {
@@ -254,7 +254,7 @@ export default /* @__PURE__ */ definePlugin({
   create: ({ system, log, registry, limits, tls, advertised, chosen }) =>
     createHttpBroker({
       chosen,
-      fetch: fetchOf(system.platform, tls),
+      fetch: fetchOf(system.platform, withNodeName(tls) ?? tls),
       system,
       registry,
       log,

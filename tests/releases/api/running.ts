@@ -39,6 +39,7 @@ import { add, type List } from "./list.ts";
 const REQUESTS: Readonly<Record<string, readonly string[]>> = {
   "api --enable_rpc --enable_stats": [
     "GET/healthz",
+    "GET/readyz",
     "GET/metrics",
     "GET/stats",
     "GET/docs",

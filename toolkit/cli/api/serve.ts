@@ -11,6 +11,7 @@ import type { Clock } from "../../../plugin.ts";
 import { CALL_POLICY, type Limits, limitsOf } from "../../../runtime/model/policy.ts";
 import { isProvider } from "../../../runtime/model/policy_provider.ts";
 import type { RecordedRequest } from "../../../runtime/model/span.ts";
+import { READINESS } from "../../../runtime/rest/readiness_probe.ts";
 import type { Web } from "../../../runtime/rest/web.ts";
 import { checkNativeServer } from "../../../runtime/system/native_server.ts";
 import { scoped, scopeRunner, type WithScope } from "../../../runtime/system/scopes.ts";
@@ -159,6 +160,7 @@ async function start(
       }, {
         hosts,
         refusesEmbedding: true,
+        hasProbe: true,
         webTimeout: line.flags.timeout,
         auth: flags.api_auth,
         requests: record && new RequestRecorder(line.system, record),
@@ -177,10 +179,8 @@ async function start(
   }
   // In the request's own context, which has the span of a tracer.
   const inScope = withScope && scopeRunner(withScope, { platform, log: line.log }).here;
-  const ops = await openOps(line, {
-    mesh,
-    routeOf: routeNames(gateway, { proxies, namespace, app: site?.app, prefix: site?.prefix }),
-  });
+  const routeOf = routeNames(gateway, { proxies, namespace, app: site?.app, prefix: site?.prefix });
+  const ops = await openOps(line, { mesh, routeOf });
   opened.push(ops);
   const listen = (): Promise<GuardedServer> =>
     serveGuarded(line, {
@@ -202,6 +202,7 @@ async function start(
       hasApp: false,
       ...needs,
       sockets: gateway,
+      isReady: () => routeOf("GET", READINESS) === undefined ? gateway.isReady() : undefined,
       ops,
     });
   claimPort?.();

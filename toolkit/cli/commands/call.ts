@@ -10,6 +10,7 @@ import { osCredentials } from "../../../os/auth/credentials.ts";
 import type { Decision, EndpointDescription, ValueRecord, Weight } from "../../../plugin.ts";
 import { withNativeTypes } from "../../../runtime/model/schema/json_input.ts";
 import { Shape } from "../../../runtime/model/schema/json_shape.ts";
+import { describeAt } from "../../inspect/describe_record.ts";
 import { checked, defineCommand, type Io, wrongUse } from "../command.ts";
 import { readInput, readItems } from "../input.ts";
 import { describeRecord, toNode, withAllMethods } from "../nodes.ts";
@@ -29,7 +30,8 @@ export default defineCommand({
   ],
   details:
     "INPUT is name=text, or name:=JSON; one JSON value; @FILE; or - for stdin. A text becomes a number, true or false\n" +
-    "where the method wants one. A method that takes a stream reads it from stdin, one JSON value a line.",
+    "where the method wants one. A method that takes a stream reads it from stdin, one JSON value a line.\n" +
+    "With --node ws://HOST:PORT or wss://HOST:PORT, muon calls that port without the registry, as for a forwarded port.",
   flags: {
     why: { type: "boolean", help: "Say which nodes there were, and why one was picked" },
     node: { type: "string", help: "Only this node: the beginning of its id, or its address" },
@@ -50,19 +52,23 @@ export default defineCommand({
       throw wrongUse(`--first must be at least 1: current value is ${first}`, "muon help call");
     }
     const mesh = await line.mesh();
-    const records = await withAllMethods(
-      line,
-      await findService(mesh.registry, service, io.signal),
-      io.signal,
+    // A guest must not choose where this process connects to.
+    const address = io.guest === undefined && /^wss?:\/\//.test(node ?? "") ? node : undefined;
+    const atAddress = address === undefined ? undefined : await checked(
+      () => describeAt(mesh, service, { address, timeout, metadata, signal: io.signal }),
+      "muon help call",
     );
+    const records = atAddress === undefined
+      ? await withAllMethods(line, await findService(mesh.registry, service, io.signal), io.signal)
+      : [atAddress];
     const endpoint = io.guest?.method(records, method) ?? findMethod(records, method);
     const { kind, stream } = endpoint?.metadata ?? {};
     const how = { io, type: endpoint?.request };
     let asked: Promise<EndpointDescription | undefined> | undefined;
     const described = () =>
-      asked ??= describeRecord(line, records.at(-1)!, io.signal).then(({ describe }) =>
-        describe?.endpoints.find(({ name }) => name === endpoint!.name)
-      );
+      asked ??= Promise.resolve(atAddress ?? describeRecord(line, records.at(-1)!, io.signal)).then((
+        { describe },
+      ) => describe?.endpoints.find(({ name }) => name === endpoint!.name));
     // JSON has no dates and bytes. Where a method takes some, its record has no type.
     const schema = endpoint?.metadata.schema !== undefined && hasUntyped(endpoint.request)
       ? (await described())?.input
@@ -90,7 +96,11 @@ export default defineCommand({
     const started = clock.now();
     const start = () =>
       mesh.call(service, endpoint?.name ?? method, input, {
-        ...(node === undefined ? {} : toNode(findNode(records, node))),
+        ...(address !== undefined
+          ? { address, retries: 0 }
+          : node === undefined
+          ? {}
+          : toNode(findNode(records, node))),
         ...(timeout === undefined ? {} : { timeout }),
         metadata: sent,
         ...(weights.length === 0 ? {} : { weights }),

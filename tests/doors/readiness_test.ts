@@ -1,0 +1,140 @@
+/** `/readyz` at a public port and at a gateway: without details, without starting a check, and behind the program's own. */
+// test: heavy
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { after, test } from "node:test";
+import { Hono } from "hono";
+import { createService, fetchHandler, Method, MuonError, Service, system } from "../../mod.ts";
+import { VirtualClock } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+import { defineWeb, staticFiles } from "../../web/site/mod.ts";
+import { commandDoor, doorAt, IN_PROCESS, publicDoor, siteDoors } from "../support/doors.ts";
+
+const READY = [200, '{"status":"ready"}'];
+const NOT_READY = [503, '{"status":"not ready"}'];
+const BALANCER = { headers: { host: "balancer" } };
+
+const folder = mkdtempSync(join(tmpdir(), "muon-readiness-"));
+writeFileSync(join(folder, "index.html"), "page");
+after(() => rmSync(folder, { recursive: true }));
+
+@Service("shop")
+class Shop {
+  @Method({ http: "GET /books" })
+  list() {
+    return "books";
+  }
+}
+
+@Service("links")
+class Links {
+  @Method({ http: "GET /:name" })
+  follow() {
+    throw new MuonError("not_found", "no such link");
+  }
+}
+
+async function probe(door, request?, method = "GET") {
+  const { status, text } = await door.send(`${method} /readyz`, request);
+  return [status, text];
+}
+
+/** Returns what a site responds at the doors that have a port of their own, and checks that these agree. */
+async function atPorts(web, request?) {
+  await using site = await siteDoors([Shop], defineWeb(web));
+  const { edge: _, gateway: __, ...ports } = site.doors;
+  const expected = await probe(ports.public, request);
+  for (const [name, door] of Object.entries(ports)) {
+    assert.deepEqual(await probe(door, request), expected, name);
+  }
+  return expected;
+}
+
+test("a public port responds with the last result of the checks, and starts none", async () => {
+  for (const web of [undefined, defineWeb({}), defineWeb({ app: new Hono() })]) {
+    const clock = new VirtualClock();
+    let [runs, isUp] = [0, true];
+    const checks = { "secret database": () => (runs++, isUp) };
+    await using door = await publicDoor([Shop], { web, checks, system: { ...await system(), clock } });
+    // Without a site, the node is now idle, and a probe at its own port would start the checks.
+    await clock.advance(300_000);
+    isUp = false;
+    const before = runs;
+    assert.deepEqual(await probe(door), READY);
+    assert.deepEqual(await probe(door, {}, "HEAD"), [200, ""]);
+    assert.equal((await probe(door, {}, "POST"))[0], 404);
+    assert.equal(runs, before);
+    await clock.advance(20_000);
+    assert.deepEqual(await probe(door), NOT_READY);
+    assert.doesNotMatch(await door.service.metrics(), /^muon_site_responses_total\{.*\} [2-9]/m);
+  }
+});
+
+test("a public port is not ready once its service begins to stop", async () => {
+  let seen;
+  const beforeStop = async () => void (seen = await probe(door));
+  const door = await publicDoor([Shop], { beforeStop });
+  await door[Symbol.asyncDispose]();
+  assert.deepEqual(seen, NOT_READY);
+});
+
+test("a site responds at its port and at a gateway, by any name, and in place of a page for 404", async () => {
+  assert.deepEqual(await atPorts({}), READY);
+  assert.deepEqual(await atPorts({ prefix: "/api", app: new Hono() }, BALANCER), READY);
+  assert.deepEqual(await atPorts({ app: new Hono().notFound((c) => c.text("missing", 404)) }), READY);
+});
+
+test("a site's own route, middleware, handler and fallback page win", async () => {
+  const own = (status = 200) => (c) => c.text("own", status);
+  assert.deepEqual(await atPorts({ app: new Hono().get("/readyz", own(404)) }), [404, "own"]);
+  assert.deepEqual(await atPorts({ app: new Hono().get("/:page", own(404)) }), [404, "own"]);
+  assert.deepEqual(await atPorts({ app: new Hono().use(own(401)) }), [401, "own"]);
+  assert.deepEqual(await atPorts({ app: new Hono().notFound(own()) }), [200, "own"]);
+  const handlers = [staticFiles(folder, { fallback: "index.html" })];
+  assert.deepEqual(await atPorts({ handlers }, { headers: { accept: "text/html" } }), [200, "page"]);
+  await using site = await siteDoors([Shop], defineWeb({ app: new Hono().get("/readyz", own()) }));
+  await site.each(async (door, name) => {
+    if (name !== "edge") assert.equal((await probe(door, BALANCER))[0], 403);
+  });
+});
+
+test("without a site, the route of a method and those of service.app win", async () => {
+  await using links = await publicDoor([Links]);
+  assert.match((await probe(links))[1], /no such link/);
+  await using api = await commandDoor("api");
+  assert.match((await probe(api))[1], /no such link/);
+  for (const [path, expected] of [["/readyz", [200, "own"]], ["*", [200, "own"]], ["/other", READY]]) {
+    await using service = createService({ ...IN_PROCESS, publicAddress: "127.0.0.1:0" }).handle(Shop)
+      .app((app) => app.get(path, (c) => c.text("own")));
+    await service.start();
+    assert.deepEqual(await probe(doorAt(service.publicAddress!)), expected, path);
+  }
+});
+
+test("the edge, createGateway and fetchHandler leave the path to the server around them", async () => {
+  await using site = await siteDoors([Shop], defineWeb({}));
+  for (const door of [site.doors.edge, site.doors.gateway]) assert.equal((await probe(door))[0], 404);
+  for (const web of [undefined, defineWeb({})]) {
+    await using service = createService({ ...IN_PROCESS, web, publicAddress: "127.0.0.1:0" }).handle(Shop);
+    const handler = fetchHandler(service);
+    await service.start();
+    assert.equal((await handler(new Request("http://localhost/readyz"))).status, 404);
+  }
+});
+
+test("a gateway needs no token for it, and is ready when it has seen the services that it expects", async () => {
+  const keys = join(folder, "keys.txt");
+  writeFileSync(keys, `ann ${"0".repeat(64)} shop.*\n`);
+  for (const flags of [`--api_auth 'keys:${keys}'`, "--api_handler proxy", "--api_namespace go.micro"]) {
+    await using api = await commandDoor("api", flags);
+    assert.deepEqual(await probe(api), READY, flags);
+  }
+  await using api = await commandDoor("api", "--api_expect shop");
+  assert.equal((await probe(api))[0], 503);
+  assert.deepEqual(await probe(api, BALANCER), NOT_READY);
+  await using _ = await publicDoor([Shop]);
+  await until(async () => (await probe(api))[0] === 200);
+  assert.deepEqual(await probe(api, BALANCER), READY);
+});
