@@ -274,7 +274,7 @@ export class Ports {
     const { mesh, stopping, how: { onlySite, options: { web }, components: { log, inScope } } } =
       this.#options;
     // Another server has its own `/readyz`, and so has a platform on the edge.
-    const isReady = hasProbe ? this.#options.isReady : undefined;
+    const isReady = hasProbe && this.#options.how.options.ops !== false ? this.#options.isReady : undefined;
     if (web === undefined) {
       this.#publicPaths = [...routesOf(this.#services), ...app?.paths ?? []];
       const rest = declared === undefined ? [app ?? []].flat() : routesOr(declared.otherMethods, app);

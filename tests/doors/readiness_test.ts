@@ -80,6 +80,11 @@ test("a public port is not ready once its service begins to stop", async () => {
   assert.deepEqual(seen, NOT_READY);
 });
 
+test("ops: false turns it off", async () => {
+  await using door = await publicDoor([Shop], { ops: false });
+  assert.equal((await probe(door))[0], 404);
+});
+
 test("a site responds at its port and at a gateway, by any name, and in place of a page for 404", async () => {
   assert.deepEqual(await atPorts({}), READY);
   assert.deepEqual(await atPorts({ prefix: "/api", app: new Hono() }, BALANCER), READY);

@@ -4,10 +4,11 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
+import { imageFilesOf } from "../../toolkit/cli/project_image.ts";
 import { sourcesOf } from "../../toolkit/cli/project_template.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
-import { assertContainersServe } from "../support/dockerfiles.ts";
+import { buildImage } from "../support/dockerfiles.ts";
 import { copySources, repository } from "../support/package.ts";
 import { blockWith, Project } from "../support/project.ts";
 
@@ -69,7 +70,13 @@ test("Deno runs, checks and tests a project that links a clone, and serves muon'
   );
   await using project = await Project.of("greeter", config);
   await copySources(join(project.folder, "vendor", "muon"));
-  await assertContainersServe(project);
+  const image = imageFilesOf("deno", { path: "./vendor/muon", isClone: true });
+  for (const [name, text] of Object.entries(image)) await project.write(name, text);
+  await using container = (await buildImage(project, project.folder)).run({
+    env: { MUON_LOG_FORMAT: "text" },
+  });
+  await container.ready(/muon: greeter/);
+  await container.stop();
   const entries = ["os", "os/services", "plugin", "edge", "gateway", "protobuf"];
   const imports = entries.map((entry) => `import "@muon/muon/${entry}";\n`).join("");
   await project.write("main_test.ts", imports + sourcesOf("greeter")["main_test.ts"]);

@@ -1,4 +1,4 @@
-/** The ways in of docs/guides/install.md that need no git, and the guides' Dockerfiles. */
+/** The ways in of docs/guides/install.md that need no git. */
 // test: once
 // test: installs
 // test: posix
@@ -6,7 +6,6 @@
 import { dirname } from "node:path";
 import { test } from "node:test";
 import { RUNTIMES } from "../../tools/runtimes.ts";
-import { assertContainersServe } from "../support/dockerfiles.ts";
 import { builtPackage } from "../support/package.ts";
 import { blockWith, Project } from "../support/project.ts";
 
@@ -19,13 +18,12 @@ async function installed(by: string) {
   return project;
 }
 
-test("npm installs the packed file, for Deno's checker and for containers, too", async () => {
+test("npm installs the packed file, for Deno's checker, too", async () => {
   await using project = await installed("npm install");
   await project.sh("npm install --save-dev @types/node@24");
   await project.write("tsconfig.json", await blockWith("docs/guides/install.md", "// tsconfig.json"));
   await project.write("main_test.ts", `import "./main.ts";\nDeno.test("has Deno's types", () => {});`);
   await project.sh("deno check && deno test -A");
-  await assertContainersServe(project);
 });
 
 test("pnpm installs the packed file", async () => {

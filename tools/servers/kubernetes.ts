@@ -1,6 +1,6 @@
 /**
  * The API server of Kubernetes, with an etcd of its own. There is no kubelet: tests write the status of pods
- * themselves. They can start the controller of EndpointSlices.
+ * themselves. They can start controllers.
  *
  * @module
  */
@@ -46,8 +46,19 @@ export function askKubernetes({ folder, ports: [port] }: Setup, line: string, bo
   });
 }
 
-/** Starts the controller that writes the EndpointSlices of Services. It comes with the API server's package. */
-export function startSliceController({ program, folder, ports: [port] }: Setup): AsyncDisposable {
+/** The package of conda-forge with `kubectl`. */
+export const KUBECTL = "kubernetes-client=1.34.3";
+
+/** Starts the controller that writes the EndpointSlices of Services. */
+export function startSliceController(setup: Setup): AsyncDisposable {
+  return startControllers(setup, ["endpointslice"]);
+}
+
+/** Starts controllers, which come with the API server's package. Writes the file `kubeconfig` into the server's folder. */
+export function startControllers(
+  { program, folder, ports: [port] }: Setup,
+  names: readonly string[],
+): AsyncDisposable {
   const cluster = { server: `https://127.0.0.1:${port}`, "certificate-authority": "ca.crt" };
   const config = {
     "current-context": "test",
@@ -58,7 +69,7 @@ export function startSliceController({ program, folder, ports: [port] }: Setup):
   writeFileSync(join(folder, "kubeconfig"), JSON.stringify(config));
   const child = spawn("setpriv", [
     ...["--pdeathsig", "KILL", join(program, "..", "kube-controller-manager"), "--kubeconfig=kubeconfig"],
-    ...["--controllers=endpointslice", "--leader-elect=false", "--secure-port=0"],
+    ...[`--controllers=${names.join()}`, "--leader-elect=false", "--secure-port=0"],
   ], { cwd: folder, stdio: "ignore" });
   const ended = once(child, "exit");
   return {

@@ -6,6 +6,7 @@ import { fileReason } from "../../../runtime/system/file_error.ts";
 import { checked, CommandError, defineCommand, wrongUse } from "../command.ts";
 import { writeNote } from "../errors.ts";
 import { nameDeclarationsInFull, shareOwnPackage, VENDOR } from "../own_package.ts";
+import { imageFilesOf } from "../project_image.ts";
 import { readmeOf } from "../project_readme.ts";
 import { EDGE_TEMPLATES, namespaceOf, sourcesOf, TEMPLATES } from "../project_template.ts";
 import { jsonLine } from "../view/json.ts";
@@ -57,10 +58,12 @@ export default defineCommand({
     const folder = resolve(name);
     const muon = await shareOwnPackage(folder);
     if (edge && muon?.isClone === false) await nameDeclarationsInFull(folder);
+    const place = muon ?? { path: VENDOR, isClone: true };
     const files = {
       ...sourcesOf(name, { route: edge }),
-      ...runtime.manifests(name, muon ?? { path: VENDOR, isClone: true }),
+      ...runtime.manifests(name, place),
       "README.md": readmeOf(name, { template: runtime, runtime: chosen, muon }),
+      ...!edge && imageFilesOf(chosen, place),
     };
     for (const [file, text] of Object.entries(files)) await writeFile(join(folder, file), text);
     const paths = Object.keys(files).map((file) => `${name}/${file}`);
