@@ -23,6 +23,27 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     reason: "The test expects that the default of z.date() is not stored.",
   },
   {
+    file: "tests/doors/gateway_test.ts",
+    test: "nothing that is not declared can be called at the gateway, from any page or program",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects 404 for /readyz, which kept a gateway and a public port from ever becoming ready.",
+  },
+  {
+    file: "tests/doors/public_port_test.ts",
+    test: "the public port serves only routes, and closes after the last response",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects 404 for /readyz, which kept a gateway and a public port from ever becoming ready.",
+  },
+  {
+    file: "tests/doors/web_test.ts",
+    test: "an empty site serves only routes",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects 404 for /readyz, which kept a gateway and a public port from ever becoming ready.",
+  },
+  {
     file: "tests/doors/web_test.ts",
     test: "a wrong site is refused with its cause",
     kind: "corrected wrong result",
@@ -43,4 +64,50 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
 ];
 
 /** The accepted changes of golden files, sorted by file and line. */
-export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
+export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  {
+    file: "new.txt",
+    line: 2,
+    isPart: true,
+    was: "on-deno/README.md",
+    now: ["on-deno/README.md  on-deno/Dockerfile  on-deno/.dockerignore"],
+    kind: "text of a message",
+    reason: "muon new writes two further files.",
+  },
+  {
+    file: "new.txt",
+    line: 8,
+    isPart: true,
+    was: "on-bun/README.md",
+    now: ["on-bun/README.md  on-bun/Dockerfile  on-bun/.dockerignore"],
+    kind: "text of a message",
+    reason: "muon new writes two further files.",
+  },
+  {
+    file: "new.txt",
+    line: 14,
+    isPart: true,
+    was: "on-node/README.md",
+    now: ["on-node/README.md  on-node/Dockerfile  on-node/.dockerignore"],
+    kind: "text of a message",
+    reason: "muon new writes two further files.",
+  },
+  {
+    file: "new.txt",
+    line: 30,
+    isPart: true,
+    was: '"hello/README.md"',
+    now: ['"hello/README.md","hello/Dockerfile","hello/.dockerignore"'],
+    kind: "text of a message",
+    reason: "muon new writes two further files.",
+  },
+  {
+    file: "real/new_by_binary.txt",
+    line: 3,
+    isPart: true,
+    was: '"hello/README.md"',
+    now: ['"hello/README.md","hello/Dockerfile","hello/.dockerignore"'],
+    kind: "text of a message",
+    reason: "muon new writes two further files.",
+  },
+];
