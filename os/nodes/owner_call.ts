@@ -8,6 +8,7 @@ import type { Credentials } from "../../runtime/model/call.ts";
 import type { Caller } from "../../runtime/model/context.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { ownError } from "../../runtime/model/own_errors.ts";
+import { UNLISTED } from "../../runtime/model/record/foreign_nodes.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { PROOF, subjectOf, UserKey } from "../../runtime/system/user_key.ts";
 import { callTo, isOnEdge, type Place } from "./places.ts";
@@ -44,10 +45,21 @@ export async function* streamAsOwner<T>(
   if (isOnEdge(node)) {
     throw ownError("unimplemented", "A service on the edge keeps no records", { answered: true });
   }
+  const options = { ...callTo(node), timeout, signal };
+  // DNS and the Services of Kubernetes name a node by its address or its pod, but a proof is for the node's own id.
+  const described = record.metadata[UNLISTED] === "true"
+    ? await Promise.resolve(
+      caller.call<{ readonly node?: unknown }>(record.name, "Debug.Describe", undefined, options),
+    )
+      .catch((error): undefined => {
+        if (!MuonError.from(error).answered) throw error;
+      })
+    : undefined;
+  const id = typeof described?.node === "string" ? described.node : node.id;
   let keyError: unknown;
   const credentials: Credentials = async ({ address }) => {
     try {
-      return { [PROOF]: await new UserKey(system).proofFor(subjectOf(node.id, address)) };
+      return { [PROOF]: await new UserKey(system).proofFor(subjectOf(id, address)) };
     } catch (error) {
       // A process with a client certificate needs no key file.
       keyError = error;
@@ -55,7 +67,7 @@ export async function* streamAsOwner<T>(
     }
   };
   try {
-    yield* caller.call<T>(record.name, endpoint, input, { ...callTo(node), timeout, signal, credentials });
+    yield* caller.call<T>(record.name, endpoint, input, { ...options, credentials });
   } catch (error) {
     throw MuonError.from(error).status === "permission_denied" ? keyError ?? error : error;
   }

@@ -72,6 +72,12 @@ describe("on a read-only registry", { skip: without("dns") }, () => {
     assert.deepEqual([count(/the registry is read-only/), count(/^warn|^error/)], [1, 0]);
   });
 
+  test("the user who runs a node reads its log, although the registry has another id for the node", async () => {
+    await using dns = await dnsWith(1);
+    await using _ = await dns.serve(0, { log: recordedLog().log });
+    assert.match(await runMuon(`logs greeter --registry '${dns.registry}'`), /the registry is read-only/);
+  });
+
   test("calls are shared out by the weights", async () => {
     await using dns = await dnsWith(95, 5);
     await using _heavy = await dns.serve(0);
