@@ -60,8 +60,8 @@ test("a key of root is accepted, also behind a link of root, if only its group m
     const system = createVirtualSystem({ clock });
     const mounted = {
       read: (path) => files.read(path),
-      stat: async () => entry,
-      statTarget: async () => target,
+      stat: () => Promise.resolve(entry),
+      statTarget: () => Promise.resolve(target),
     };
     const platform = Object.create(system.platform, { uid: { value: 1000 }, files: { value: mounted } });
     return new UserKey({ ...system, platform }).problemOf(proof, "greeter-1");
