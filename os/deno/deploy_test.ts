@@ -78,6 +78,7 @@ test("on the platform, the start refuses to keep data on the disk, or to sleep w
     const [env, message] of [
       [{ MUON_KV: "memory:" }, /Assign a PostgreSQL database/],
       [{ MUON_KV: "memory:,counts=sqlite:", MUON_BROKER: "memory" }, /Assign a PostgreSQL database/],
+      [{ MUON_KV: "memory:", MUON_DB: "sqlite:", MUON_BROKER: "memory" }, /Assign a PostgreSQL database/],
       [{ MUON_KV: "counts=memory:", MUON_BROKER: "memory" }, /Assign a PostgreSQL database/],
       [{ MUON_KV: "memory:", MUON_BROKER: "memory" }, /need Deno\.cron/],
     ]
@@ -85,6 +86,19 @@ test("on the platform, the start refuses to keep data on the disk, or to sleep w
     await using shop = await spawn({ DENO_DEPLOY: "true", ...env }, []);
     await shop.ready(message);
     assert.equal(await shop.exited, 1);
+  }
+});
+
+test("the option cron sets the schedule of the cron job", async () => {
+  await using shop = await spawn({ ENTRY: "hourly" }, ["--preload=./tests/fixtures/edge/manual_cron.ts"]);
+  await shop.ready(/cron muon: 0 \* \* \* \*/);
+  await shop.started();
+  assert.doesNotMatch(shop.stderr, /warn|error/);
+  for (const cron of ["", "hourly", "0 0 * * * *", 60]) {
+    await assert.rejects(
+      denoDeploy([], { web: defineWeb(), cron }),
+      /cron must be a schedule of five fields/,
+    );
   }
 });
 

@@ -56,9 +56,11 @@ export class DueWork {
     const giveUpAt = clock.now() + PATIENCE;
     this.#openCalls++;
     try {
-      for (let quiet = 0; health() === "ok"; await sleep(clock, LOOK)) {
+      for (let looks = 0, quiet = 0; health() === "ok"; await sleep(clock, LOOK), looks++) {
         await mesh.waited(new AbortController().signal);
-        const isBusy = await this.#isWorking() || clock.now() < giveUpAt && await this.#hasStoredWork();
+        // Statements are billed. If the first look has found nothing, no stored work was on its way.
+        const asks = clock.now() < giveUpAt && (looks === 0 || quiet < looks);
+        const isBusy = await this.#isWorking() || asks && await this.#hasStoredWork();
         // A job may have begun while the database was read.
         quiet = isBusy || this.#hasDueJob() ? 0 : quiet + 1;
         if (quiet === QUIET_LOOKS) return;

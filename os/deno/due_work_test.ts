@@ -68,6 +68,16 @@ test("a call of the cron job lasts as long as an event, its background work or a
   assert.deepEqual((await service.wake()).done, ["run"]);
 });
 
+test("a call reads the stored work once if there is none, and until two looks are quiet if there was some", async () => {
+  await using service = await createWorld().start();
+  for (const [waiting, expected] of [[[0], 1], [[1, 0, 1], 5]]) {
+    let looks = 0;
+    service.broker.queues = () => [{ topic: "event", queue: "chores", waiting: waiting[looks++] ?? 0 }];
+    await service.wake();
+    assert.equal(looks, expected);
+  }
+});
+
 test("a missed job runs once, also at its first time, and only during a call", async () => {
   const { clock, done, start } = createWorld();
   await (await start()).stop();

@@ -11,6 +11,7 @@ import type { Resource } from "../../runtime/model/resource.ts";
 import { splitUrl } from "../../runtime/plugin/plugin.ts";
 import { ServiceCore } from "../../runtime/service/service_core.ts";
 import type { ServiceParts } from "../../runtime/service/service_parts.ts";
+import { saveStatements } from "../../runtime/system/beat.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
 import { stores } from "../kv/stores.ts";
@@ -37,8 +38,9 @@ export async function runInstance(
   targets: readonly object[],
   { options, lacksCron, onStart }: InstanceOptions,
 ): Promise<void> {
-  const { platform } = options.system ?? await assembler.system();
+  const { platform, clock } = options.system ?? await assembler.system();
   const isHosted = Boolean(platform.env("DENO_DEPLOY") || platform.env("DENO_DEPLOYMENT_ID"));
+  if (isHosted) saveStatements(clock);
   let work: DueWork;
   const prepare = async (): Promise<void> => {
     const parts = ServiceCore.partsOf(service);

@@ -7,6 +7,7 @@
 import { PAGE_BYTES } from "../../runtime/broker/pages.ts";
 import type { ScheduledMessage, ScheduledQuery } from "../../runtime/broker/scheduled.ts";
 import { ANY_BROKER } from "../../runtime/model/event.ts";
+import { savesStatements, SLOW_BEAT } from "../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../runtime/system/log.ts";
 import { EMPTY, text, utf8 } from "../../runtime/util/bytes.ts";
@@ -16,6 +17,7 @@ import { KvTimers } from "./kv_timers.ts";
 import {
   type Backlog,
   BATCH,
+  type Found,
   LEASE,
   type OutboxEntry,
   type OutboxStore,
@@ -23,10 +25,11 @@ import {
   type Relayed,
   Tally,
 } from "./outbox_store.ts";
-import type { Kv, KvEntry, KvOptions, KvStep } from "../store/kv.ts";
+import type { Kv, KvEntry, KvListOptions, KvStep } from "../store/kv.ts";
 import {
   brokerIn,
   commit,
+  duePrefixOf,
   type EventName,
   eventOf,
   keysOf,
@@ -177,10 +180,11 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     return Promise.resolve();
   }
 
-  async look(broker: string): Promise<{ readonly lanes: readonly string[]; readonly next: number }> {
+  async look(broker: string): Promise<Found> {
     const kv = await this.#open();
     await this.#aliases.update({ publishes: true });
     const aliases = this.#aliases.names;
+    if (await this.#isQuiet(kv, broker)) return { lanes: [], next: this.#due.next, isQuiet: true };
     if (this.#due.next <= this.#clock.wall() || this.#due.stale <= this.#clock.now()) {
       let next = await this.#timers.admit(broker, broker);
       for (const alias of aliases) {
@@ -213,6 +217,18 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     this.#ownLane = broker;
     has[1] ||= overdue.length > 0;
     return { lanes: [...lanes.filter((_, at) => has[at]), ...overdue], next: this.#due.next };
+  }
+
+  /** Where statements are billed, asks with polls whether a look would find nothing before the next beat. */
+  async #isQuiet(kv: Kv, broker: string): Promise<boolean> {
+    const soon = this.#clock.wall() + SLOW_BEAT;
+    const isBusy = this.#mayHaveLeft || this.#aliases.names.length > 0 || this.#due.next <= soon;
+    if (isBusy || !savesStatements(this.#clock)) return false;
+    const found = await Promise.all([
+      ...[ANY_BROKER, broker].map((lane) => hasEntries(kv, prefixOf("lanes", lane), { poll: true })),
+      hasEntries(kv, prefixOf("due", broker), { before: duePrefixOf(broker, soon), poll: true }),
+    ]);
+    return !found.includes(true);
   }
 
   /**
@@ -316,7 +332,12 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     const kv = await this.#open();
     const { signal } = this.#ending;
     const tally = new Tally();
-    for (const prefix of [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later]) {
+    const prefixes = [OUTBOX.shared, OUTBOX.lanes, OUTBOX.later];
+    if (savesStatements(this.#clock)) {
+      const polls = [...prefixes, OUTBOX.refused].map((one) => hasEntries(kv, one, { signal, poll: true }));
+      if (!(await Promise.all(polls)).includes(true)) return tally.backlog;
+    }
+    for (const prefix of prefixes) {
       for await (const { key, value } of kv.list(prefix, { signal })) {
         const { time, at } = eventOf(value) ?? {};
         if (at === undefined) tally.waiting(brokerIn(key), time);
@@ -437,7 +458,7 @@ function refusal(
   ];
 }
 
-async function hasEntries(kv: Kv, prefix: string, options?: KvOptions): Promise<boolean> {
+async function hasEntries(kv: Kv, prefix: string, options?: KvListOptions): Promise<boolean> {
   for await (const _ of kv.list(prefix, { routine: true, ...options })) return true;
   return false;
 }

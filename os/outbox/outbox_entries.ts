@@ -68,8 +68,13 @@ export function keysOf(
     now: `${lane}${broker === ANY_BROKER ? "" : "now/"}${name}`,
     unseen: `${lane}later/${name}`,
     later: prefixOf("later", broker) + name,
-    due: (at) => `${prefixOf("due", broker)}${String(Math.ceil(at)).padStart(DIGITS, "0")}/${name}`,
+    due: (at) => `${duePrefixOf(broker, at)}${name}`,
   };
+}
+
+/** Returns how the keys of the index begin for the events that are due at a time. */
+export function duePrefixOf(broker: string, at: number): string {
+  return `${prefixOf("due", broker)}${String(Math.ceil(at)).padStart(DIGITS, "0")}/`;
 }
 
 /** Reads a key of the index: the time, and the key of the event. */

@@ -13,7 +13,7 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import { type Outboxes, outboxes } from "../../runtime/events/outboxes.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { captureContext, type RunInContext } from "../../runtime/system/async_context.ts";
-import { untilBeat } from "../../runtime/system/beat.ts";
+import { idlePeriod, untilBeat } from "../../runtime/system/beat.ts";
 import { sleep } from "../../runtime/system/clock.ts";
 import { Closing } from "../../runtime/util/closing.ts";
 import { Relay } from "./relay/relay.ts";
@@ -154,9 +154,8 @@ export class StoreOutbox implements AsyncDisposable {
       }
       // The process that serves the store keeps looking.
       if (kv.name === "muon") return;
-      await sleep(clock, untilBeat(clock, ORPHANS), { signal, background: true, routine: true }).catch(
-        () => {},
-      );
+      const pause = untilBeat(clock, idlePeriod(clock, ORPHANS));
+      await sleep(clock, pause, { signal, background: true, routine: true }).catch(() => {});
     }
   }
 

@@ -9,12 +9,15 @@ import { RunningChecks } from "../mesh/running_checks.ts";
 import { plainReason } from "../model/record/readiness.ts";
 import { CHECK_TIMEOUT, type OpsOptions, runChecks } from "../server/ops.ts";
 import { captureContext } from "../system/async_context.ts";
+import { savesStatements } from "../system/beat.ts";
 import type { Timer } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { RunInContext, System } from "../system/platform.ts";
 
 /** Pause between two rounds of checks, in ms. */
 const PAUSE = { unready: 1_000, ready: 2_000, longest: 3_600_000 };
+/** The pause of a ready node whose database bills each statement, in ms. Its work does not shorten that pause. */
+const SAVING_PAUSE = 60_000;
 /** A ready node without work pauses for this share of its idle time, so that its database can be idle, too. */
 const IDLE_SHARE = 1 / 30;
 /** Rounds in a row that must pass before a node is ready again. A check that flaps thus keeps the node out. */
@@ -142,8 +145,9 @@ export class Readiness {
     const hasFailed = Object.keys(failing).length > 0;
     if (hasFailed) this.#failed(failing);
     else this.#passed();
-    const pause = this.#nextPause();
-    this.#isIdle = pause > PAUSE.ready;
+    const isSaving = this.#failing === undefined && savesStatements(clock);
+    const pause = isSaving ? SAVING_PAUSE : this.#nextPause();
+    this.#isIdle = !isSaving && pause > PAUSE.ready;
     const isRecovering = !hasFailed && this.#failing !== undefined;
     this.#timer = clock.after(pause, () => void this.check(), { routine: !isRecovering });
     checked();

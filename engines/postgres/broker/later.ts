@@ -8,7 +8,7 @@ import type { ScheduledState } from "../../../runtime/broker/broker.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import { countUpTo } from "../../../runtime/broker/pages.ts";
 import type { ScheduleStore } from "../../../runtime/broker/scheduler.ts";
-import { untilBeat } from "../../../runtime/system/beat.ts";
+import { idlePeriod, untilBeat } from "../../../runtime/system/beat.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
@@ -34,10 +34,10 @@ ON CONFLICT (topic, id) DO UPDATE
 const CANCEL = `
 DELETE FROM muon_broker_later later USING json_to_recordset($2::text::json) AS event(topic text, id text)
 WHERE ${IN_TURN} AND later.topic = event.topic AND later.id = event.id RETURNING later.topic, later.id`;
-/** Whether an event is due before the next look. */
+/** Whether an event is due within $1 ms. */
 const IS_DUE_SOON = `((SELECT min(at) FROM muon_broker_later) <= ${
   msOf("clock_timestamp()")
-} + ${LOOK}) IS TRUE`;
+} + $1::int) IS TRUE`;
 const MATCHING = `FROM muon_broker_later
 WHERE ($1::text IS NULL OR topic = $1) AND ($2::text IS NULL OR id = $2) ORDER BY at, number LIMIT $3`;
 const SIZES = `SELECT length(body) AS size ${MATCHING}`;
@@ -91,6 +91,7 @@ export function postgresSchedule(
   server: Server,
   { clock, platform }: { readonly clock: Clock; readonly platform: Pick<Platform, "endOfTurn"> },
 ): ScheduleStore {
+  const look = idlePeriod(clock, LOOK);
   let isIdle = false;
   const changes = new OrderedBatches<Change, boolean>({
     platform,
@@ -117,15 +118,17 @@ export function postgresSchedule(
 
     async release(signal) {
       // The members' connections ask, as they do for the other polls.
-      if (isIdle && !await server.members.run((session) => session.mayHold(IS_DUE_SOON, []), { signal })) {
-        return untilBeat(clock, LOOK);
+      if (
+        isIdle && !await server.members.run((session) => session.mayHold(IS_DUE_SOON, [look]), { signal })
+      ) {
+        return untilBeat(clock, look);
       }
       const [row] = await server.query<{ wait: number | null }>("SELECT muon_broker_release() AS wait", [], {
         signal,
       });
       const wait = row!.wait ?? Infinity;
-      isIdle = wait > LOOK;
-      return Math.min(untilBeat(clock, LOOK), wait);
+      isIdle = wait > look;
+      return Math.min(untilBeat(clock, look), wait);
     },
 
     list: async () => [

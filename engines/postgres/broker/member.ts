@@ -8,7 +8,7 @@ import type { JoinOptions } from "../../../runtime/broker/driver.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
-import { untilBeat } from "../../../runtime/system/beat.ts";
+import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
@@ -23,10 +23,14 @@ import { inMs, msOf, STEP } from "./tables.ts";
 const YIELD = 2;
 /** Most events that are counted when a subscription without a queue ends. */
 const COUNTED = 50_000;
+/** How long an idle subscription is counted if its process saves statements, in ms. */
+const SAVING_TTL = 180_000;
 
-/** Whether the queue $1 has new events, or events that are due before the next look. NULL if the queue is gone. */
+/** Whether the queue $1 has new events, or events that are due within $2 ms. NULL if the queue is gone. */
 const HAS_WORK = `SELECT ${headOf("q.topic")} > q.next OR
-  ((SELECT min(due) FROM muon_broker_work WHERE queue = q.id AND due IS NOT NULL) <= ${inMs(LOOK)}) IS TRUE
+  ((SELECT min(due) FROM muon_broker_work WHERE queue = q.id AND due IS NOT NULL) <= ${
+  inMs("$2::int")
+}) IS TRUE
 FROM muon_broker_queue q WHERE q.id = $1`;
 const RETIRE = `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${
   headOf("$3")
@@ -89,9 +93,12 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
   const changes = server.changesOf(topic);
   const call = <Row>(statement: string, parameters: readonly unknown[]): Promise<Row[]> =>
     server.members.run((session) => session.prepared<Row>(statement, parameters));
+  // The functions count a member for as long as its lease.
+  const idleLease = savesStatements(clock) ? Math.max(lease, SAVING_TTL) : lease;
+  const idleTtl = savesStatements(clock) ? SAVING_TTL : MEMBER_TTL;
   let place = await join(undefined);
   let joining: Promise<void> | undefined;
-  let renewed = clock.now();
+  let renewAt = clock.now() + idleTtl / 3;
   let yields = false;
   let waited = false;
   let isPooled = false;
@@ -106,7 +113,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       const from = former === undefined ? start : ["resume", await resumeAfter(session, former, origin)];
       const [row] = await session.query<{ id: string; next: string; since: number }>(
         `SELECT id, next, ${msOf("seen")} AS since FROM muon_broker_join($1, $2, $3, $4, $5, $6)`,
-        [topic, queue ?? null, id, lease, ...from],
+        [topic, queue ?? null, id, idleLease, ...from],
       );
       return row && { id, queue: row.id, origin, since: row.since, next: Number(row.next) };
     });
@@ -193,7 +200,10 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
   async function untilWork(seen: number, within: number, signal: AbortSignal): Promise<void> {
     const due = clock.now() + within;
     // Another member may give its event back, and a pooler does not pass that notification on.
-    const look = isPooled && within <= lease ? POLL : LOOK;
+    const whileHeld = isPooled ? POLL : LOOK;
+    // A member may die with an event of which this member has not heard, so a lease must last until the next look.
+    const whileIdle = savesStatements(clock) && !isPooled && lease >= SLOW_BEAT ? SLOW_BEAT : LOOK;
+    const look = within <= lease ? whileHeld : whileIdle;
     for (let mayHaveWork = false; !mayHaveWork;) {
       const [untilDue, untilLook] = [due - clock.now(), untilBeat(clock, look)];
       await changes.after(seen, { within: Math.min(untilDue, untilLook), signal });
@@ -201,7 +211,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       // The next take reports a server that is away.
       mayHaveWork = await server.members.run(async (session) => {
         await server.listen(session);
-        return await session.mayHold(HAS_WORK, [place.queue]);
+        return await session.mayHold(HAS_WORK, [place.queue, whileIdle]);
       }, { signal }).catch(() => true);
     }
   }
@@ -241,13 +251,13 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
 
     async renew(held) {
       const [at, now] = [place, clock.now()];
-      if (held.length === 0 && now - renewed < MEMBER_TTL / 3) return;
+      if (held.length === 0 && now < renewAt) return;
       const positions = held.flatMap((one): string | [] => one.place === at ? one.number : []);
       const [row] = await call<{ found: boolean }>(
         "SELECT muon_broker_renew($1, $2, $3, $4::text::bigint[], $5) AS found",
-        [at.queue, at.id, lease, `{${positions}}`, last === undefined],
+        [at.queue, at.id, held.length === 0 ? idleLease : lease, `{${positions}}`, last === undefined],
       );
-      if (row!.found) renewed = now;
+      if (row!.found) renewAt = now + (held.length === 0 ? idleTtl : MEMBER_TTL) / 3;
       else changes.wake();
     },
 

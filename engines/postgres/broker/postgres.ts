@@ -9,6 +9,7 @@ import { loadPostgres } from "../client/postgres.ts";
 import { readPostgresAddress } from "../client/address.ts";
 import { schemaOf } from "../client/place.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
+import { savesStatements } from "../../../runtime/system/beat.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { DialTlsOptions, System } from "../../../runtime/system/platform.ts";
 import { untilAborted } from "../../../runtime/util/async.ts";
@@ -114,6 +115,10 @@ export async function createPostgresBroker(options: PostgresBrokerOptions): Prom
     await server[Symbol.asyncDispose]();
     throw error;
   });
+  if (savesStatements(clock)) {
+    // The connection for notifications opens while the store is checked. A subscription reports if that fails.
+    server.members.run(async (session) => session.pooled || await server.listen(session)).catch(() => {});
+  }
 
   const outgoing = new OrderedBatches<Outgoing, number>({
     platform,

@@ -7,7 +7,7 @@
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { Changes } from "../../../runtime/broker/changes.ts";
 import { storedHeader } from "../../../runtime/broker/stored_header.ts";
-import { untilBeat } from "../../../runtime/system/beat.ts";
+import { idlePeriod, untilBeat } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { plainBytes, toBase64 } from "../../../runtime/util/bytes.ts";
@@ -101,7 +101,7 @@ export class Server implements AsyncDisposable {
   /** For publishing. It has one connection, so that events keep their order. */
   readonly publisher: PostgresLink<Origin>;
   readonly #others: PostgresLink<Origin>;
-  readonly #links = new LinkGroup();
+  readonly #links = new LinkGroup<Origin>();
   readonly #options: ServerOptions;
   readonly #changes = new Map<string, Changes>();
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
@@ -133,7 +133,10 @@ export class Server implements AsyncDisposable {
   /** Returns what wakes those who wait for events of a topic. They must call {@link Server.listen}, too. */
   changesOf(topic: string): Changes {
     let changes = this.#changes.get(topic);
-    if (changes === undefined) this.#changes.set(topic, changes = new Changes(this.#options.clock, LOOK));
+    const { clock } = this.#options;
+    if (changes === undefined) {
+      this.#changes.set(topic, changes = new Changes(clock, idlePeriod(clock, LOOK)));
+    }
     return changes;
   }
 

@@ -5,6 +5,7 @@
  */
 
 import { DISK_RETENTION, nextRetention, queueGrace, type Role } from "../../../runtime/broker/retention.ts";
+import { savesStatements } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { PostgresLetters } from "./letters.ts";
@@ -13,6 +14,8 @@ import { distinct, inMs, languageOf, msOf, STEP } from "./tables.ts";
 
 /** Shortest and longest time between two sweeps, in ms. */
 const PERIOD = { least: 200, most: 60_000 } as const;
+/** The longest time after the first sweep, if the process saves statements, in ms. */
+const SAVING_PERIOD = 600_000;
 /** How long the queue of a subscription without a name is kept after its process was last seen, in ms. */
 const NAMELESS_TTL = 7 * 86_400_000;
 /** How long a queue without subscribers, or a dead letter, is kept, in ms. */
@@ -139,10 +142,11 @@ export class Sweeper implements Disposable {
   async #run(): Promise<void> {
     const { clock, log, retention = Infinity } = this.#options;
     const { signal } = this.#stopped;
-    const period = Math.max(PERIOD.least, Math.min(PERIOD.most, retention));
+    let most: number = PERIOD.most;
     for (let failing = false; !signal.aborted;) {
       try {
-        await sleep(clock, period, { signal, background: true });
+        await sleep(clock, Math.max(PERIOD.least, Math.min(most, retention)), { signal, background: true });
+        if (savesStatements(clock)) most = SAVING_PERIOD;
         await this.#sweep(signal);
         failing = false;
       } catch (error) {

@@ -8,12 +8,13 @@
  * @module
  */
 
+import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
 
 /** How long a question waits for others, in ms. Timers for the same moment do not fire quite together. */
 const GATHER = 4;
-/** How long questions wait for their statement, in ms. */
-const SLOW = 100;
+/** How long questions wait for their statement, in ms. A database that bills each statement may be far away. */
+const SLOW = { usual: 100, billed: 500 } as const;
 
 /** Runs a statement. */
 export type Query = (statement: string, parameters: readonly unknown[]) => Promise<Record<string, unknown>[]>;
@@ -65,7 +66,7 @@ export class PostgresPolls {
     const questions = this.#questions;
     this.#questions = [];
     let isOverdue = false;
-    const timer = this.#clock.after(SLOW, () => {
+    const timer = this.#clock.after(savesStatements(this.#clock) ? SLOW.billed : SLOW.usual, () => {
       this.#isStuck = isOverdue = true;
       for (const { answer } of questions) answer(true);
     });

@@ -8,6 +8,7 @@
  * @module
  */
 
+import { savesStatements } from "../../../runtime/system/beat.ts";
 import { type Timer, waitAtMost } from "../../../runtime/system/clock.ts";
 import { IDENTIFY, type Login, PostgresConnection, type Result, type Statement } from "./connection.ts";
 import { PostgresListener } from "./listener.ts";
@@ -20,6 +21,8 @@ export const TOO_MANY_CONNECTIONS = "53300";
 export const NOT_SENT = "NOT_SENT";
 /** If no connection has become free for this many ms, the pool opens another. */
 const STALL = 250;
+/** A process that saves statements keeps only one of the connections that have been unused for this many ms. */
+const SPARE = 1_000;
 
 /** Options of {@link PostgresPool}. */
 export interface PoolOptions {
@@ -76,6 +79,7 @@ export class PostgresPool {
     queue: new Set(),
   };
   #stall: Timer | undefined;
+  #spare: Timer | undefined;
   #loans = 0;
 
   constructor(options: PoolOptions) {
@@ -133,6 +137,7 @@ export class PostgresPool {
     this.#reject(borrower, notSent());
     if (this.#borrowers.size === 0) {
       this.#stall?.cancel();
+      this.#spare?.cancel();
       this.#sizing.close();
       this.#reject(this.#roomCheck, notSent());
       this.options.unused();
@@ -194,7 +199,12 @@ export class PostgresPool {
   #serve(borrower: Borrower): void {
     const { held, queue, max } = borrower;
     const before = held.size;
-    const hasTooMany = held.size + queue.size > max;
+    // A process that saves statements mostly has one connection, and another would take several round trips to open.
+    const staysOnOne = this.#open.size === 1 && savesStatements(this.options.login.clock) &&
+      [...held].every(({ sentAt }) => sentAt > this.options.login.clock.now() - STALL);
+    const hasTooMany = staysOnOne || held.size + queue.size > max;
+    const wantsOne = (other: Borrower): boolean =>
+      !(staysOnOne && other === borrower) && this.#mayTake(other);
     for (const queued of queue) {
       if (queued.statement.signal?.aborted) queued.reject(notSent());
       else if (this.#idle.length > 0 && this.#mayTake(borrower)) {
@@ -202,7 +212,7 @@ export class PostgresPool {
       } // A connection that keeps getting statements never becomes free for the others.
       else if (
         borrower.pipelines && hasTooMany &&
-        (held.size > before || held.size > 0 && !this.#waiting.values().some(this.#mayTake))
+        (held.size > before || held.size > 0 && !this.#waiting.values().some(wantsOne))
       ) {
         this.#send(borrower, queued, [...held].reduce((a, b) => b.running < a.running ? b : a));
       } else break;
@@ -237,6 +247,18 @@ export class PostgresPool {
     });
   }
 
+  #closeSpareLater(): void {
+    const { clock } = this.options.login;
+    if (this.#open.size < 2 || !savesStatements(clock)) return;
+    this.#spare ??= clock.after(SPARE, () => {
+      this.#spare = undefined;
+      for (const connection of this.#idle) {
+        if (this.#open.size > 1 && connection.sentAt <= clock.now() - SPARE) void this.#remove(connection);
+      }
+      this.#closeSpareLater();
+    });
+  }
+
   /** The package would keep a statement while it connects, and might send a write long after its caller has given up. */
   async #connect(): Promise<void> {
     const refused = (): void => void (this.#open.size === 0 && this.options.needsRoom());
@@ -250,6 +272,7 @@ export class PostgresPool {
     if ("identity" in outcome) {
       this.#open.add(connection);
       this.#idle.push(connection);
+      this.#closeSpareLater();
       // The connection has just answered this question.
       for (const { queue } of this.#waiting) {
         for (const queued of queue) {

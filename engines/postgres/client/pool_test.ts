@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer } from "node:net";
 import { test } from "node:test";
+import { saveStatements } from "../../../runtime/system/beat.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { VirtualClock } from "../../../testing/virtual_clock.ts";
 import { IDENTIFY } from "./connection.ts";
@@ -134,6 +135,21 @@ test("a statement waits behind another only if its own borrower has no connectio
   const [reads, writes] = [share(2), share(1)];
   const results = await after(300, writes.run(200), reads.run(200), reads.run(1), writes.run(1));
   assert.deepEqual(results.map(({ at }) => at), [200, 200, 1, 201]);
+});
+
+test("a process that saves statements stays on one connection, unless that is stuck or another borrower needs it", async () => {
+  const { clock, server, share, after } = world();
+  saveStatements(clock);
+  const [reads, writes] = [share(3), share(1)];
+  await after(10, reads.run(1));
+  await after(100, reads.run(20), reads.run(20));
+  assert.equal(server.open.size, 1);
+  const stuck = reads.run(1_000);
+  await clock.advance(300);
+  const others = await after(10, reads.run(1), writes.run(1));
+  assert.ok(others.every(({ connection }) => connection !== [...server.open][0]));
+  await after(3_000, stuck);
+  assert.deepEqual([server.open.size, server.losses], [1, 0]);
 });
 
 test("a long queue is spread over the connections of its borrower", async () => {

@@ -11,6 +11,7 @@ import { messageOf } from "../../../testing/conformance/broker.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { runMuon } from "../../../tests/support/command.ts";
 import { mirror } from "../../../tests/support/engines.ts";
+import { release } from "../../../tests/support/releases.ts";
 import { without } from "../../../tools/programs.ts";
 import { poolerOf, psql, psqlScript } from "../../../tools/servers/postgres.ts";
 import { startServer } from "../../../tools/servers/server.ts";
@@ -23,6 +24,7 @@ after(async () => {
   for (const one of [pooler, server]) await one?.[Symbol.asyncDispose]();
 });
 const machine = await system();
+const old = release("1fa12b9b");
 
 let databases = 0;
 async function newDatabase() {
@@ -108,6 +110,28 @@ describe("behind PgBouncer", { skip }, () => {
     await using direct = await startProcess(database.url, "shop");
     assert.equal(await direct.use(books).count({ where: { muon_kv: "x" } }), 3);
     assert.equal(await objects(), before);
+  });
+
+  test("a namespace uses the functions that the last release has created, beside that release", {
+    skip: old.skip,
+  }, async () => {
+    const database = await newDatabase();
+    await psql(database, "CREATE SCHEMA muon_shop");
+    await using earlier = await old.openStore(`${database.url}?schema=muon_shop`);
+    const seenByOld = await mirror(earlier.kv, "w/");
+    await using current = await startProcess(database.pooled, "shop");
+    const seenByNew = await mirror(current.kv, "w/");
+    const claims = await Promise.all(
+      [earlier, current].map(({ kv }, at) =>
+        kv.commit([{ key: "w/lock", value: utf8("1"), revision: 0 }, { key: `w/${at}`, value: utf8("1") }])
+      ),
+    );
+    assert.equal(claims.filter((revision) => revision !== undefined).length, 1);
+    await earlier.kv.commit([{ key: "w/old", value: utf8("1") }]);
+    await current.kv.commit([{ key: "w/new", value: utf8("1") }, { key: "w/lock", value: null }]);
+    await until(() =>
+      [seenByOld, seenByNew].every((seen) => seen.has("w/old") && seen.has("w/new") && seen.size === 3)
+    );
   });
 
   test("a role that may create nothing uses the tables of muon sql, whatever its search path is", async () => {

@@ -17,7 +17,7 @@ import { IDENTIFY, type Identity, type Postgres } from "./connection.ts";
 import { NOT_SENT, TOO_MANY_CONNECTIONS } from "./pool.ts";
 import type { PoolSize } from "./pool_sizing.ts";
 import { PoolShare } from "./pool_share.ts";
-import { createSession, type PostgresSession } from "./session.ts";
+import { type Contact, createSession, type PostgresSession } from "./session.ts";
 
 export type { Postgres, PostgresSession };
 
@@ -35,6 +35,9 @@ export const IS_READ_ONLY = "current_setting('transaction_read_only') = 'on'";
 
 /** The servers that have refused a login with the search path of a namespace, as PgBouncer does. */
 const TAKES_NO_PATH = new WeakSet<PostgresServer>();
+
+/** A contact, with the result of `prepare`. */
+export type Checked<State> = Contact & { readonly state: State };
 
 /** Options of {@link PostgresLink}. */
 export interface PostgresOptions<State> {
@@ -58,6 +61,10 @@ export interface PostgresOptions<State> {
   readonly dropped?: () => void;
   /** Called when the link has connected to a server that takes writes, before any work. @default {nothing} */
   readonly foundPrimary?: (server: string) => void;
+  /** Called with each result of `prepare`. @default {nothing} */
+  readonly prepared?: (checked: Checked<State>) => void;
+  /** May return what another link has just found out. The first work then begins without a check. @default {nothing} */
+  readonly inherited?: () => Checked<State> | undefined;
 }
 
 /** Options of {@link PostgresLink.run}. */
@@ -72,6 +79,12 @@ export interface RunOptions extends TransferOptions {
   readonly patience?: number;
 }
 
+interface Opened {
+  readonly client: PoolShare;
+  readonly session: PostgresSession;
+  readonly contact: Contact;
+}
+
 interface Pool<State> {
   /** Every client that was created for it. */
   readonly opened: Set<PoolShare>;
@@ -80,7 +93,7 @@ interface Pool<State> {
   session?: Promise<PostgresSession>;
   state?: Promise<State> | undefined;
   /** The server of its session, once it has a session. */
-  server?: string;
+  contact?: Contact;
   /** Whether another server has been found to take writes since its own server was checked. */
   mayBeDemoted?: boolean;
 }
@@ -106,6 +119,7 @@ export class PostgresLink<State> implements AsyncDisposable {
   readonly #options: PostgresOptions<State>;
   readonly #servers: string;
   #pool: Pool<State> | undefined;
+  #isNew = true;
   #closed = false;
 
   /** Does not connect yet. */
@@ -131,7 +145,7 @@ export class PostgresLink<State> implements AsyncDisposable {
           id: "muon.postgresql",
         });
       }
-      const pool = this.#pool ??= createPool<State>(clock);
+      const pool = this.#pool ??= this.#createPool();
       let sent = false;
       try {
         pool.session ??= this.#guard(
@@ -181,7 +195,7 @@ export class PostgresLink<State> implements AsyncDisposable {
 
   /** Takes note of a primary. If the link has another server that no longer takes writes, its next work connects anew. */
   follow(primary: string): void {
-    if (this.#pool?.server === undefined || this.#pool.server === primary) return;
+    if (this.#pool?.contact === undefined || this.#pool.contact.server.text === primary) return;
     this.#pool.mayBeDemoted = true;
     this.forget();
   }
@@ -191,19 +205,37 @@ export class PostgresLink<State> implements AsyncDisposable {
     if (this.#pool !== undefined) await this.#drop(this.#pool);
   }
 
+  #createPool(): Pool<State> {
+    const { clock, address, inherited } = this.#options;
+    const opened = new Set<PoolShare>();
+    const pending = new PendingWork(clock, () => [...opened].some((client) => client.hasReceived()));
+    const pool: Pool<State> = { opened, pending };
+    const checked = this.#isNew ? inherited?.() : undefined;
+    this.#isNew = false;
+    if (checked === undefined) return pool;
+    const session = createSession(this.#share(pool, checked), { ...checked, address, clock });
+    return Object.assign(pool, {
+      contact: checked,
+      session: Promise.resolve(session),
+      state: Promise.resolve(checked.state),
+    });
+  }
+
   async #prepare(pool: Pool<State>, session: PostgresSession): Promise<State> {
     if (pool.mayBeDemoted) {
       // Two servers of an address may both take writes, such as two poolers of one database.
       if (await isReadOnly(session)) throw new Error(`${session.server} is not a primary`);
       pool.mayBeDemoted = false;
     }
-    return await this.#options.prepare(session);
+    const state = await this.#options.prepare(session);
+    this.#options.prepared?.({ ...pool.contact!, state });
+    return state;
   }
 
   /** Tries the servers in order. One that is silent delays the next only briefly. */
   async #connect(pool: Pool<State>): Promise<PostgresSession> {
     const { address: { servers }, clock } = this.#options;
-    const attempts: Promise<{ readonly client: PoolShare; readonly session: PostgresSession }>[] = [];
+    const attempts: Promise<Opened>[] = [];
     let found = false;
     for (const server of servers) {
       if (found || this.#pool !== pool) break;
@@ -212,32 +244,26 @@ export class PostgresLink<State> implements AsyncDisposable {
       if (attempts.length === servers.length) break;
       await Promise.race([attempt.then(() => found = true, () => {}), sleep(clock, RETRY)]);
     }
-    const { client, session } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
+    const { client, session, contact } = await Promise.any(attempts).catch(({ errors }: AggregateError) => {
       // A refused login says more than that another server is down.
       throw errors.find((error) => failureOf(error) !== "unreachable") ?? errors[0];
     });
     for (const other of pool.opened) {
       if (other !== client && pool.opened.delete(other)) void other.close();
     }
-    pool.server = session.server;
+    pool.contact = contact;
     if (!session.readOnly) this.#options.foundPrimary?.(session.server);
     return session;
   }
 
-  async #open(
-    pool: Pool<State>,
-    server: PostgresServer,
-    attempt = 0,
-  ): Promise<{ readonly client: PoolShare; readonly session: PostgresSession }> {
-    const { postgres, address, connections, clock, settings, shared: size, isSlow } = this.#options;
-    const given = server.attempts[attempt]!;
-    const { search_path: _, ...withoutPath } = given.connection as Record<string, unknown>;
-    const sendsPath = address.schema !== undefined && !address.pooled && !TAKES_NO_PATH.has(server);
-    const login = sendsPath || address.schema === undefined ? given : { ...given, connection: withoutPath };
-    const client = new PoolShare({
+  /** Joins the connections of a login. */
+  #share(pool: Pool<State>, { server, login }: Omit<Contact, "identity">): PoolShare {
+    const { postgres, connections, clock, settings, shared: size, isSlow } = this.#options;
+    const [renewed] = server.attempts;
+    const client: PoolShare = new PoolShare({
       postgres,
       server: server.text,
-      settings: { ...login, pass: given.pass && (() => given.pass), ...settings },
+      settings: { ...login, pass: renewed!.pass && (() => renewed!.pass), ...settings },
       reload: server.reload,
       clock,
     }, {
@@ -248,14 +274,24 @@ export class PostgresLink<State> implements AsyncDisposable {
       onLoss: (): unknown => pool.opened.has(client) && (pool.state = undefined),
     });
     pool.opened.add(client);
+    return client;
+  }
+
+  async #open(pool: Pool<State>, server: PostgresServer, attempt = 0): Promise<Opened> {
+    const { address, clock } = this.#options;
+    const given = server.attempts[attempt]!;
+    const { search_path: _, ...withoutPath } = given.connection as Record<string, unknown>;
+    const sendsPath = address.schema !== undefined && !address.pooled && !TAKES_NO_PATH.has(server);
+    const login = sendsPath || address.schema === undefined ? given : { ...given, connection: withoutPath };
+    const client = this.#share(pool, { server, login });
     try {
-      const identity = await client.query<Identity>(IDENTIFY);
-      const session = createSession(client, { server: server.text, address, login, identity, clock });
+      const contact = { server, login, identity: await client.query<Identity>(IDENTIFY) };
+      const session = createSession(client, { ...contact, address, clock });
       const wanted = address.target === "any" && address.servers.length > 1 ? "primary" : address.target;
       if (wanted === (session.readOnly ? "primary" : "standby")) {
         throw new Error(`${server.text} is not a ${wanted}`);
       }
-      return { client, session };
+      return { client, session, contact };
     } catch (error) {
       const isWanted = pool.opened.delete(client);
       void client.close();
@@ -306,14 +342,6 @@ export class PostgresLink<State> implements AsyncDisposable {
 /** Asks whether the server of a session takes no writes now. */
 export async function isReadOnly(session: PostgresSession): Promise<boolean> {
   return (await session.query(`SELECT 1 WHERE ${IS_READ_ONLY}`)).length > 0;
-}
-
-function createPool<State>(clock: Clock): Pool<State> {
-  const opened = new Set<PoolShare>();
-  return {
-    opened,
-    pending: new PendingWork(clock, () => [...opened].some((client) => client.hasReceived())),
-  };
 }
 
 /** PgBouncer has one code for all its errors. */

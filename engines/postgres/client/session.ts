@@ -4,8 +4,9 @@
  * @module
  */
 
+import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { Clock } from "../../../runtime/system/clock.ts";
-import type { PostgresAddress } from "./address.ts";
+import type { PostgresAddress, PostgresServer } from "./address.ts";
 import type { Identity, Result, Statement } from "./connection.ts";
 import { type Condition, PostgresPolls } from "./polls.ts";
 import type { PoolShare } from "./pool_share.ts";
@@ -48,16 +49,20 @@ export interface PostgresSession {
   listen(channel: string, notified: (payload?: string) => void): Promise<unknown>;
 }
 
-/** Options of {@link createSession}. */
-export interface SessionOptions {
-  /** The server, as `host:port`. */
-  readonly server: string;
-  /** The address that names the server. */
-  readonly address: Pick<PostgresAddress, "pooled" | "schema">;
+/** A server that has accepted a login. */
+export interface Contact {
+  /** The server. */
+  readonly server: PostgresServer;
   /** The options of the package with which the connections log in. */
   readonly login: Readonly<Record<string, unknown>>;
   /** What the server has said about a connection. */
   readonly identity: Result<Identity>;
+}
+
+/** Options of {@link createSession}. */
+export interface SessionOptions extends Contact {
+  /** The address that names the server. */
+  readonly address: Pick<PostgresAddress, "pooled" | "schema">;
   /** Clock. */
   readonly clock: Clock;
 }
@@ -65,7 +70,8 @@ export interface SessionOptions {
 /** Returns the session that runs its statements on a share of a pool. */
 export function createSession(
   client: PoolShare,
-  { server, address, login: { user, database, connection }, identity, clock }: SessionOptions,
+  { server: { text: server }, address, login: { user, database, connection }, identity, clock }:
+    SessionOptions,
 ): PostgresSession {
   const { pid, only, path } = identity[0]!;
   // A pooler makes up the process id that it tells a client.
@@ -83,9 +89,9 @@ export function createSession(
     return client.query({ sql, parameters, prepare, signal: how?.signal, lookups: how?.lookups });
   };
   const query = run(false);
-  // Behind a pooler, the store and the broker both poll often. The other's table may be locked, which must not block
-  // the only connection.
-  const polls = pooled && client.max > 1
+  // The store and the broker share their polls where those are frequent or billed. The other's table may be locked, which
+  // must not block the only connection.
+  const polls = (pooled || savesStatements(clock)) && client.max > 1
     ? PostgresPolls.shared(clock, JSON.stringify([server, user, database, connection, qualifier]))
     : new PostgresPolls(clock);
   return {

@@ -20,6 +20,7 @@ import { poolSizeOf } from "../client/pool_share.ts";
 import { definePlugin } from "../../../runtime/plugin/plugin.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
+import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../../os/store/announcements.ts";
 import {
   COMPOUND_INDEXES,
   compoundOf,
@@ -43,7 +44,6 @@ import {
   type KvWatchOptions,
 } from "../../../os/store/kv.ts";
 import { READ_ORIGIN, type WithOrigin } from "../../../os/store/origin.ts";
-import type { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { Watches } from "../../../os/store/watches.ts";
 import { isInOrder, isWhole, readPage } from "./compound_index.ts";
 import { PostgresConstraints } from "./constraints.ts";
@@ -95,7 +95,7 @@ export interface PostgresKvOptions {
 }
 
 /** A store in PostgreSQL. */
-export class PostgresKv implements Db, WithOrigin {
+export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
   readonly name = "postgres";
   readonly can = {
     steps: 1_000,
@@ -108,7 +108,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly queryOptions = ["has", "offset"] as const;
   readonly [COMPOUND_INDEXES] = true;
   readonly #options: PostgresKvOptions;
-  readonly #links = new LinkGroup();
+  readonly #links = new LinkGroup<Tables>();
   readonly #reader: Link;
   readonly #gets: SharedGets;
   /** For the queries that may be slow. */
@@ -118,7 +118,7 @@ export class PostgresKv implements Db, WithOrigin {
   readonly #builder: Link;
   readonly #unique: SqlUnique;
   readonly #watches: Watches;
-  readonly #changes: SharedWatches;
+  readonly #changes: PostgresWatches;
   readonly #indexing = new SharedWork<void>();
   /** The fields that are known to have an index, as `table/field`. */
   readonly #indexed = new Set<string>();
@@ -159,7 +159,7 @@ export class PostgresKv implements Db, WithOrigin {
       commit: (steps, options) => this.#writer.commit(steps, options),
     });
     this.#watches = new Watches(clock, { keepsAlive: true });
-    this.#changes = new PostgresWatches(this, this.#reader, clock).shared;
+    this.#changes = new PostgresWatches(this, this.#reader, clock);
   }
 
   get(key: string, options?: KvOptions): Promise<KvEntry | undefined> {
@@ -188,7 +188,11 @@ export class PostgresKv implements Db, WithOrigin {
   }
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
-    return this.#watches.run((session) => this.#changes.follow(prefix, session, options), options);
+    return this.#watches.run((session) => this.#changes.shared.follow(prefix, session, options), options);
+  }
+
+  [FOLLOW_ANNOUNCEMENTS](bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {
+    return this.#changes.followAnnouncements(bucket, announced, signal);
   }
 
   async isCreated(options?: KvOptions): Promise<boolean> {

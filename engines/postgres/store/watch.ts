@@ -9,7 +9,7 @@ import type { Kv, KvEntry } from "../../../os/store/kv.ts";
 import { inPages, PAGE } from "../../../os/store/ranges.ts";
 import { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { failureOf } from "../../../runtime/engine_support/errors.ts";
-import { untilBeat } from "../../../runtime/system/beat.ts";
+import { idlePeriod, savesStatements, untilBeat } from "../../../runtime/system/beat.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
 import { plainBytes } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
@@ -24,6 +24,7 @@ import {
   type Position,
   rangesOf,
   SAME_POSITION,
+  SAVING_POSITION,
 } from "./watch_sql.ts";
 
 /** How often a watch looks for changes if none is announced, in ms. A writer may die before it announces one. */
@@ -65,7 +66,11 @@ export class PostgresWatches {
   readonly #store: Pick<Kv, "commit">;
   readonly #link: Link;
   readonly #clock: Clock;
+  /** The longest time between two reads of a bucket's changes, in ms. */
+  readonly #longestWait: number;
   readonly #listening = new WeakMap<PostgresSession, Promise<unknown>>();
+  /** The callbacks of {@link PostgresWatches.followAnnouncements}, with their buckets. */
+  readonly #followers = new Map<() => void, string>();
   #polling = false;
 
   constructor(store: Pick<Kv, "get" | "list" | "commit">, link: Link, clock: Clock) {
@@ -73,6 +78,34 @@ export class PostgresWatches {
     this.#store = store;
     this.#link = link;
     this.#clock = clock;
+    this.#longestWait = savesStatements(clock) ? SAVING_POSITION : SAME_POSITION;
+    // The first watch then need not wait a round trip for its notifications.
+    if (savesStatements(clock)) void this.#listenIfDirect();
+  }
+
+  /** Reports that a bucket may have changed, or any bucket. */
+  readonly wake = (bucket?: string): void => {
+    this.shared.wake(bucket);
+    for (const [announced, own] of this.#followers) if (own === (bucket ?? own)) announced();
+  };
+
+  /** As `WithAnnouncements`. */
+  async followAnnouncements(bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {
+    if (signal.aborted) return false;
+    if (!this.#followers.has(announced)) {
+      signal.addEventListener("abort", () => this.#followers.delete(announced));
+    }
+    this.#followers.set(announced, bucket);
+    return await this.#listenIfDirect(signal);
+  }
+
+  /** Returns whether notifications arrive. Never rejects. */
+  #listenIfDirect(signal?: AbortSignal): Promise<boolean> {
+    return this.#link.run(async (session) => {
+      if (session.pooled || session.readOnly) return false;
+      await this.#listen(session);
+      return true;
+    }, { signal }).catch(() => false);
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {
@@ -99,7 +132,7 @@ export class PostgresWatches {
       const swept = seen !== undefined && seen.expiry === head.expiry && seen.expiry! <= seen.now;
       seen = head;
       if (left > 0) {
-        await this.#untilChange(feed, head, Math.min(expired.size > 0 ? LOOK : SAME_POSITION, left + 1));
+        await this.#untilChange(feed, head, Math.min(expired.size > 0 ? LOOK : this.#longestWait, left + 1));
       } else {
         if (swept) await feed.wait(LOCKED);
         // Each commit deletes expired entries.
@@ -115,7 +148,8 @@ export class PostgresWatches {
   async #untilChange(feed: BucketFeed, seen: Position, within: number): Promise<void> {
     const due = this.#clock.now() + within;
     for (let mayHaveChanged = false; !mayHaveChanged;) {
-      const [untilDue, untilLook] = [due - this.#clock.now(), untilBeat(this.#clock, LOOK)];
+      const untilDue = due - this.#clock.now();
+      const untilLook = untilBeat(this.#clock, idlePeriod(this.#clock, LOOK));
       await feed.wait(Math.min(untilDue, untilLook));
       if (untilDue <= untilLook || feed.isWoken) return;
       const condition = hasChanged(seen, rangesOf(feed));
@@ -174,7 +208,7 @@ export class PostgresWatches {
       const sweeps = mayWrite && !session.readOnly;
       // Not prepared: whether the keys or the changes are fewer depends on the ranges.
       const rows = await session.query<Head & Changed>(
-        ...changesSql(ranges, { version, since: seen?.position, sweeps }),
+        ...changesSql(ranges, { version, since: seen?.position, sweeps, ahead: this.#longestWait }),
       );
       if (rows[0]?.version === version) return rows;
       this.#link.forget();
@@ -185,7 +219,7 @@ export class PostgresWatches {
   async #listen(session: PostgresSession): Promise<void> {
     if (session.pooled || session.readOnly) return void (this.#polling || this.#poll());
     if (!this.#listening.has(session)) {
-      const listening = session.listen(CHANNEL, this.shared.wake);
+      const listening = session.listen(CHANNEL, this.wake);
       this.#listening.set(session, listening);
       listening.catch(() => this.#listening.delete(session));
     }

@@ -12,6 +12,8 @@ import { ALIVE, BYTES_BEFORE, FORMATS, withinBytes } from "./sql.ts";
 
 /** How long polls may ask for the changes since the same position, in ms. The server walks over all of them each time. */
 export const SAME_POSITION = 20_000;
+/** The same time in a process that saves statements. */
+export const SAVING_POSITION = 60_000;
 /** The most keys and prefixes that a statement names. Each of them makes every read dearer. */
 const NAMED = 16;
 
@@ -73,12 +75,14 @@ export interface ChangesOptions {
   readonly since: string | undefined;
   /** Whether the reader deletes expired entries. If not, each read returns those entries, until a writer deletes them. */
   readonly sweeps: boolean;
+  /** How far ahead to look for the next expiry, in ms. @default {SAME_POSITION} */
+  readonly ahead?: number;
 }
 
 /** Returns the statement that reads, in one snapshot, a row with the position and the next expiry, and then the changes. */
 export function changesSql(
   ranges: KeyRanges,
-  { version, since, sweeps }: ChangesOptions,
+  { version, since, sweeps, ahead = SAME_POSITION }: ChangesOptions,
 ): [sql: string, parameters: string[]] {
   const { position, changed } = FORMATS[version]!;
   const isInRanges = inRanges(ranges, 2);
@@ -91,7 +95,7 @@ SELECT * FROM (
     extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
     (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
       WHERE ${isInRanges} AND value IS NOT NULL AND NOT (${isExpired})
-        AND expires < statement_timestamp() + interval '${SAME_POSITION} ms') AS expiry
+        AND expires < statement_timestamp() + interval '${ahead} ms') AS expiry
   FROM muon_kv_head head
 ) head FULL JOIN (
   SELECT key, revision, ${ALIVE} AS alive, ${isExpired} AS expired, CASE WHEN ${hasValue} THEN value END AS value

@@ -5,6 +5,7 @@
  */
 
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
+import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleepUntilPoll } from "../../../runtime/system/clock.ts";
 import { BATCH, type OutboxEntry, type Relayed, type RelaySource } from "../outbox_store.ts";
 import { CleanUp } from "./clean_up.ts";
@@ -139,7 +140,8 @@ export class Relay implements AsyncDisposable {
         const untilNext = Math.ceil(round.next - clock.wall());
         const isBusy = round.state === "busy" || untilNext <= 0;
         const due = Math.min(isBusy ? busy : Infinity, untilNext > 0 ? untilNext : Infinity);
-        await this.#pause({ poll: round.isQuiet ? QUIET_POLL : POLL, due }, { unlessWoken: true });
+        const quietPoll = savesStatements(clock) ? untilBeat(clock, SLOW_BEAT) : QUIET_POLL;
+        await this.#pause({ poll: round.isQuiet ? quietPoll : POLL, due }, { unlessWoken: true });
         busy = isBusy ? Math.min(POLL, 2 * busy) : BUSY;
       }
       failing.retry();

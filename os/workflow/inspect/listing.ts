@@ -4,6 +4,7 @@
  * @module
  */
 
+import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
 import type { EngineParts } from "../parts.ts";
 import { statusOf, type StoredHead, versionIn } from "../store/head.ts";
@@ -53,9 +54,10 @@ function listed(stored: StoredHead): ListedRun {
 /** Counts the blocked runs, and finds the oldest due run. */
 export async function backlogOf({ runs, system: { clock } }: EngineParts): Promise<WorkflowBacklog> {
   const now = Math.floor(clock.wall());
+  const poll = savesStatements(clock);
   const [blocked, [oldest]] = await Promise.all([
-    runs.list(runs.keys.of("blocked"), { limit: MOST_COUNTED }),
-    runs.list(runs.keys.of("due"), { before: runs.keys.due(now), limit: 1 }),
+    runs.list(runs.keys.of("blocked"), { limit: MOST_COUNTED, poll }),
+    runs.list(runs.keys.of("due"), { before: runs.keys.due(now), limit: 1, poll }),
   ]);
   return { blocked: blocked.length, overdue: oldest === undefined ? 0 : now - timeOf(oldest.key) };
 }

@@ -7,8 +7,10 @@
 
 import type { HostedJob } from "../../../runtime/mesh/jobs.ts";
 import type { WorkflowMethod } from "../../../runtime/model/workflow.ts";
-import { untilBeat } from "../../../runtime/system/beat.ts";
+import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep, type Timer } from "../../../runtime/system/clock.ts";
+import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../store/announcements.ts";
+import { bucketOf } from "../../store/kv.ts";
 import type { EngineParts } from "../parts.ts";
 import { DueRuns } from "./due_runs.ts";
 import { Slots } from "./slots.ts";
@@ -33,6 +35,8 @@ export class Worker {
   /** Whether due runs may be waiting because all slots were taken. */
   #isBehind = false;
   #isFailing = false;
+  /** Whether the store announces the changes that other nodes make to runs. */
+  #hearsOthers = false;
 
   constructor(parts: EngineParts) {
     this.#parts = parts;
@@ -138,13 +142,19 @@ export class Worker {
     const isNotified = !endsWhenIdle &&
       await wakeup.followInVirtualTime({ store, clock }, keys.of("due"), stopping);
     let pollAt = -Infinity;
+    const announced = (): void => {
+      pollAt = Math.min(pollAt, clock.now() + untilBeat(clock, POLL));
+      wakeup.raise();
+    };
     while (!stopping.aborted) {
       // Runs that end in the same turn share one look.
       await nextTurn();
       wakeup.clear();
       if (slots.room > 0 && (isNotified || clock.now() >= pollAt || clock.wall() >= this.#next)) {
-        pollAt = clock.now() + untilBeat(clock, POLL);
-        await this.#look(job, slots, isNotified ? Infinity : POLL);
+        const period = this.#hearsOthers && slots.isEmpty ? SLOW_BEAT : POLL;
+        pollAt = clock.now() + untilBeat(clock, period);
+        void this.#followOthers(announced, stopping);
+        await this.#look(job, slots, isNotified ? Infinity : period);
       }
       if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#next > clock.wall())) break;
       // A full node has not looked, so it looks as soon as a slot is free.
@@ -159,6 +169,19 @@ export class Worker {
     }
     await slots.drained();
     this.#slots = undefined;
+  }
+
+  /**
+   * Where statements are billed, an idle node looks rarely, unless a change is announced. A node may crash before it has
+   * announced its claim, so a lease must last until the next look.
+   */
+  async #followOthers(announced: () => void, stopping: AbortSignal): Promise<void> {
+    const { runs: { store, keys }, workflow, system: { clock } } = this.#parts;
+    if (!savesStatements(clock) || workflow.settings.lease < SLOW_BEAT) return;
+    const kv = await store.open().catch((): undefined => undefined) as WithAnnouncements | undefined;
+    this.#hearsOthers =
+      await kv?.[FOLLOW_ANNOUNCEMENTS]?.(bucketOf(keys.of("due")), announced, stopping) === true;
+    if (!this.#hearsOthers) announced();
   }
 
   async #look(job: HostedJob, slots: Slots, ahead: number): Promise<void> {
