@@ -100,6 +100,15 @@ test("a command that would leave a bucket half written does not open the store",
   }
 });
 
+test("the same keys need no deletion, and an open store no warning", async () => {
+  using world = await started();
+  world.before = (operation) => operation === "listUnique" && new Response(null, { status: 502 });
+  assert.match(await world.muon(RESTORE), /^error /);
+  await world.interrupt(RESTORE);
+  world.before = async () => assert.ok(await world.perform("main", "get", "a/1"));
+  assert.deepEqual(await world.keysAfter(RESTORE), ["a/1", "b/1", OF_RUNS]);
+});
+
 test("a partial backup under the same name is another restore", async () => {
   using world = await started();
   await world.interrupt(RESTORE);
@@ -110,6 +119,7 @@ test("a partial backup under the same name is another restore", async () => {
 test("the record does not count for the mark of an earlier release's command", async () => {
   using world = await started();
   await world.interrupt(COPY);
+  assert.ok(await world.perform("main", "get", "muon.probe/restore"));
   await world.perform("main", "beginRestore", "replace other");
   assert.match(await world.muon(COPY), OTHER);
 });
