@@ -36,7 +36,7 @@ export class WorkflowAlarms {
    * @throws {MuonError} `failed_precondition`, if this object cannot wake their workflow. A restore may bring the runs of a
    * workflow that was removed.
    */
-  note(steps: readonly KvStep[], { isRestore }: { readonly isRestore: boolean }): number {
+  note(steps: readonly KvStep[], { isRestore = false }: { readonly isRestore?: boolean } = {}): number {
     let earliest = Infinity;
     for (const { key, value } of steps) {
       const job = value ? workflowOf(key) : undefined;
