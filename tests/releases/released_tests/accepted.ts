@@ -32,6 +32,8 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
   {
     file: "tests/doors/public_port_test.ts",
     test: "the public port serves only routes, and closes after the last response",
+    // After its failure, its service would stay registered, and get the calls of the next tests.
+    endsProcess: true,
     kind: "corrected wrong result",
     reason:
       "The test expects 404 for /readyz, which kept a gateway and a public port from ever becoming ready.",
