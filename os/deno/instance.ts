@@ -14,6 +14,7 @@ import type { ServiceParts } from "../../runtime/service/service_parts.ts";
 import { saveStatements } from "../../runtime/system/beat.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { StartError } from "../../runtime/system/start_error.ts";
+import { isOnDenoDeploy } from "../../runtime/system/unshared_files.ts";
 import { stores } from "../kv/stores.ts";
 import { parseUrls } from "../kv/urls.ts";
 import { DueWork } from "./due_work.ts";
@@ -39,7 +40,7 @@ export async function runInstance(
   { options, lacksCron, onStart }: InstanceOptions,
 ): Promise<void> {
   const { platform, clock } = options.system ?? await assembler.system();
-  const isHosted = Boolean(platform.env("DENO_DEPLOY") || platform.env("DENO_DEPLOYMENT_ID"));
+  const isHosted = isOnDenoDeploy(platform);
   if (isHosted) saveStatements(clock);
   let work: DueWork;
   const prepare = async (): Promise<void> => {

@@ -99,7 +99,7 @@ export async function assemble(
     const transports = await createTransports(transport, { parts, builtIn });
     const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
     const unsharedFiles = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn })
-      ? new UnsharedFiles(log)
+      ? new UnsharedFiles(log, system.platform)
       : undefined;
     for (const part of [registry, made]) unsharedFiles?.attachTo(part);
     // Earlier releases in the same process keep objects with other members under other names.

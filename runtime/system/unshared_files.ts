@@ -28,22 +28,34 @@ export class UnsharedFiles {
   /** Keys of {@link UNSHARED_WARNINGS}. */
   readonly used: Set<string> = new Set();
   readonly #log: Logger;
+  readonly #platform: Pick<Platform, "env">;
 
-  constructor(log: Logger) {
+  constructor(log: Logger, platform: Pick<Platform, "env">) {
     this.#log = log;
+    this.#platform = platform;
   }
 
   /** Reports the use of a default file. The first use logs a warning. */
   use(file: "store" | "broker"): void {
     if (this.used.has(file)) return;
     this.used.add(file);
-    this.#log.warn(UNSHARED_WARNINGS.get(file)!);
+    this.#log.warn(isOnDenoDeploy(this.#platform) ? warningOnDenoDeploy(file) : UNSHARED_WARNINGS.get(file)!);
   }
 
   /** Lets {@link unsharedFilesOf} find this object by a registry, a broker or a store, which do not know their process. */
   attachTo(part: object): void {
     BY_PART.set(part, this);
   }
+}
+
+/** Whether Deno Deploy runs a process: an instance, or a command before the deployment. */
+export function isOnDenoDeploy(platform: Pick<Platform, "env">): boolean {
+  return Boolean(platform.env("DENO_DEPLOY") || platform.env("DENO_DEPLOYMENT_ID"));
+}
+
+function warningOnDenoDeploy(file: "store" | "broker"): string {
+  return `the ${file} is an SQLite file, which Deno Deploy throws away and the app never reads; ` +
+    `set ${file === "store" ? "MUON_KV" : "MUON_BROKER"} to the value of DATABASE_URL`;
 }
 
 const BY_PART = /* @__PURE__ */ new WeakMap<object, UnsharedFiles>();
@@ -54,7 +66,7 @@ export function unsharedFilesOf(part: object): UnsharedFiles | undefined {
 }
 
 /**
- * Whether a process runs in a pod, or listens beyond loopback with a registry for several hosts.
+ * Whether a process runs in a pod or on Deno Deploy, or listens beyond loopback with a registry for several hosts.
  *
  * @param settings `listensOn`: the host of the service's own port; `undefined` in a process that only calls.
  */
@@ -65,8 +77,8 @@ export function hasUnsharedFiles(
     readonly listensOn: string | undefined;
   },
 ): boolean {
-  // The kubelet sets this variable in every container.
-  if (platform.env("KUBERNETES_SERVICE_HOST")) return true;
+  // The kubelet sets its variable in every container.
+  if (platform.env("KUBERNETES_SERVICE_HOST") || isOnDenoDeploy(platform)) return true;
   const isForOneHost = name === "file" || name === "memory" || name === "denokv" && !/^https?:/.test(address);
   return !isForOneHost && listensOn !== undefined && !isLoopback(listensOn);
 }

@@ -69,6 +69,21 @@ test("a pod warns once of each default file when it uses the file, and so does m
   );
 });
 
+test("a script on Deno Deploy that falls back to a default file warns, and names DATABASE_URL", async () => {
+  for (const variable of ["DENO_DEPLOY", "DENO_DEPLOYMENT_ID"]) {
+    const { options } = await processWith({ [variable]: "true", MUON_BROKER: "sqlite" });
+    const lines = [];
+    await using mesh = await connect({ ...options, log: jsonLogger((line) => lines.push(JSON.parse(line))) });
+    await mesh.use(sold).set("tea", 1);
+    await mesh.publish("a", {});
+    const warnings = lines.filter(({ level }) => level === "warn").map(({ message }) => message);
+    assert.deepEqual(warnings.flatMap((warning) => /set (\w+) to .*DATABASE_URL/.exec(warning)?.[1] ?? []), [
+      "MUON_KV",
+      "MUON_BROKER",
+    ]);
+  }
+});
+
 test("a service warns if it listens beyond loopback with a registry for several hosts", async () => {
   for (const [address, expected] of [["127.0.0.1:0", []], ["0.0.0.0:0", ["--kv", "--broker"]]]) {
     const { options, warned } = await processWith({ MUON_BROKER: "sqlite" });
