@@ -91,7 +91,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
   }
 
   function reserve(claim: Claim): Reserved {
-    const { message, attempt, position, interrupted } = claim;
+    const { message, attempt, position, interrupted, unreadable } = claim;
     const settle = async (told: Promise<boolean | void>): Promise<void> => {
       const isNextDue = await told;
       held.delete(position);
@@ -104,6 +104,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
       message,
       attempt,
       position,
+      unreadable,
       begin: interrupted
         ? async () => {
           await store.count(place, claim);

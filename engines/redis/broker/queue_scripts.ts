@@ -144,7 +144,7 @@ return at`,
    * Reserves events. KEYS: those of the queue, queues or alone, dead. ARGV: group, member, how many, how many at most if
    * there are other members, ms until others take over, ms until an idle member expires, the last position to deliver or
    * "", "1" for a queue with a name. Returns: number of other members, ms until the next event is due or -1, number of
-   * dead letters, 1 if it has stopped at the limit of one step, then position, attempt, id, header, body and key or 0
+   * dead letters, 1 if it has stopped at the limit of one step, then position, attempt, id, header, body or 0, and key or 0
    * of each event, in one list, as nested ones cost both sides much more. The attempt is negative if the last delivery was interrupted, and this one is not counted yet.
    */
   muonTake: {
@@ -170,8 +170,8 @@ if others > 0 then count = math.min(count, tonumber(share)) end
 local taken = { others, -1, call('XLEN', KEYS[8]), 0 }
 local function take(id, attempt, fields)
   local n = #taken
-  taken[n + 1], taken[n + 2], taken[n + 3] = id, attempt, field(fields, 'id') or ''
-  taken[n + 4], taken[n + 5], taken[n + 6] = field(fields, 'header') or '{}', field(fields, 'body') or '', field(fields, 'key') or 0
+  taken[n + 1], taken[n + 2], taken[n + 3] = id, attempt, field(fields, 'id') or id
+  taken[n + 4], taken[n + 5], taken[n + 6] = field(fields, 'header') or '{}', field(fields, 'body') or 0, field(fields, 'key') or 0
   count = count - 1
 end
 local room = ${PAGE_BYTES}
@@ -326,6 +326,10 @@ if held(group, id, member) then
         letter[#letter + 1] = event[2][i]
         letter[#letter + 1] = event[2][i + 1]
       end
+    end
+    if not field(event[2], 'id') then
+      letter[#letter + 1] = 'id'
+      letter[#letter + 1] = id
     end
     call('XADD', KEYS[7], '*', unpack(letter))
   end

@@ -177,7 +177,7 @@ describe("redis broker", { skip }, () => {
   test("an entry that another program has added to the stream holds up no other", async () => {
     await flush(url);
     const admin = new Redis(url);
-    await admin.xadd("muon:events:t", "*", "header", "{");
+    await admin.xadd("muon:events:t", "*", "header", "{", "body", "1");
     admin.disconnect();
     await using broker = await open(url);
     await broker.publish("t", messageOf("1"));
@@ -187,6 +187,37 @@ describe("redis broker", { skip }, () => {
     });
     await until(() => got.length === 2);
     assert.deepEqual(got, ["application/x-unreadable-header", "application/json"]);
+  });
+
+  test("an entry without a body becomes a dead letter with its fields, and each entry has an id", async () => {
+    await flush(url);
+    const admin = new Redis(url);
+    const foreign = await admin.xadd("muon:events:t", "*", "data", "{}", "topic", "other", "group", "theirs");
+    const plain = [
+      await admin.xadd("muon:events:t", "*", "body", "1"),
+      await admin.xadd("muon:events:t", "*", "body", "1"),
+    ];
+    admin.disconnect();
+    await using broker = await open(url);
+    const got = [];
+    await broker.subscribe(
+      "t",
+      ({ message }) => got.push(message.id) === 1 ? { deadLetter: "a bug" } : undefined,
+      {
+        queue: "q",
+        from: "first",
+        concurrency: 1,
+      },
+    );
+    const letters = () => Array.fromAsync(broker.deadLetters);
+    await until(async () => got.length === 2 && (await letters()).length === 2);
+    for (const letter of await letters()) await broker.deadLetters.redrive(letter);
+    await until(async () => got.length === 3 && (await letters()).length === 1);
+    assert.deepEqual(got, [...plain, plain[0]]);
+    const [{ topic, queue, reason, message }] = await letters();
+    assert.deepEqual([topic, queue, message.id], ["t", "q", foreign]);
+    assert.match(reason, /no field "body"/);
+    assert.equal(new TextDecoder().decode(message.body), '{"data":"{}","topic":"other","group":"theirs"}');
   });
 
   test("a server that was emptied is reported, and its queues are created again", async () => {

@@ -118,15 +118,8 @@ return { redis.call('XLEN', KEYS[1]), page(KEYS[1], ARGV[1], 64) }`,
     lua: `${EVEN_IF_FULL}
 local letter = redis.call('XRANGE', KEYS[4], ARGV[1], ARGV[1])[1]
 if not letter then return -1 end
-local event, group = {}, nil
-for i = 1, #letter[2], 2 do
-  local name, value = letter[2][i], letter[2][i + 1]
-  if name == 'group' then group = value end
-  if name == 'id' or name == 'header' or name == 'body' or name == 'key' then
-    event[#event + 1] = name
-    event[#event + 1] = value
-  end
-end
+-- The five fields of the letter come first. Another program's entry may have fields of the same names.
+local group, event = letter[2][4], { unpack(letter[2], 11) }
 if redis.call('HEXISTS', KEYS[2], group) == 0 and not redis.call('ZSCORE', KEYS[3], group) then return -2 end
 ${needs("XDEL", "PUBLISH", "XLEN")}
 redis.call('XADD', KEYS[1], '*', 'to', group, unpack(event))

@@ -9,7 +9,7 @@ import type { TopicMessage } from "../../../runtime/broker/driver.ts";
 import { storedHeader } from "../../../runtime/broker/stored_header.ts";
 import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
-import { looseText, plainBytes, text } from "../../../runtime/util/bytes.ts";
+import { EMPTY, looseText, plainBytes, text, utf8 } from "../../../runtime/util/bytes.ts";
 import { argumentOf } from "../client/redis.ts";
 import { BRIEF, type Keyspace, type Reply, timeOf } from "./keys.ts";
 
@@ -40,7 +40,15 @@ export interface Claim {
   readonly message: Message;
   /** The bytes of its key on the server, if it has a key. */
   readonly storedKey: Uint8Array | undefined;
+  /** Why the entry is no event. @default {it is one} */
+  readonly unreadable?: string | undefined;
 }
+
+/** The names and values with which a dead letter begins: its topic, group, queue, attempts and reason. */
+const LETTER_FIELDS = 10;
+
+const WITHOUT_BODY =
+  'the entry has no field "body", so it is no event of muon; its fields stay in this letter';
 
 /** Result of {@link RedisStore.take}. */
 export interface Taken {
@@ -151,12 +159,21 @@ export class RedisStore implements LetterStore {
       const attempt = reply[at + 1] as number;
       const id = textOfField(reply[at + 2] as Uint8Array);
       const header = storedHeader(looseText(reply[at + 3] as Uint8Array));
-      const body = plainBytes(reply[at + 4] as Uint8Array);
+      const storedBody = reply[at + 4] as Uint8Array | 0;
+      const body = storedBody === 0 ? EMPTY : plainBytes(storedBody);
+      const unreadable = storedBody === 0 ? WITHOUT_BODY : undefined;
       const storedKey = (reply[at + 5] as Uint8Array | 0) || undefined;
       const message = storedKey === undefined
         ? { id, header, body }
         : { id, header, body, key: textOfField(storedKey) };
-      claims.push({ position, attempt: Math.abs(attempt), interrupted: attempt < 0, message, storedKey });
+      claims.push({
+        position,
+        attempt: Math.abs(attempt),
+        interrupted: attempt < 0,
+        message,
+        storedKey,
+        unreadable,
+      });
     }
     return { claims, others: others! > 0, due: due! < 0 ? Infinity : due!, more: more === 1 };
   }
@@ -252,8 +269,8 @@ export class RedisStore implements LetterStore {
     let next = after;
     for (const [id, fields] of found) {
       next = text(id);
-      const { message, more } = messageOf(fields);
-      if (more.to === undefined) events.push({ position: next, time: timeOf(next), message });
+      const { message, isRedriven } = messageOf(fields, next);
+      if (!isRedriven) events.push({ position: next, time: timeOf(next), message });
     }
     return { deleted: deleted.length === 0 ? undefined : text(deleted), events, next };
   }
@@ -280,8 +297,10 @@ export class RedisStore implements LetterStore {
       if (found.length === 0) return;
       for (const [position, fields] of found) {
         id = text(position);
-        const { message, more } = messageOf(fields);
-        const { topic = "", queue, attempts, reason = "" } = more;
+        const { message } = messageOf(fields.slice(LETTER_FIELDS), id);
+        const [, topic = "", , , , queue, , attempts, , reason = ""] = fields.slice(0, LETTER_FIELDS).map((
+          field,
+        ) => looseText(field));
         const letter = { topic, queue: queue || undefined, message, attempts: Number(attempts), reason };
         yield { id, letter: { ...letter, time: timeOf(id) } };
       }
@@ -340,23 +359,29 @@ function textOfField(bytes: Uint8Array): string {
   }
 }
 
-function messageOf(fields: readonly Uint8Array[]): {
-  readonly message: Message;
-  readonly more: Readonly<Record<string, string>>;
-} {
-  let id = "";
+/** Reads an entry. An entry of another program gets its position as its id, and without a body its fields as JSON. */
+function messageOf(
+  fields: readonly Uint8Array[],
+  position: string,
+): { readonly message: Message; readonly isRedriven: boolean } {
+  let id = position;
   let header: Message["header"] = {};
-  let body = new Uint8Array(0);
+  let body: Uint8Array | undefined;
   let key: string | undefined;
-  const more: Record<string, string> = {};
+  const others = new Map<string, string>();
   for (let at = 0; at < fields.length; at += 2) {
     const value = fields[at + 1]!;
     const name = looseText(fields[at]!);
     if (name === "id") id = textOfField(value);
     else if (name === "header") header = storedHeader(looseText(value));
-    else if (name === "body") body = plainBytes(value) as Uint8Array<ArrayBuffer>;
+    else if (name === "body") body = plainBytes(value);
     else if (name === "key") key = textOfField(value);
-    else more[name] = looseText(value);
+    else others.set(name, textOfField(value));
   }
-  return { message: { id, header, body, ...(key === undefined ? {} : { key }) }, more };
+  if (body === undefined) header = { "Content-Type": "application/x-redis-fields" };
+  body ??= utf8(JSON.stringify(Object.fromEntries(others)));
+  return {
+    message: { id, header, body, ...(key === undefined ? {} : { key }) },
+    isRedriven: others.has("to"),
+  };
 }
