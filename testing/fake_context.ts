@@ -69,6 +69,7 @@ export function fakeContext(
       "eventAttempt",
       "eventKey",
       "eventHeaders",
+      "eventTime",
       "signal",
       "stopping",
       "deadline",

@@ -60,8 +60,8 @@ export async function manageLater({ method, url }: Request, broker: Broker): Pro
 export async function manageLetters({ method, url }: Request, letters: DeadLetters): Promise<Response> {
   const id = new URL(url).searchParams.get("id");
   if (method === "GET") return Response.json(await listLetters(letters));
-  if (method === "POST" && id) return Response.json(await redriveLetters(letters, id));
-  if (method === "DELETE" && id) return Response.json({ removed: await removeLetters(letters, id) });
+  if (method === "POST" && id) return Response.json(await redriveLetters(letters, { id }));
+  if (method === "DELETE" && id) return Response.json({ removed: await removeLetters(letters, { id }) });
   const message =
     "GET lists dead letters. POST delivers them again, and DELETE deletes them, with ?id=EVENT or ?id=all";
   return Response.json({ code: "invalid_argument", message }, { status: 400 });

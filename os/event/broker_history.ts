@@ -75,10 +75,10 @@ export const EVENT_QUERY: StandardSchemaV1<EventQuery | EventSetQuery> = fields<
 
 /** Implements {@link EventHistory} with `publish` and `read`. */
 export class BrokerHistory implements EventHistory {
-  readonly #caller: Caller;
+  readonly #caller: Pick<Caller, "publish" | "read">;
   readonly #clock: Pick<Clock, "wall">;
 
-  constructor(caller: Caller, clock: Pick<Clock, "wall">) {
+  constructor(caller: Pick<Caller, "publish" | "read">, clock: Pick<Clock, "wall">) {
     this.#caller = caller;
     this.#clock = clock;
   }

@@ -11,6 +11,7 @@ import type {
   SubscribeOptions,
   Subscription,
 } from "../../runtime/broker/broker.ts";
+import { brokerOf } from "../../runtime/broker/routes.ts";
 import { HELD_BACK } from "../../runtime/broker/member.ts";
 import {
   type Announced,
@@ -259,7 +260,7 @@ class Pusher implements Pushes {
         subscription: subscriptionName(announced),
         topic,
         attempt,
-        canPostpone: this.#broker.can.postpone,
+        canPostpone: brokerOf(this.#broker, topic).can.postpone,
         message: encoded,
       };
       for (const site of sites) {

@@ -338,7 +338,8 @@ class Events {
     }
     const isSynchronous = this.store instanceof SqliteOutbox;
     const report = onDroppedKey(this.#call, this.#parts.context.log);
-    const taken = events.map((event) => takeEvent(event, this.#parts.codecs, report));
+    const { codecs, context } = this.#parts;
+    const taken = events.map((event) => takeEvent(event, { codecs, report, context }));
     const validations = taken.map(({ topic, passed }) => {
       checkTopicName(topic?.name);
       const validation = passed.check();

@@ -87,11 +87,11 @@ export class StoreOutbox implements AsyncDisposable {
 
   /** Takes an event over from the caller of a write. */
   take(event: EventToPublish, parent?: Parent): TakenEvent {
-    return takeEvent(
-      event,
-      this.#codecs ??= createCodecs([], LIMITS),
-      onDroppedKey(parent, this.#context.log),
-    );
+    return takeEvent(event, {
+      codecs: this.#codecs ??= createCodecs([], LIMITS),
+      report: onDroppedKey(parent, this.#context.log),
+      context: this.#context,
+    });
   }
 
   /** Returns the step that adds an event to a commit. Call {@link StoreOutbox.committed} after it. */

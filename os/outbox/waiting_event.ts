@@ -7,6 +7,7 @@
 import type { OnDroppedKey } from "../../runtime/codec/codec.ts";
 import { RefusedMessage } from "../../runtime/broker/broker.ts";
 import { OCCURRENCE_HEADER, occurrenceOf, withOccurrence } from "../../runtime/broker/event_identity.ts";
+import { brokerOf, externalBrokerOf } from "../../runtime/broker/routes.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
@@ -22,11 +23,15 @@ import {
   eventCredentials,
   hasCredentials,
   inheritedAccount,
+  type Sealed,
+  stripCredentials,
 } from "../../runtime/events/event_credentials.ts";
+import { recordFormOf } from "../../runtime/events/record_options.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { uuid } from "../../runtime/system/entropy.ts";
 import { isBytes, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
+import { headersOfForm, type StoredForm } from "./record_form.ts";
 
 /** Header with the name of the service that has written an event. Like all headers of this form, it stays in the outbox. */
 export const WRITER_HEADER = "Micro-Outbox-Service";
@@ -54,7 +59,10 @@ export interface WaitingEvent {
 }
 
 /** Options for an event in an outbox, as those of `publish`. */
-export type OutboxPublishOptions = Pick<PublishOptions, "id" | "key" | "metadata" | "delay" | "at">;
+export type OutboxPublishOptions = Pick<
+  PublishOptions,
+  "id" | "key" | "metadata" | "delay" | "at" | "headers" | "raw" | "tombstone"
+>;
 
 /** An event to publish with a write. Created by {@link event}. */
 export interface EventToPublish {
@@ -86,19 +94,31 @@ export function event<S extends StandardSchemaV1>(
 export interface TakenEvent extends Omit<EventToPublish, "event"> {
   /** The event. Call its `keep` before waiting. */
   readonly passed: PassedEvent;
+  /** What the outbox stores besides. */
+  readonly form: StoredForm;
 }
 
-/** Takes an event and its options over. Mistakes in them are found later, by {@link encodeWaiting}. */
+/**
+ * Takes an event and its options over. Most mistakes in them are found later, by {@link encodeWaiting}.
+ *
+ * @throws {TypeError} If `headers`, `raw` or `tombstone` is invalid.
+ */
 export function takeEvent(
   { topic, event, options }: EventToPublish,
-  codecs: Codecs,
-  report?: OnDroppedKey,
+  { codecs, report, context }: {
+    readonly codecs: Codecs;
+    readonly report: OnDroppedKey | undefined;
+    readonly context: Partial<ResourceContext>;
+  },
 ): TakenEvent {
-  const passed = new PassedEvent(event, { topic, codecs, report });
+  const { headers, raw, tombstone, key } = options ?? {};
+  const form = recordFormOf(event, { headers, raw, tombstone, ...key !== undefined && { key } });
+  const isExternal = externalBrokerOf(partsOf(context).broker, topic?.name) !== undefined;
+  const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal });
   const copy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(options);
   if (copy !== options && copy.metadata !== undefined) copy.metadata = takeOptions(copy.metadata);
   if (copy !== options && copy.at instanceof Date) copy.at = new Date(copy.at);
-  return { topic, passed, options: copy };
+  return { topic, passed, options: copy, form: { ...form, ...isExternal && { external: true } } };
 }
 
 /** The schema of a topic that is known only by its name. */
@@ -119,14 +139,17 @@ export function topicOf<T extends Pick<Topic, "name">>(topic: T | string): T | T
  * @throws {RefusedMessage} If the broker is known to refuse an event of this size.
  */
 export function encodeWaiting(
-  { topic, passed, options }: TakenEvent,
+  { topic, passed, options, form }: TakenEvent,
   how: {
     readonly context: Pick<ResourceContext, "use" | "system" | "brokerName">;
     readonly parent: Parent | undefined;
   },
 ): WaitingEvent {
   checkSingleTopic(topic.name);
-  warnOfNames(options, { names: ["id", "metadata", "key", "delay", "at"], of: "an event in an outbox" });
+  warnOfNames(options, {
+    names: ["id", "metadata", "key", "delay", "at", "headers", "raw", "tombstone"],
+    of: "an event in an outbox",
+  });
   const { use, brokerName, system: { clock, entropy } } = how.context;
   const now = Math.floor(clock.wall());
   const at = dueTime(options, now);
@@ -134,7 +157,12 @@ export function encodeWaiting(
   checkEventId(id, 'Option "id" of an event');
   const own = Metadata.from(options.metadata);
   const given = how.parent === undefined ? own : how.parent.forwarded.without(FENCE).with(own);
-  const { metadata, account } = hasCredentials(given)
+  const isExternal = form.external === true;
+  const strip = (headers: WaitingEvent["header"]): WaitingEvent["header"] =>
+    stripCredentials(headers, { use, isExternal });
+  const { metadata, account }: Sealed = isExternal
+    ? { metadata: Metadata.from(strip(given.toJSON())), account: undefined }
+    : hasCredentials(given)
     ? use(eventCredentials).sealNow(given, how.parent?.invocation)
     : { metadata: given, account: inheritedAccount(how.parent?.invocation) };
   const { header, body } = passed.encoded();
@@ -145,6 +173,7 @@ export function encodeWaiting(
     header: {
       ...metadata.without(OCCURRENCE_HEADER).toJSON(),
       ...header,
+      ...headersOfForm(form.headers === undefined ? form : { ...form, headers: strip(form.headers) }),
       ...account !== undefined && { [ACCOUNT_HEADER]: account },
     },
     body,
@@ -152,7 +181,8 @@ export function encodeWaiting(
     time: at ?? now,
     at,
   };
-  checkSize(waiting, partsOf(how.context).broker?.can?.maxEvent);
+  const { broker } = partsOf(how.context);
+  checkSize(waiting, broker && brokerOf(broker, topic.name).can?.maxEvent);
   return at === undefined ? waiting : withOccurrence(waiting, occurrenceOf(at, uuid(entropy)));
 }
 

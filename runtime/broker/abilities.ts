@@ -38,7 +38,7 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     ordered: false,
     delay: true,
     postpone: true,
-    wildcard: false,
+    wildcard: true,
     schedule: true,
     uncounted: true,
   },

@@ -31,6 +31,7 @@ import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } f
 import type { BrokerDriver, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
 import { Inbox } from "./inbox.ts";
 import { fitHeaders } from "./native.ts";
+import { onlyLooks } from "./routes.ts";
 import { Scheduler } from "./scheduler.ts";
 import { Sequence } from "./sequence.ts";
 import { StoredLetters } from "./stored_letters.ts";
@@ -213,7 +214,7 @@ class DriverBroker implements Broker {
 
   async *#read(topic: string, options: ReadOptions): AsyncGenerator<StoredMessage, void> {
     this.#check("read", topic);
-    if (options.follow) this.#scheduler?.start();
+    if (options.follow && !onlyLooks(options)) this.#scheduler?.start();
     const closed = this.#closed.signal;
     const signal = options.signal === undefined ? closed : AbortSignal.any([options.signal, closed]);
     for await (const stored of this.#driver.read!(topic, { ...options, signal })) {

@@ -9,6 +9,7 @@ import { MuonError } from "../model/errors.ts";
 import type { Logger } from "../system/log.ts";
 import { traceOfEvent } from "../model/trace.ts";
 import type { DeadLetter, DeadLetters } from "./broker.ts";
+import { LETTER_KEYS } from "./event_identity.ts";
 
 /** Options of {@link MemoryDeadLetters}. */
 export interface MemoryDeadLettersOptions {
@@ -66,7 +67,9 @@ export class MemoryDeadLetters implements DeadLetters {
   ): void {
     const { topic, queue, message, attempts, reason } = letter;
     this.#total++;
-    this.#letters.set({ ...letter, time: this.#options.clock.wall() }, again);
+    const kept = { ...letter, time: this.#options.clock.wall() };
+    this.#letters.set(kept, again);
+    LETTER_KEYS.set(kept, String(this.#total));
     this.#bytes += message.body.length;
     while (
       !keepAll &&

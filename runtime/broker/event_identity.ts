@@ -8,7 +8,7 @@
 
 import { toHex, utf8 } from "../util/bytes.ts";
 import { sha256 } from "../util/sha256.ts";
-import type { Message } from "./broker.ts";
+import type { DeadLetter, Message } from "./broker.ts";
 
 /**
  * The header with the result of {@link occurrenceOf}. Earlier releases take this name for metadata, so their relays pass
@@ -47,6 +47,9 @@ export function uniqueIdOf(
   const hash = sha256(utf8(JSON.stringify([topic, id, occurrence])));
   return toHex(hash.subarray(0, UNIQUE_BYTES));
 }
+
+/** What tells a dead letter from the others of its store, for the letters that this process has read. */
+export const LETTER_KEYS: WeakMap<DeadLetter, string> = new WeakMap();
 
 /** Returns a time before which a message cannot have been handled, in ms since the epoch; `undefined`: none is known. */
 export function notBeforeOf({ header }: Pick<Message, "header">): number | undefined {

@@ -10,6 +10,7 @@ import { fnv1a64 } from "../util/fnv.ts";
 import { type Message, RefusedMessage, TOMBSTONE_HEADER } from "./broker.ts";
 import { decodeMessage, encodeMessage, KEY } from "./envelope.ts";
 import { OCCURRENCE_HEADER } from "./event_identity.ts";
+import { TIME_HEADER, withoutCopiedHeaders } from "./headers.ts";
 
 /** How messages are written. `micro`: as Go Micro's `{"Header":…,"Body":…}`. Both are always read. */
 export type MessageFormat = "native" | "micro";
@@ -19,9 +20,10 @@ export const MESSAGE_FORMAT = /^(native|micro)$/;
 
 /**
  * Which bodies of the form `{"Header":…,"Body":…}` are read as Go Micro's envelope. `marked`: only those with a
- * `Micro-*` header inside. Go Micro's bare `broker.Publish` sets no such header, so `any` is the default.
+ * `Micro-*` header inside. Go Micro's bare `broker.Publish` sets no such header, so `any` is the default. `external`: none,
+ * and the headers are read as those of an external topic.
  */
-export type EnvelopeRule = "any" | "marked";
+export type EnvelopeRule = "any" | "marked" | "external";
 
 /** The values of `?envelope=` in an address. */
 export const ENVELOPE_RULE = /^(any|marked)$/;
@@ -62,6 +64,8 @@ export interface Received extends NativeMessage {
   readonly occurrence?: string | undefined;
   /** Whether the message has no value, which says that its key was deleted. @default {false} */
   readonly tombstone?: boolean | undefined;
+  /** The server's time of the message, in ms since the epoch. Only an external topic passes it on. @default {none} */
+  readonly time?: number | undefined;
   /** Which bodies are read as Go Micro's envelope. @default {"any"} */
   readonly envelope?: EnvelopeRule | undefined;
 }
@@ -89,7 +93,9 @@ export function writeNative(topic: string, message: Message, options: WriteOptio
 
 /** Reads a message of any publisher, in either format. One without a content type is JSON. It never throws. */
 export function readNative(topic: string, received: Received): Message {
-  const { header: came, body, key: wrappedKey } = unwrap(received);
+  const { header: came, body, key: wrappedKey } = received.envelope === "external"
+    ? asExternal(topic, received)
+    : unwrap(received);
   const header: Record<string, string> = {};
   let key = received.key ?? wrappedKey;
   let id = "";
@@ -108,6 +114,12 @@ export function readNative(topic: string, received: Received): Message {
   if (id === "" && received.occurrence !== undefined) header[OCCURRENCE_HEADER] = received.occurrence;
   id ||= received.id || fnv1a64(utf8(JSON.stringify([topic, key, body.length]))) + fnv1a64(body);
   return key === undefined ? { id, header, body } : { id, header, body, key };
+}
+
+function asExternal(topic: string, received: Received): Received {
+  const header = withoutCopiedHeaders(topic, received.header);
+  if (received.time !== undefined) header[TIME_HEADER] = String(received.time);
+  return { header, body: received.body };
 }
 
 /** An event may look like an envelope. It is none if it has native headers of muon or Go Micro, or other fields. */

@@ -6,6 +6,7 @@
 
 import { MuonError } from "../model/errors.ts";
 import type { DeadLetter, DeadLetters } from "./broker.ts";
+import { LETTER_KEYS } from "./event_identity.ts";
 
 /** A dead letter, and its id in the store. */
 export interface StoredLetter {
@@ -95,6 +96,7 @@ export class StoredLetters implements DeadLetters {
 
   #note({ id, letter }: StoredLetter): DeadLetter {
     this.#ids.set(letter, id);
+    LETTER_KEYS.set(letter, id);
     return letter;
   }
 }

@@ -248,6 +248,11 @@ export function checkMeshOptions({ ejection, subset, tls, ...options }: MeshOpti
       `${name} must be from ${SHORTEST_INTERVAL} to ${MAX_DURATION} ms: current value is ${valueText(time)}`,
     );
   }
+  // A text would be shown with its passwords.
+  if (typeof options.externalTopics === "string") {
+    throw new TypeError('externalTopics must be an object of URLs by topic: { orders: "kafka://host:9092" }');
+  }
+  checkEntries("externalTopics", options.externalTopics, "string");
   ejectionOf(ejection);
   subsetOf(subset);
   checkNames(tls, { names: Object.keys(TLS), of: "tls" });

@@ -101,7 +101,7 @@ const NUMERIC: readonly FlagKind[] = [
 ];
 
 function configValues(flag: { readonly kind: FlagKind }, { value, typed, from }: Entry): readonly string[] {
-  if (flag.kind === "pairs" && isObject(typed)) {
+  if ((flag.kind === "pairs" || flag.kind === "routes") && isObject(typed)) {
     return Object.entries(typed).map(([key, inner]) => {
       if (!isObject(inner)) return `${key}=${inner ?? ""}`;
       throw new UsageError(`${from} must be an object of strings, and "${key}" has none`);

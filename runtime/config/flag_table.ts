@@ -236,6 +236,13 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   },
   broker: { sets: "broker", chosen: true, kind: "text", names: "broker", mesh: true, help: "Broker" },
   broker_address: { sets: "brokerAddress", chosen: true, kind: "text", mesh: true, help: NO_PLACE },
+  external_topics: {
+    sets: "externalTopics",
+    yields: true,
+    kind: "routes",
+    mesh: true,
+    help: "Broker of a topic that other programs own; may be repeated",
+  },
   transport: {
     sets: "transport",
     chosen: true,

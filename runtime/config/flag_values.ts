@@ -34,6 +34,7 @@ export type FlagKind =
   | "period"
   | "interval"
   | "pairs"
+  | "routes"
   | "origins"
   | "filters"
   | "weights"
@@ -44,7 +45,7 @@ export type FlagKind =
 /** Whether a flag can be repeated. In a variable, commas separate the values. */
 export function isList(kind: FlagKind): boolean {
   return kind === "texts" || kind === "names" || kind === "pairs" || kind === "origins" ||
-    kind === "filters" ||
+    kind === "filters" || kind === "routes" ||
     kind === "weights";
 }
 
@@ -132,6 +133,8 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
     }
     case "pairs":
       return pairs(values, from);
+    case "routes":
+      return routes(values, from);
     case "origins":
       return values.map((value) => originOf(value, from));
     case "subset":
@@ -150,6 +153,27 @@ export function parsePlainValue(kind: PlainKind, values: readonly string[], from
       }
       return value;
   }
+}
+
+/** A comma before the next `TOPIC=URL`. The others belong to a URL, as between its hosts. */
+const NEXT_ROUTE = /,(?=\s*[^\s=,?&@]+=[a-z]+:\/\/)/i;
+
+/** Returns URLs by topic. No error shows a URL, which may have a password. */
+function routes(values: readonly string[], from: string): Readonly<Record<string, string>> {
+  const urls = new Map<string, string>();
+  for (const [at, part] of values.join().split(NEXT_ROUTE).entries()) {
+    const [, topic, url] = /^([^\s=,?&@]+)=([a-z]+:\/\/\S*)$/i.exec(part.trim()) ?? [];
+    if (topic === undefined) {
+      throw new UsageError(
+        `${from} must be TOPIC=URL, as orders=kafka://10.0.0.2:9092, with a URL for each topic: its part ${
+          at + 1
+        } is not`,
+      );
+    }
+    if (urls.has(topic)) throw new UsageError(`${from} names the topic "${topic}" twice`);
+    urls.set(topic, url!);
+  }
+  return Object.fromEntries(urls);
 }
 
 const UNITS: Readonly<Record<string, number>> = {

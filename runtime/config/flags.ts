@@ -258,10 +258,12 @@ export function readOwnFlags(
 /** Returns the options passed in code, overridden by the settings. */
 export function withSettings(options: ServiceOptions, settings: Settings): ServiceOptions {
   const { enabled: _, ...tls } = settings.tls;
-  const { filters = [], weights = [], ...plain } = settings.options;
+  const { filters = [], weights = [], externalTopics, ...plain } = settings.options;
   return {
     ...options,
     ...plain,
+    // A topic that only the code lists must stay external.
+    ...externalTopics && { externalTopics: { ...options.externalTopics, ...externalTopics } },
     // Filters and weights from flags are added to those from code.
     ...(filters.length === 0 ? {} : { filters: [...options.filters ?? [], ...filters] }),
     ...(weights.length === 0 ? {} : { weights: [...options.weights ?? [], ...weights] }),

@@ -71,6 +71,7 @@ const OPTIONS: Readonly<Record<string, readonly [text: string, option: string, v
   public_reuse_port: ["true", "publicReusePort", true],
   server_cors: ["https://app.example", "cors", ["https://app.example"]],
   server_metadata: ["a=b=c", "metadata", { a: "b=c" }],
+  external_topics: ["a=kafka://b:1,c:2,d=nats://", "externalTopics", { a: "kafka://b:1,c:2", d: "nats://" }],
   max_concurrent_calls: ["100", "maxConcurrentCalls", 100],
   overload_queue: ["false", "overloadQueue", false],
   log_file: ["a.log", "logFile", "a.log"],
@@ -641,4 +642,13 @@ test("--help shows every flag, custom ones first, with the available choices", a
   assert.match(text, /^ {2}--register_ttl TIME +How long/m);
   assert.ok(text.split("\n").every((each) => each.length <= 120), "no line is too long for a terminal");
   assert.match(text, /^ {2}--help, -h +Show/m);
+});
+
+test("--external_topics adds to the option, so a topic of the code stays external", async () => {
+  const settings = await line("--external_topics", "a=nats://flag", "--external_topics", "b=nats://flag");
+  const { externalTopics } = withSettings(
+    { externalTopics: { b: "nats://code", c: "nats://code" } },
+    settings,
+  );
+  assert.deepEqual(externalTopics, { a: "nats://flag", b: "nats://flag", c: "nats://code" });
 });

@@ -109,6 +109,7 @@ const PLACEHOLDERS: Readonly<Record<Exclude<FlagKind, readonly string[]> | "stri
   interval: "TIME",
   origins: "ORIGIN",
   pairs: "K=V",
+  routes: "TOPIC=URL",
   filters: "FILTER",
   weights: "WEIGHT",
   ejection: "WHEN",

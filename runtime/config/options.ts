@@ -100,6 +100,14 @@ export interface MeshOptions {
   /** Address of the broker's server, or the path of its file. */
   readonly brokerAddress?: string;
   /**
+   * The topics that belong to other programs, each with the URL of its broker: `{ orders: "kafka://10.0.0.2:9092" }`. A name may
+   * be a pattern, such as `orders.>`. Such a topic has no namespace, carries no account, and is never created. With
+   * `inMemory()`, it runs in memory. `--external_topics` adds topics, and overrides those of the same name.
+   *
+   * @default {none}
+   */
+  readonly externalTopics?: Readonly<Record<string, string>> | undefined;
+  /**
    * With `ws`, `http` or `mucp`, all three are in use, and this one is preferred. With `memory`, a plugin or an
    * implementation, only that one is in use.
    *
@@ -413,6 +421,7 @@ export const MESH_OPTIONS: Readonly<Record<keyof MeshOptions, true>> = {
   registryAddress: true,
   broker: true,
   brokerAddress: true,
+  externalTopics: true,
   transport: true,
   transportAddress: true,
   selector: true,

@@ -4,6 +4,8 @@
  * @module
  */
 
+import type { Broker } from "../broker/broker.ts";
+import { externalBrokerOf } from "../broker/routes.ts";
 import { rankOf } from "../selector/rendezvous.ts";
 
 /** Most characters of a name. It is a part of keys. */
@@ -34,6 +36,15 @@ export function placeName(name: string, address: string | undefined, namespace?:
   const room = LONGEST - end.length;
   return (plain.length <= room ? plain : `${plain.slice(0, room - 9)}~${rankOf(0, plain).toString(16)}`) +
     end;
+}
+
+/** Returns the name of the broker that carries a topic. Only the process's own broker has a namespace. */
+export function brokerNameOf(
+  topic: string,
+  { broker, brokerName }: { readonly broker: Broker; readonly brokerName?: (() => string) | undefined },
+): string {
+  const external = externalBrokerOf(broker, topic);
+  return external === undefined ? brokerName?.() ?? broker.name : placeName(external.name, external.address);
 }
 
 function serversIn(address: string, port: number | undefined): string {

@@ -5,34 +5,46 @@
  */
 
 import type { DeadLetter, DeadLetters } from "../broker/broker.ts";
-import { uniqueIdOf } from "../broker/event_identity.ts";
+import { LETTER_KEYS, uniqueIdOf } from "../broker/event_identity.ts";
 import { LetterNotRemoved } from "../broker/stored_letters.ts";
 import { MuonError } from "../model/errors.ts";
-import type { LetterList, ListedLetter, Redriven } from "../model/event.ts";
+import type { LetterList, LetterQuery, ListedLetter, Redriven } from "../model/event.ts";
 import { redact } from "../system/redact.ts";
-import { text } from "../util/bytes.ts";
+import { text, utf8 } from "../util/bytes.ts";
+import { fnv1a64 } from "../util/fnv.ts";
 
 /** Most characters of an event, and of a reason. */
 const LONGEST = 2_000;
 /** Most skipped letters that are named. */
 const NAMED = 100;
 
+/** Some of the dead letters of a store. */
+export interface LetterChoice extends LetterQuery {
+  /** Keeps the ids of the letters in one process's memory apart from those in another's. @default {all processes share the store} */
+  readonly keeper?: string | undefined;
+}
+
 /**
- * Counts all dead letters, and describes the latest. Secrets are redacted as in the log.
+ * Counts the chosen dead letters, and describes the latest. Secrets are redacted as in the log.
  *
  * @param most How many are described.
  */
-export async function listLetters(deadLetters: DeadLetters | undefined, most = 100): Promise<LetterList> {
+export async function listLetters(
+  deadLetters: DeadLetters | undefined,
+  most = 100,
+  choice: LetterChoice = {},
+): Promise<LetterList> {
   const latest: ListedLetter[] = [];
   const counts = new Map<string, number>();
-  for await (
-    const { message, topic, queue = "", reason, attempts, time } of deadLetters ?? []
-  ) {
+  for await (const letter of deadLetters ?? []) {
+    if (!isChosen(letter, choice)) continue;
+    const { message, topic, queue = "", reason, attempts, time } = letter;
     counts.set(topic, (counts.get(topic) ?? 0) + 1);
     const { id, body } = message;
     latest.push({
       id,
       uniqueId: uniqueIdOf(topic, message),
+      letterId: letterIdOf(letter, choice),
       topic,
       queue,
       reason: shortened(reason),
@@ -48,14 +60,16 @@ export async function listLetters(deadLetters: DeadLetters | undefined, most = 1
 /**
  * Delivers dead letters again. One that cannot be delivered stays, and the others go on.
  *
- * @param id The unique id of an event, an id that several events may have, or `all`.
  * @throws {MuonError} If the broker cannot be reached.
  */
-export async function redriveLetters(deadLetters: DeadLetters | undefined, id: string): Promise<Redriven> {
+export async function redriveLetters(
+  deadLetters: DeadLetters | undefined,
+  choice: LetterChoice,
+): Promise<Redriven> {
   let [again, skipped] = [0, 0];
   const letters: NonNullable<Redriven["letters"]>[number][] = [];
-  const notRemoved: Pick<ListedLetter, "id" | "reason">[] = [];
-  for (const letter of await chosen(deadLetters, id)) {
+  const notRemoved: NonNullable<Redriven["notRemoved"]>[number][] = [];
+  for (const letter of await chosen(deadLetters, choice)) {
     try {
       await deadLetters!.redrive(letter);
       again++;
@@ -63,35 +77,53 @@ export async function redriveLetters(deadLetters: DeadLetters | undefined, id: s
       const { status, detail } = MuonError.from(thrown);
       if (status === "unavailable" || status === "deadline_exceeded") throw thrown;
       const { message, topic, queue = "" } = letter;
+      const about = {
+        id: message.id,
+        ...LETTER_KEYS.has(letter) && { letterId: letterIdOf(letter, choice) },
+        reason: shortened(detail),
+      };
       if (thrown instanceof LetterNotRemoved) {
         again++;
-        notRemoved.push({ id: message.id, reason: shortened(detail) });
-      } else if (skipped++ < NAMED) letters.push({ id: message.id, topic, queue, reason: shortened(detail) });
+        notRemoved.push(about);
+      } else if (skipped++ < NAMED) letters.push({ ...about, topic, queue });
     }
   }
   return { again, ...skipped > 0 && { skipped, letters }, ...notRemoved.length > 0 && { notRemoved } };
 }
 
-/**
- * Deletes dead letters, and returns their number.
- *
- * @param id The unique id of an event, an id that several events may have, or `all`.
- */
-export async function removeLetters(deadLetters: DeadLetters | undefined, id: string): Promise<number> {
+/** Deletes dead letters, and returns their number. */
+export async function removeLetters(
+  deadLetters: DeadLetters | undefined,
+  choice: LetterChoice,
+): Promise<number> {
   let removed = 0;
-  for (const letter of await chosen(deadLetters, id)) if (await deadLetters!.remove(letter)) removed++;
+  for (const letter of await chosen(deadLetters, choice)) if (await deadLetters!.remove(letter)) removed++;
   return removed;
 }
 
 /** Chooses first: an event that fails again becomes a new dead letter. */
-async function chosen(deadLetters: DeadLetters | undefined, id: string): Promise<readonly DeadLetter[]> {
+async function chosen(
+  deadLetters: DeadLetters | undefined,
+  choice: LetterChoice,
+): Promise<readonly DeadLetter[]> {
   const letters: DeadLetter[] = [];
-  for await (const letter of deadLetters ?? []) {
-    if (id === "all" || letter.message.id === id || uniqueIdOf(letter.topic, letter.message) === id) {
-      letters.push(letter);
-    }
-  }
+  for await (const letter of deadLetters ?? []) if (isChosen(letter, choice)) letters.push(letter);
   return letters;
+}
+
+function isChosen(letter: DeadLetter, choice: LetterChoice): boolean {
+  const { topic, queue = "", message } = letter;
+  const { id = "all" } = choice;
+  if ((choice.topic ?? topic) !== topic || (choice.queue ?? queue) !== queue) return false;
+  return id === "all" || id === message.id || id === letterIdOf(letter, choice) ||
+    id === uniqueIdOf(topic, message);
+}
+
+/** A store may give the key of a deleted letter to a later letter, and a program's own store tells no key. */
+function letterIdOf(letter: DeadLetter, { keeper }: LetterChoice): string {
+  const { topic, queue, message, time } = letter;
+  const parts = [keeper, LETTER_KEYS.get(letter), topic, queue, uniqueIdOf(topic, message), time];
+  return fnv1a64(utf8(JSON.stringify(parts)));
 }
 
 /** Returns the beginning of an event as text without its secrets, or its size. */

@@ -6,6 +6,7 @@
 
 import type { Delivery } from "../broker/broker.ts";
 import { notBeforeOf, uniqueIdOf } from "../broker/event_identity.ts";
+import { TIME_HEADER } from "../broker/headers.ts";
 import type { Clock } from "../system/clock.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Carrier, EventIdentity } from "../server/server_call.ts";
@@ -112,6 +113,11 @@ export class EventCarrier extends WheelTimer implements Carrier, EventIdentity {
 
   get headers(): Readonly<Record<string, string>> {
     return headersOf(this.delivery.message);
+  }
+
+  get time(): number | undefined {
+    const time = this.delivery.message.header[TIME_HEADER];
+    return time === undefined ? undefined : Number(time);
   }
 
   get notBefore(): number | undefined {

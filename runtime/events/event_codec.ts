@@ -6,7 +6,8 @@
 
 import { type Message, TOMBSTONE_HEADER } from "../broker/broker.ts";
 import { OCCURRENCE_HEADER } from "../broker/event_identity.ts";
-import { type OnDroppedKey, PROTOBUF, typeOf } from "../codec/codec.ts";
+import { contentTypeOf } from "../broker/headers.ts";
+import { type Marshal, type OnDroppedKey, PROTOBUF, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { InvalidJson } from "../codec/json.ts";
 import type { Topic } from "../model/context.ts";
@@ -18,19 +19,20 @@ import type { AnySchema } from "../model/schema/schema.ts";
 import { fromBase64, toBase64 } from "../util/bytes.ts";
 import { isJsonValue } from "../util/json.ts";
 import { checkFormat } from "../model/stored_format.ts";
+import { isSameAsJson } from "./same_json.ts";
 
 /** Default content type of events. Go Micro reads it, too. */
-const EVENT_CONTENT_TYPE = "application/json";
+export const EVENT_CONTENT_TYPE = "application/json";
 
 /**
  * Header that contains the event as CBOR in base64, if JSON would change it. muon's subscribers read it instead of the
- * body.
+ * body, unless another program has changed the body.
  */
 const EXACT = "Muon-Event";
 /** Maximum size of the CBOR in that header, in bytes. A larger event is sent as CBOR only, without JSON. */
 const MAX_EXACT = 24_576;
 /** Header with the version of this encoding, from version 2 on. */
-const FORMAT = "Muon-Event-Format";
+export const FORMAT_HEADER = "Muon-Event-Format";
 
 /** The media type in a content type that has the suffix `+json` (RFC 6839). */
 const JSON_SUFFIX = /^[^;]+\+json(?=\s*(;|$))/i;
@@ -80,9 +82,20 @@ export function encodeAs(
   codecs: Codecs,
   topic: EventTopic,
 ): EncodedEvent {
-  const marshal = codecs.find(contentType, topic.schema, topic.report);
-  if (marshal === undefined) throw codecs.unknown(contentType);
+  const marshal = marshalOf(contentType, codecs, topic);
   return { header: { "Content-Type": contentType }, body: encode(() => marshal.encode(event), topic) };
+}
+
+/** Returns the codec of a content type. A type with the suffix `+json` is JSON, unless it has a codec of its own. */
+function marshalOf(
+  contentType: string,
+  codecs: Codecs,
+  { schema, report }: { readonly schema?: AnySchema | undefined; readonly report?: OnDroppedKey | undefined },
+): Marshal {
+  const marshal = codecs.find(contentType, schema, report) ??
+    codecs.find(contentType.replace(JSON_SUFFIX, EVENT_CONTENT_TYPE), schema, report);
+  if (marshal === undefined) throw codecs.unknown(contentType);
+  return marshal;
 }
 
 /** Returns a copy: brokers keep bodies, and codecs may reuse their buffers. */
@@ -137,18 +150,20 @@ function unreadable(detail: string): MuonError {
   return new MuonError("invalid_argument", detail, { id: "muon.codec" });
 }
 
-/** Decodes the event in a message: the exact one, if the message has it, otherwise the body. */
+/** Decodes the event in a message: the exact one, if the message has it and its body is unchanged, otherwise the body. */
 export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema): unknown {
-  checkFormat("the event", message.header[FORMAT]);
+  checkFormat("the event", message.header[FORMAT_HEADER]);
   const exact = message.header[EXACT];
-  if (exact !== undefined) {
-    const marshal = codecs.find("application/cbor", schema);
-    if (marshal !== undefined) return marshal.decode(fromBase64(exact));
-  }
-  const contentType = contentTypeOf(message.header) ?? EVENT_CONTENT_TYPE;
-  const marshal = codecs.find(contentType, schema) ??
-    codecs.find(contentType.replace(JSON_SUFFIX, EVENT_CONTENT_TYPE), schema);
-  if (marshal === undefined) throw codecs.unknown(contentType);
+  const cbor = exact === undefined ? undefined : codecs.find("application/cbor");
+  if (cbor === undefined) return decodeBody(message, codecs, schema);
+  const event = cbor.decode(fromBase64(exact!));
+  if (!isSameAsJson(event, decodeBody(message, codecs))) return decodeBody(message, codecs, schema);
+  const typed = codecs.find("application/cbor", schema)!;
+  return typed === cbor ? event : typed.decode(fromBase64(exact!));
+}
+
+function decodeBody(message: Message, codecs: Codecs, schema?: AnySchema): unknown {
+  const marshal = marshalOf(contentTypeOf(message.header) ?? EVENT_CONTENT_TYPE, codecs, { schema });
   try {
     return marshal.decode(message.body);
   } catch (error) {
@@ -159,16 +174,6 @@ export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema
       `cannot read JSON: the body of ${length} ${length === 1 ? "byte" : "bytes"} is not valid JSON`,
     );
   }
-}
-
-/**
- * Returns the content type. muon and Go Micro name the header `Content-Type`; other publishers may use another case.
- */
-function contentTypeOf(header: Readonly<Record<string, string>>): string | undefined {
-  const usual = header["Content-Type"];
-  if (usual !== undefined) return usual;
-  for (const name of Object.keys(header)) if (name.toLowerCase() === "content-type") return header[name];
-  return undefined;
 }
 
 /** Whether a header belongs to the protocol and not to the metadata. Its name must be in lower case. */

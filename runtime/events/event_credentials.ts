@@ -6,6 +6,7 @@
  */
 
 import type { InSequence } from "../broker/broker.ts";
+import { withoutHeaders } from "../broker/headers.ts";
 import { ACCOUNT, hasToken, type VerifiedAccount } from "../model/authorization.ts";
 import { type ValueKey, valueKey } from "../model/context.ts";
 import type { Invocation } from "../model/interceptor.ts";
@@ -107,6 +108,7 @@ export class EventCredentials {
   verify: ((authorization: string) => VerifiedAccount | Promise<VerifiedAccount>) | undefined;
   readonly #log: ResourceContext["log"];
   #warned = false;
+  #warnedOfHeaders = false;
 
   /** @throws {TypeError} If the setting is wrong. */
   constructor({ setting, log }: Pick<ResourceContext, "setting" | "log">) {
@@ -140,6 +142,20 @@ export class EventCredentials {
     return this.#sealed(metadata, undefined);
   }
 
+  /** Returns the headers of `publish`, or the metadata of an external event, without credentials. No account replaces them. */
+  strip(
+    headers: Readonly<Record<string, string>>,
+    { isExternal }: { readonly isExternal: boolean },
+  ): Readonly<Record<string, string>> {
+    const keys = Object.keys(headers).filter(isCredential);
+    if (keys.length === 0 || this.keep && !isExternal) return headers;
+    if (!this.#warnedOfHeaders) {
+      this.#log.warn("credentials are left out of an event's headers", { keys: keys.join(", ") });
+    }
+    this.#warnedOfHeaders = true;
+    return withoutHeaders(headers, isCredential);
+  }
+
   #accountOf(metadata: Metadata, parent: Invocation | undefined): string | Promise<string> | undefined {
     const authorization = metadata.get("authorization");
     if (!hasToken(authorization)) return inheritedAccount(parent);
@@ -165,6 +181,16 @@ export class EventCredentials {
     }
     return { metadata: withoutCredentials(metadata), account };
   }
+}
+
+/** As {@link EventCredentials.strip}. It opens that resource only for headers that have credentials. */
+export function stripCredentials(
+  headers: Readonly<Record<string, string>>,
+  { use, isExternal }: { readonly use: Invocation["use"]; readonly isExternal: boolean },
+): Readonly<Record<string, string>> {
+  return Object.keys(headers).some(isCredential)
+    ? use(eventCredentials).strip(headers, { isExternal })
+    : headers;
 }
 
 /** The {@link EventCredentials} of a process. */

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { covers } from "../broker/patterns.ts";
 import type { ServiceRecord } from "../model/record/record.ts";
 import type { Registry } from "../registry/registry.ts";
 import { abortAfter, type Clock } from "../system/clock.ts";
@@ -59,13 +60,6 @@ export function finderOfOthers(
     const found = (await subscribers).filter((subscriber) => covers(subscriber.topic, topic));
     return found.some(({ broker }) => broker === brokerName()) ? undefined : found[0];
   };
-}
-
-/** Whether a name, or a pattern as in NATS, stands for a topic. */
-function covers(pattern: string, topic: string): boolean {
-  const [wanted, parts] = [pattern.split("."), topic.split(".")];
-  const fits = wanted.at(-1) === ">" ? parts.length >= wanted.length : parts.length === wanted.length;
-  return fits && wanted.every((part, at) => part === "*" || part === ">" || part === parts[at]);
 }
 
 /** Returns all services with their nodes, from the first event of a watch. A registry of a plugin may return anything. */

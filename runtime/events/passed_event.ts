@@ -4,6 +4,8 @@
  * @module
  */
 
+import { TOMBSTONE_HEADER } from "../broker/broker.ts";
+import { contentTypeOf } from "../broker/headers.ts";
 import { type OnDroppedKey, typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { PassedValue } from "../model/passed_value.ts";
@@ -11,7 +13,17 @@ import { LIMITS } from "../model/policy.ts";
 import { validate } from "../model/schema/schema.ts";
 import { isPromise } from "../util/async.ts";
 import { isJsonValue } from "../util/json.ts";
-import { decodeEvent, encodeAs, type EncodedEvent, encodeEvent, type EventTopic } from "./event_codec.ts";
+import {
+  decodeEvent,
+  encodeAs,
+  type EncodedEvent,
+  encodeEvent,
+  EVENT_CONTENT_TYPE,
+  type EventTopic,
+} from "./event_codec.ts";
+import type { RecordForm } from "./record_options.ts";
+
+const BYTES = "application/octet-stream";
 
 /** How an event is encoded. */
 export interface EventEncoding {
@@ -23,6 +35,10 @@ export interface EventEncoding {
   readonly contentType?: string | undefined;
   /** Gets the keys that the encoder of a protobuf message drops. @default {none} */
   readonly report?: OnDroppedKey | undefined;
+  /** The options for the records of other programs. @default {none is set} */
+  readonly form?: RecordForm | undefined;
+  /** Whether the topic is external, so that the body is the only form of the event. @default {false} */
+  readonly isExternal?: boolean;
 }
 
 /** Checks and encodes an event as it was passed. */
@@ -34,9 +50,10 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
     this.#how = how;
   }
 
-  /** Whether JSON carries the event unchanged. */
-  get isJson(): boolean {
-    return isJsonValue(this.value, LIMITS.maxDepth);
+  /** Whether subscribers get the event as it is: JSON carries it unchanged, or it is not encoded. */
+  get isCarriedUnchanged(): boolean {
+    const { raw, tombstone } = this.#how.form ?? {};
+    return raw || tombstone || isJsonValue(this.value, LIMITS.maxDepth);
   }
 
   /**
@@ -46,7 +63,7 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
    */
   check(): Promise<unknown> | undefined {
     const { name, schema } = this.#how.topic;
-    if (schema === undefined) return undefined;
+    if (schema === undefined || this.#how.form?.tombstone) return undefined;
     const event = this.current();
     // The encoder checks the fields of a message. Its schema would also check keys that are not sent.
     if (typeOf(schema) !== undefined && typeof event === "object" && event !== null) return undefined;
@@ -67,15 +84,23 @@ export class PassedEvent extends PassedValue<EncodedEvent> {
   }
 
   protected encode(): EncodedEvent {
-    const { topic: { name, schema }, codecs, contentType, report } = this.#how;
+    const { topic: { name, schema }, codecs, report, form, isExternal } = this.#how;
     const topic = { name, schema, report };
-    return contentType === undefined
-      ? encodeEvent(this.value, codecs, topic)
-      : encodeAs(contentType, this.value, codecs, topic);
+    const contentType = this.#how.contentType ?? (form?.headers && contentTypeOf(form.headers));
+    if (form?.tombstone) return { header: { [TOMBSTONE_HEADER]: "true" }, body: new Uint8Array(0) };
+    if (form?.raw) {
+      const { body } = encodeAs(BYTES, this.value, codecs, { name });
+      return { header: { "Content-Type": contentType ?? BYTES }, body };
+    }
+    if (contentType !== undefined) return encodeAs(contentType, this.value, codecs, topic);
+    return isExternal && typeOf(schema) === undefined
+      ? encodeAs(EVENT_CONTENT_TYPE, this.value, codecs, topic)
+      : encodeEvent(this.value, codecs, topic);
   }
 
   protected decode({ header, body }: EncodedEvent): unknown {
-    const { topic, codecs } = this.#how;
+    const { topic, codecs, form } = this.#how;
+    if (form?.raw) return body.slice();
     return decodeEvent({ id: "", header, body: body.slice() }, codecs, topic.schema);
   }
 }

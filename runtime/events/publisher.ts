@@ -1,10 +1,10 @@
 /**
- * Publishes events through the broker, and reads those that it keeps.
+ * Publishes events through the broker.
  *
  * @module
  */
 
-import { type Broker, type Message, RefusedMessage, type StoredMessage } from "../broker/broker.ts";
+import { type Broker, type Message, RefusedMessage } from "../broker/broker.ts";
 import type { PublishOptions, Receipt } from "../model/call.ts";
 import { CallStats } from "../model/call_stats.ts";
 import { canceled } from "../client/pending_call.ts";
@@ -12,17 +12,12 @@ import { typeOf } from "../codec/codec.ts";
 import type { Codecs } from "../codec/codecs.ts";
 import { onDroppedKey } from "../codec/dropped_keys.ts";
 import { type Topic, Values } from "../model/context.ts";
-import { checkSingleTopic, checkTopicName, deliveryProblem } from "../model/definition.ts";
+import { checkSingleTopic, checkTopicName } from "../model/definition.ts";
 import { captureContext } from "../system/async_context.ts";
-import {
-  checkEventId,
-  dueTime,
-  type ReadOptions,
-  type RecordOptions,
-  type StoredEvent,
-} from "../model/event.ts";
+import { checkEventId, dueTime } from "../model/event.ts";
 import { brokersInsteadOf } from "../broker/abilities.ts";
-import { OCCURRENCE_HEADER, occurrenceOf, uniqueIdOf } from "../broker/event_identity.ts";
+import { OCCURRENCE_HEADER, occurrenceOf } from "../broker/event_identity.ts";
+import { brokerOf, externalBrokerOf } from "../broker/routes.ts";
 import { uuid } from "../system/entropy.ts";
 import { endedContext } from "../model/ended_context.ts";
 import { MuonError, ofCall, valueText } from "../model/errors.ts";
@@ -39,21 +34,23 @@ import { type AnySchema, schemaProblem, validate } from "../model/schema/schema.
 import { Senders } from "../model/senders.ts";
 import { type SpanRecorder, withinSpan } from "../model/span.ts";
 import { isSampled, type Traced, TRACEPARENT, traces, validTraceparent } from "../model/trace.ts";
-import { warnOfNames } from "../util/unknown_options.ts";
 import { withoutNull } from "../util/without_null.ts";
 import type { Parent } from "../server/server_call.ts";
 import { StatsTable } from "../model/stats_table.ts";
-import { decodeEvent, isReservedHeader, metadataOf, readEvent } from "./event_codec.ts";
+import { decodeEvent, isReservedHeader } from "./event_codec.ts";
 import {
   ACCOUNT_HEADER,
   eventCredentials,
   hasCredentials,
   inheritedAccount,
+  type Sealed,
+  stripCredentials,
   VOUCHED,
   type Vouched,
 } from "./event_credentials.ts";
 import type { FindElsewhere } from "./other_brokers.ts";
 import { PassedEvent } from "./passed_event.ts";
+import { type RecordForm, recordFormOf, withOwnHeaders } from "./record_options.ts";
 
 /** Options of {@link Publisher}. */
 export interface PublisherOptions {
@@ -79,6 +76,9 @@ const PUBLISH_OPTIONS: Readonly<Record<keyof PublishOptions, true>> = {
   id: true,
   metadata: true,
   contentType: true,
+  headers: true,
+  raw: true,
+  tombstone: true,
   signal: true,
   key: true,
   required: true,
@@ -179,6 +179,8 @@ export class Publisher {
       );
     }
     checkPublishOptions(given);
+    const form = recordFormOf(event, options);
+    const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
     const at = options.delay === undefined && options.at === undefined
       ? undefined
       : this.#dueTime(name, options);
@@ -234,10 +236,12 @@ export class Publisher {
       topic: { name, schema },
       codecs,
       contentType: options.contentType,
+      form,
+      isExternal,
       report: typeOf(schema) && onDroppedKey(parent, this.#options.log),
     });
     const send: Handler = (final) =>
-      this.#send(final, { id, schema, passed, options, signal, vouched, at, occurrence });
+      this.#send(final, { id, schema, passed, options, form, signal, vouched, at, occurrence });
     const handle = interceptors.length === 0
       ? send
       : interceptEvent(interceptors, send, { invocation, passed });
@@ -280,7 +284,7 @@ export class Publisher {
     const name = typeof topic === "string" ? topic : topic?.name;
     checkTopicName(name);
     checkEventId(id, "The id of an event");
-    const { broker } = this.#options;
+    const broker = brokerOf(this.#options.broker, name);
     if (broker.cancel === undefined) throw this.#noSchedule(name);
     return await broker.cancel(name, id);
   }
@@ -289,23 +293,24 @@ export class Publisher {
   #dueTime(topic: string, options: PublishOptions): number | undefined {
     const { broker, system } = this.#options;
     const at = dueTime(options, system.clock.wall());
-    if (broker.can?.schedule !== true) throw this.#noSchedule(topic);
+    if (brokerOf(broker, topic).can?.schedule !== true) throw this.#noSchedule(topic);
     if (options.required) throw new TypeError("An event for later cannot be required");
     return at;
   }
 
   #noSchedule(topic: string): MuonError {
-    return new MuonError(
-      "unimplemented",
-      `The ${this.#options.broker.name} broker keeps no events for later on "${topic}". Use an outbox${
-        brokersInsteadOf(this.#options.broker, "schedule")
-      }`,
-      { id: "muon.client", notProcessed: true },
-    );
+    const { broker } = this.#options;
+    const detail = externalBrokerOf(broker, topic) === undefined
+      ? `The ${broker.name} broker keeps no events for later on "${topic}". Use an outbox${
+        brokersInsteadOf(broker, "schedule")
+      }`
+      : `The external topic "${topic}" keeps no events for later. Use an outbox`;
+    return new MuonError("unimplemented", detail, { id: "muon.client", notProcessed: true });
   }
 
   #checkOrder(topic: string): void {
-    const { broker, log } = this.#options;
+    const { log } = this.#options;
+    const broker = brokerOf(this.#options.broker, topic);
     // muon's own events have keys, which the program did not ask for.
     if (broker.can?.ordered || topic.startsWith("muon.")) return;
     this.#warnedOfKey = true;
@@ -340,119 +345,52 @@ export class Publisher {
   }
 
   #checkCounted(topic: string): void {
-    const { broker, log } = this.#options;
-    this.#warnedOfRequired = true;
+    const { log } = this.#options;
+    const broker = brokerOf(this.#options.broker, topic);
     if (!broker.can?.uncounted) return;
+    this.#warnedOfRequired = true;
     log.warn(`an event is required, but the ${broker.name} broker cannot tell whether it has subscribers`, {
       topic,
     });
   }
 
-  /**
-   * Reads events that the broker keeps.
-   *
-   * @throws {TypeError} If the topic or an option is invalid.
-   * @throws {MuonError} `unimplemented`, if the broker does not keep events; `data_loss`, if an event cannot be decoded
-   * or does not fit the topic's schema.
-   */
-  read(topic: string | Topic, given: ReadOptions & RecordOptions = {}): AsyncIterable<StoredEvent<never>> {
-    warnOfNames(given, { names: ["from", "until", "follow", "signal", "tombstones", "raw"], of: "read" });
-    const { broker } = this.#options;
-    const options = withoutNull(given);
-    const name = typeof topic === "string" ? topic : topic?.name;
-    checkTopicName(name);
-    const { from, until = Infinity, tombstones, raw } = options;
-    const problem = deliveryProblem({ from, tombstones, raw }) ??
-      (typeof until === "number" && !Number.isNaN(until)
-        ? undefined
-        : "until must be a time in ms since the epoch") ??
-      (typeof topic === "string" ? undefined : schemaProblem(topic, "schema"));
-    if (problem !== undefined) throw new TypeError(`read "${name}": ${problem}`);
-    if (broker.read === undefined || broker.can?.replay !== true) {
-      throw new MuonError(
-        "unimplemented",
-        `Cannot read "${name}": the ${broker.name} broker does not keep events${
-          brokersInsteadOf(broker, "replay")
-        }`,
-        { id: "muon.client", notProcessed: true },
-      );
-    }
-    return this.#read(broker.read(name, options), {
-      name,
-      schema: typeof topic === "string" ? undefined : topic.schema,
-      until,
-      tombstones,
-      raw,
-    });
-  }
-
-  async *#read(
-    stored: AsyncIterable<StoredMessage>,
-    { name, schema, until, tombstones, raw }: RecordOptions & {
-      readonly name: string;
-      readonly schema: AnySchema | undefined;
-      readonly until: number;
-    },
-  ): AsyncGenerator<StoredEvent<never>, void> {
-    for await (const { position, time, message } of stored) {
-      if (time >= until) {
-        if (this.#options.broker.can.partitioned) continue;
-        return;
-      }
-      let event: unknown;
-      try {
-        const again = (): unknown =>
-          readEvent(message, this.#options.codecs, { input: schema, tombstones, raw });
-        event = again();
-        const isDeletion = tombstones && event === null;
-        if (schema !== undefined && !isDeletion) {
-          event = await validateEvent(schema, { value: event, again }, `event on ${name}`);
-        }
-      } catch (cause) {
-        throw new MuonError(
-          "data_loss",
-          `Cannot read the event ${message.id} at position ${position} of "${name}": ${
-            MuonError.from(cause).detail
-          }. ` +
-            `To skip it, read from { after: "${position}" }`,
-          { id: "muon.client", cause },
-        );
-      }
-      const { id, key, header } = message;
-      const uniqueId = uniqueIdOf(name, message);
-      yield { position, time, id, uniqueId, key, metadata: metadataOf(header), event: event as never };
-    }
-  }
-
   async #send(
     invocation: Invocation,
-    { id, schema, passed, options, signal, vouched, at, occurrence }: {
+    { id, schema, passed, options, form, signal, vouched, at, occurrence }: {
       readonly id: string;
       readonly schema: AnySchema | undefined;
       readonly passed: PassedEvent;
       readonly options: PublishOptions;
+      readonly form: RecordForm | undefined;
       readonly signal: AbortSignal | undefined;
       readonly vouched: Vouched | undefined;
       readonly at: number | undefined;
       readonly occurrence: string | undefined;
     },
   ): Promise<Receipt> {
-    const { broker, codecs } = this.#options;
+    const { codecs, use } = this.#options;
     const name = invocation.endpoint;
+    const broker = brokerOf(this.#options.broker, name);
+    const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
     // The original event is sent, not the result of the validation: each subscriber parses it with its own schema,
     // which may add defaults and brands.
     const checking = passed.check();
-    const isPlain = schema !== undefined && passed.isJson;
+    const isPlain = schema !== undefined && passed.isCarriedUnchanged;
     if (schema !== undefined || hasCredentials(invocation.metadata)) passed.keep();
     if (schema !== undefined) await checking;
-    const sealed = hasCredentials(invocation.metadata) && vouched?.keep !== true
+    const sealed: Sealed = hasCredentials(invocation.metadata) && vouched?.keep !== true && !isExternal
       ? await invocation.use(eventCredentials).seal(invocation.metadata, invocation.parent)
       : { metadata: invocation.metadata, account: inheritedAccount(invocation.parent) };
     const account = vouched?.account ?? sealed.account;
-    const metadata = sealed.metadata.traced(this.#traces).toJSON();
+    let metadata = sealed.metadata.traced(this.#traces).toJSON();
     for (const key of Object.keys(metadata)) if (isReservedHeader(key)) throw clash(key);
     const { header, body } = passed.encoded();
-    const message: Message = { id, header: Object.assign(metadata, header), body, key: options.key };
+    Object.assign(metadata, header);
+    if (isExternal) metadata = stripCredentials(metadata, { use, isExternal });
+    if (form?.headers !== undefined) {
+      metadata = withOwnHeaders(metadata, stripCredentials(form.headers, { use, isExternal }));
+    }
+    const message: Message = { id, header: metadata, body, key: options.key };
     metadata["Micro-Topic"] = name;
     metadata["Micro-Id"] = id;
     if (occurrence !== undefined) metadata[OCCURRENCE_HEADER] = occurrence;
@@ -460,12 +398,12 @@ export class Publisher {
     if (schema !== undefined && !isPlain && typeOf(schema) === undefined) {
       // Encoding may change the event, for example a class instance into text. If the result does not fit the schema,
       // every subscriber would refuse it, so fail here.
-      // Without the conversions of `validateEvent`, which the subscribers of earlier releases lack.
-      await validate(
-        schema,
-        decodeEvent(message, codecs, schema),
-        `event for ${name}, as its subscribers would read it,`,
-      );
+      const again = (): unknown => decodeEvent(message, codecs, schema);
+      const what = `event for ${name}, as its subscribers would read it,`;
+      // The subscribers of earlier releases lack the conversions of `validateEvent`, and have no external topics.
+      await (isExternal
+        ? validateEvent(schema, { value: again(), again }, what)
+        : validate(schema, again(), what));
     }
     const receipt = await broker.publish(
       name,
@@ -478,7 +416,7 @@ export class Publisher {
     );
     this.onPublished?.(name);
     // An outbox keeps such an event, and says so itself.
-    if (receipt?.accepted === 0 && !vouched?.relayed) void this.#checkElsewhere(name);
+    if (receipt?.accepted === 0 && !vouched?.relayed && !isExternal) void this.#checkElsewhere(name);
     if (options.required && receipt.accepted === 0) {
       throw new MuonError(
         "unavailable",

@@ -78,11 +78,11 @@ test("a unique id chooses one of the dead letters that share an id", async () =>
   await using shop = await start(() => ({ deadLetter: "no" }));
   for (const event of [1, 2, 3]) await shop.publish("a", event, { delay: 1 });
   const { latest } = await listLetters(shop.letters);
-  assert.equal(await removeLetters(shop.letters, latest[0].uniqueId), 1);
-  assert.deepEqual(await redriveLetters(shop.letters, latest[1].uniqueId), { again: 1 });
+  assert.equal(await removeLetters(shop.letters, { id: latest[0].uniqueId }), 1);
+  assert.deepEqual(await redriveLetters(shop.letters, { id: latest[1].uniqueId }), { again: 1 });
   await shop.clock.advance(0);
   assert.deepEqual(shop.firsts(), [0, 1, 2, 1]);
-  assert.equal(await removeLetters(shop.letters, "7"), 2);
+  assert.equal(await removeLetters(shop.letters, { id: "7" }), 2);
 });
 
 test("a method of a queue is not left out because it has handled another event with that id", async () => {

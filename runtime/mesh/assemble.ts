@@ -4,6 +4,9 @@
  * @module
  */
 
+import type { Broker } from "../broker/broker.ts";
+import type { RouteOptions } from "../events/external/routed_broker.ts";
+import { brokersIn, EXTERNAL, type External } from "../broker/routes.ts";
 import { BalancedAddresses } from "../client/balanced_addresses.ts";
 import { Compatibility } from "../client/compatibility.ts";
 import type { Codec } from "../codec/codec.ts";
@@ -11,7 +14,9 @@ import { createCodecs, loadCodec } from "../codec/default_codecs.ts";
 import { createPacker } from "../codec/packed/packed.ts";
 import { type BuiltIn, loadPlugin } from "../config/plugin_catalog.ts";
 import type { MeshOptions } from "../config/options.ts";
-import { isConfigured } from "../plugin/plugin.ts";
+import { Origins } from "../config/setting_source.ts";
+import { messageOf } from "../model/errors.ts";
+import { type ConfiguredPlugin, isConfigured } from "../plugin/plugin.ts";
 import { createSelector } from "../selector/registry_selector.ts";
 import { byOwnWeight } from "../selector/weights.ts";
 import { createStrategy } from "../selector/strategies.ts";
@@ -98,10 +103,11 @@ export async function assemble(
     };
     const transports = await createTransports(transport, { parts, builtIn });
     const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
+    const routed = await withExternalTopics(made, { options, parts, context });
     const unsharedFiles = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn })
       ? new UnsharedFiles(log, system.platform)
       : undefined;
-    for (const part of [registry, made]) unsharedFiles?.attachTo(part);
+    for (const part of [registry, made, routed, ...brokersIn(routed)]) unsharedFiles?.attachTo(part);
     // Earlier releases in the same process keep objects with other members under other names.
     const neighbours = sharedBy(
       system.clock,
@@ -129,7 +135,7 @@ export async function assemble(
       selector,
       balanced,
       transports,
-      broker: made,
+      broker: routed,
       brokerName,
       unsharedFiles,
       // A program's own registry is not read for a publication.
@@ -151,6 +157,35 @@ export async function assemble(
       log.warn("failed while closing", { error: further });
     }
     throw error;
+  }
+}
+
+/** Returns the broker for all topics: `own` itself, unless the options list external topics. */
+async function withExternalTopics(
+  own: Broker,
+  { options: { externalTopics: urls = {}, sandbox }, parts, context }: {
+    readonly options: MeshOptions;
+    readonly parts: PartFactory;
+    readonly context: PartOptions & { readonly builtIn: BuiltIn };
+  },
+): Promise<Broker> {
+  if (Object.keys(urls).length === 0) return own;
+  const { system: { clock, platform }, builtIn, origins = new Origins() } = context;
+  const { routeTopics } = await importApart(() => import("../events/external/routed_broker.ts"), clock);
+  const external: External = {};
+  // A connection outlives the call that needs it first.
+  const run = captureContext(platform);
+  const connect: RouteOptions["connect"] = ({ name, address }, signal) =>
+    run(async () => {
+      const plugin = await loadPlugin(builtIn.plugins.broker[name]!);
+      const settings = { address, [EXTERNAL]: external };
+      return await parts.open({ plugin, settings } as ConfiguredPlugin<"broker">, { chosen: true, signal });
+    });
+  const isTest = sandbox !== undefined || platform.runtime === "virtual";
+  try {
+    return parts.own(routeTopics(own, { urls, clock, connect: isTest ? undefined : connect }));
+  } catch (error) {
+    throw origins.wrong(["externalTopics"], messageOf(error));
   }
 }
 

@@ -52,6 +52,7 @@ import { BackgroundWork } from "./phases.ts";
 import type { Components } from "./components.ts";
 import { publicationMetrics } from "../events/event_stats.ts";
 import { Publisher } from "../events/publisher.ts";
+import { readEvents } from "../events/stored_events.ts";
 import { Resources } from "./resources.ts";
 import type { Neighbour } from "./neighbours.ts";
 import type { MeshOptions, ServiceOptions } from "../config/options.ts";
@@ -255,7 +256,7 @@ export class MeshCore implements Mesh, Outgoing {
   }
 
   read(topic: string | Topic, options?: ReadOptions): AsyncIterable<StoredEvent<never>> {
-    return this.#publisher.read(topic, options);
+    return readEvents(topic, options === undefined ? {} : options, this.#components);
   }
 
   use<T>(resource: Resource<T>, context?: Context): T {

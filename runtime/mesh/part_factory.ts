@@ -20,7 +20,7 @@ import type { Registry } from "../registry/registry.ts";
 import { type Logger, loggerFor, type LogLine } from "../system/log.ts";
 import { withoutLogin } from "../system/redact.ts";
 import type { System } from "../system/platform.ts";
-import { checkNamespaceOf, createPart } from "./create_plugin.ts";
+import { checkNamespaceOf, type Created, createPart } from "./create_plugin.ts";
 import { ErrorReports } from "../system/error_reports.ts";
 import type { WithScope } from "../system/scopes.ts";
 
@@ -87,20 +87,9 @@ export class PartFactory {
     if (kind === "registry" && this.#context.openedRegistry !== undefined) {
       part = this.#context.openedRegistry as PluginKinds[K];
     } else if (isConfigured(choice)) {
-      const { system, service, advertised, signal } = this.#context;
-      const created = await createPart(choice as ConfiguredPlugin<K>, {
-        system,
-        service,
-        log: this.log,
-        namespace: this.#options.namespace,
-        tls: this.#options.tls,
-        limits: this.limits,
-        connectionTimes: connectionTimesOf(this.#options),
-        registry: this.#registry,
-        ...(advertised === undefined ? {} : { advertised }),
-        codecs: this.#codecs,
+      const created = await this.open(choice as ConfiguredPlugin<K>, {
         chosen,
-        signal,
+        signal: this.#context.signal,
       });
       this.own(created.closing);
       part = created.part;
@@ -113,6 +102,27 @@ export class PartFactory {
     if (kind === "registry") this.#registry = part as Registry;
     if (kind === "codec") this.#codecs.push(part as Codec);
     return part;
+  }
+
+  /** Creates the implementation of a plugin, which the caller must close. `signal` ends the wait. */
+  open<K extends PluginKind>(
+    plugin: ConfiguredPlugin<K>,
+    how: { readonly chosen: boolean; readonly signal: AbortSignal | undefined },
+  ): Promise<Created<K>> {
+    const { system, service, advertised } = this.#context;
+    return createPart(plugin, {
+      system,
+      service,
+      log: this.log,
+      namespace: this.#options.namespace,
+      tls: this.#options.tls,
+      limits: this.limits,
+      connectionTimes: connectionTimesOf(this.#options),
+      registry: this.#registry,
+      ...(advertised === undefined ? {} : { advertised }),
+      codecs: this.#codecs,
+      ...how,
+    });
   }
 
   /** Throws if an address is set that the implementation does not use. */

@@ -207,10 +207,23 @@ export interface PublishOptions {
   /** Metadata that is sent with the event. */
   readonly metadata?: MetadataInit;
   /**
-   * Encoding of the event: `application/json`, `application/cbor`, or a content type of the option `codecs`.
-   * @default {JSON; also CBOR if JSON would change the event}
+   * Encoding of the event: `application/json`, a type that ends in `+json`, `application/cbor`, or a content type of the option
+   * `codecs`.
+   * @default {JSON; also CBOR if JSON would change the event, unless its topic is external}
    */
   readonly contentType?: string;
+  /**
+   * Headers with their exact names, as `ctx.eventHeaders` has them. `Content-Type`, in any case, chooses the encoding. Names
+   * that begin with `Micro-` or `Muon-` are refused, and credentials are left out. On an external topic of RabbitMQ,
+   * `correlation_id`, `reply_to`, `type`, `app_id`, `content_encoding` and `priority` also set those properties.
+   *
+   * @default {none}
+   */
+  readonly headers?: Readonly<Record<string, string>> | undefined;
+  /** Whether the event is a `Uint8Array` that becomes the body as it is, whatever its content type. @default {false} */
+  readonly raw?: boolean | undefined;
+  /** Whether the record has no value, which says that its `key` was deleted. The event must be `null`. @default {false} */
+  readonly tombstone?: boolean | undefined;
   /** Cancels publishing. */
   readonly signal?: AbortSignal;
   /** Events with the same topic and key stay in order, if the broker supports it. */

@@ -177,6 +177,11 @@ export interface Context extends Caller {
    */
   readonly eventHeaders?: Readonly<Record<string, string>> | undefined;
   /**
+   * The time of an external topic's record, in ms since the epoch. `undefined` on `nats`, on RabbitMQ if the producer has set
+   * no `timestamp`, on other topics, and in a call.
+   */
+  readonly eventTime?: number | undefined;
+  /**
    * Aborted when the caller cancels or disconnects, or when the deadline has passed. For an event: when its
    * subscription is closed, or its `timeout` has passed.
    */

@@ -71,6 +71,8 @@ export interface ListedLetter {
   readonly id: string;
   /** An id that no other event has. Missing if an earlier release lists the letter. */
   readonly uniqueId?: string | undefined;
+  /** An id that no other letter has, not even of the same event. Missing if an earlier release lists the letter. */
+  readonly letterId?: string | undefined;
   /** Its topic. */
   readonly topic: string;
   /** The queue; empty if there is none. */
@@ -83,6 +85,16 @@ export interface ListedLetter {
   readonly time: number;
   /** The beginning of the event as text, or its size. */
   readonly event: string;
+}
+
+/** Chooses among the dead letters. */
+export interface LetterQuery {
+  /** The id of a letter, the unique id of an event, an id that several events may have, or `all`. @default {"all"} */
+  readonly id?: string | undefined;
+  /** Only letters of this topic. @default {all topics} */
+  readonly topic?: string | undefined;
+  /** Only letters of this queue. @default {all queues} */
+  readonly queue?: string | undefined;
 }
 
 /** Response of `Debug.Letters`. */
@@ -252,9 +264,9 @@ export interface Redriven {
   /** Number of those that stay. @default {0} */
   readonly skipped?: number;
   /** The first hundred of those, each with the reason why it stays. @default {none} */
-  readonly letters?: readonly Pick<ListedLetter, "id" | "topic" | "queue" | "reason">[];
+  readonly letters?: readonly Pick<ListedLetter, "id" | "letterId" | "topic" | "queue" | "reason">[];
   /** The letters that are counted in `again`, but could not be removed, each with the reason. @default {none} */
-  readonly notRemoved?: readonly Pick<ListedLetter, "id" | "reason">[];
+  readonly notRemoved?: readonly Pick<ListedLetter, "id" | "letterId" | "reason">[];
 }
 
 /** How a subscription or a read takes the records of other programs. */

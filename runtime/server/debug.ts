@@ -10,7 +10,7 @@ import { declaredBuckets } from "../model/schema/declared_buckets.ts";
 import { isDebug, RESERVED_HANDLER, type ServiceDefinition } from "../model/definition.ts";
 import type { Context } from "../model/context.ts";
 import { ownError } from "../model/own_errors.ts";
-import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
+import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "../model/event.ts";
 import type { RecentTotals } from "../model/recent_counts.ts";
 import type { ResourceReport } from "../model/resource.ts";
 import { type Mistakes, mistakesOf } from "../model/call_stats.ts";
@@ -90,11 +90,11 @@ export interface DebugRecords {
   /** Returns how a node for a call would be picked now. */
   explain(request: ExplainRequest): Promise<Decision>;
   /** Lists the dead letters that this process keeps. */
-  letters(): Promise<LetterList>;
-  /** Delivers those of one event again, or `all`. */
-  redrive(id: string): Promise<Redriven>;
-  /** Deletes those of one event, or `all`. Returns their number. */
-  discard(id: string): Promise<number>;
+  letters(query?: LetterQuery): Promise<LetterList>;
+  /** Delivers some of them again. */
+  redrive(query: LetterQuery): Promise<Redriven>;
+  /** Deletes some of them. Returns their number. */
+  discard(query: LetterQuery): Promise<number>;
   /** Counts the events that wait in this process, and in its outboxes. */
   backlog(): Promise<NodeBacklog>;
   /** Moves the events in its outboxes from one broker to another. Returns their number. */
@@ -281,11 +281,16 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       const records = await recordsFor(context, { service, info });
       return await records.explain(explainRequest(input));
     },
-    Letters: async (_, context) => await (await recordsFor(context, { service, info })).letters(),
+    Letters: async (input, context) =>
+      await (await recordsFor(context, { service, info })).letters(queryIn(input)),
     Redrive: async (input, context) =>
-      await (await recordsFor(context, { service, info })).redrive(idIn(input, context)),
+      await (await recordsFor(context, { service, info })).redrive(
+        queryIn(input) ?? { id: idIn(input, context) },
+      ),
     Discard: async (input, context) => ({
-      removed: await (await recordsFor(context, { service, info })).discard(idIn(input, context)),
+      removed: await (await recordsFor(context, { service, info })).discard(
+        queryIn(input) ?? { id: idIn(input, context) },
+      ),
     }),
     Backlog: async (_, context) => await (await recordsFor(context, { service, info })).backlog(),
     Reassign: async (input, context) => {
@@ -347,6 +352,17 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       internal: true,
     }];
   }
+}
+
+/** The query has a field of its own, and replaces `id`. An earlier release then refuses it, and does not act on all queues. */
+function queryIn(input: unknown): LetterQuery | undefined {
+  const { only } = Object(input);
+  if (only === undefined) return undefined;
+  const { id, topic, queue } = Object(only);
+  if (typeof id === "string" && [topic, queue].every((text) => typeof (text ?? "") === "string")) {
+    return { id, topic, queue };
+  }
+  throw ownError("invalid_argument", '"only" takes { "id", "topic", "queue" }, of which "id" is required');
 }
 
 function idIn(input: unknown, { endpoint }: Context): string {

@@ -106,6 +106,8 @@ export interface EventIdentity {
   readonly key: string | undefined;
   /** As {@link Context.eventHeaders}. */
   readonly headers: Readonly<Record<string, string>>;
+  /** As {@link Context.eventTime}. */
+  readonly time?: number | undefined;
   /** As {@link ServerCall.eventNotBefore}. */
   readonly notBefore: number | undefined;
 }
@@ -295,6 +297,10 @@ export class ServerCall implements CallWatcher, Context, Invocation, Parent, Tra
 
   get eventHeaders(): Readonly<Record<string, string>> | undefined {
     return this.#carrier.event?.headers;
+  }
+
+  get eventTime(): number | undefined {
+    return this.#carrier.event?.time;
   }
 
   get uniqueEventId(): string | undefined {

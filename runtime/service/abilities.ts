@@ -7,6 +7,7 @@
 import { brokersThat } from "../broker/abilities.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import { postponeRefusal } from "../broker/delivery_policy.ts";
+import { brokerOf } from "../broker/routes.ts";
 import { withDefaults } from "../events/queue_handlers.ts";
 import { isPattern, patternRefusal, type ServiceDefinition } from "../model/definition.ts";
 import type { Origins } from "../config/setting_source.ts";
@@ -29,10 +30,10 @@ export function checkAbilities(
   },
 ): void {
   const { name, subscriptions } = definition;
-  const { broker, plugins, origins } = using;
+  const { plugins, origins } = using;
   const refuse = (why: string, ability: keyof BrokerAbilities) => {
     const able = plugins.filter(({ kind, can }) => kind === "broker" && can?.[ability] === true);
-    const instead = brokersThat(ability, able.map((plugin) => plugin.name), broker);
+    const instead = brokersThat(ability, able.map((plugin) => plugin.name), using.broker);
     // The registry chooses the default broker.
     throw origins.wrong(
       ["broker", "registry"],
@@ -41,6 +42,7 @@ export function checkAbilities(
   };
   for (const written of subscriptions) {
     const { topic, durable, retry, from, interceptors } = withDefaults(written, definition);
+    const broker = brokerOf(using.broker, topic);
     // A broker in plain JavaScript may lack `can`. That is fine here: it throws itself, and no event is lost.
     if (isPattern(topic) && broker.can?.wildcard === false) {
       refuse(patternRefusal(topic, broker.name), "wildcard");

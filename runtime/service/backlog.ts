@@ -5,6 +5,7 @@
  */
 
 import type { Broker, QueueState, ScheduledState } from "../broker/broker.ts";
+import { brokerOf } from "../broker/routes.ts";
 import type { NodeBacklog, OutboxState } from "../model/event.ts";
 import type { Clock } from "../system/clock.ts";
 import { gauge, type Labels } from "../util/metrics_text.ts";
@@ -80,7 +81,7 @@ export class Backlog {
     this.#clock = clock;
     this.#mesh = mesh;
     this.#subscriptions = parts.subscriptions;
-    this.#stored = new Count(clock, () => storedIn(mesh.broker));
+    this.#stored = new Count(clock, () => storedIn(this.#brokers));
     this.#outboxes = new Count(clock, async () => await mesh.use(outboxes).states());
   }
 
@@ -101,18 +102,17 @@ export class Backlog {
 
   /** Returns the metrics. Of a broker's queues, it has those of the topics that this process subscribes or publishes to. */
   async metrics(): Promise<string> {
-    const { broker, traffic } = this.#mesh;
-    const topics = new Set(
-      [...this.#subscriptions.stats.map(({ labels }) => labels), ...traffic.published].map(({ topic }) =>
-        topic
-      ),
+    const topics = this.#topics;
+    const asks = this.#brokers.some((broker) =>
+      broker.queues !== undefined || broker.scheduled !== undefined
     );
-    // Asking would open a broker that the process does not use.
-    const asks = topics.size > 0 && (broker.queues !== undefined || broker.scheduled !== undefined);
     const [stored, own] = await Promise.all([asks ? this.#stored.get() : undefined, this.own()]);
     const used = <T extends { readonly topic: string }>(all: readonly T[] = []) =>
       all.filter(({ topic }) => topics.has(topic));
-    const queues = broker.queues === undefined ? own.queues : used(stored?.queues);
+    const inMemory = own.queues.filter(({ topic }) =>
+      brokerOf(this.#mesh.broker, topic).queues === undefined
+    );
+    const queues = [...inMemory, ...used(stored?.queues)];
     const now = this.#clock.wall();
     const ageOf = (time: number | undefined) => Math.max(0, Math.round(now - (time ?? now))) / 1_000;
     const ofQueues = family(queues, ({ topic, queue }) => ({ topic, queue }));
@@ -172,6 +172,17 @@ export class Backlog {
     ].join("");
   }
 
+  /** The topics that this process subscribes or publishes to. */
+  get #topics(): ReadonlySet<string> {
+    const subscribed = this.#subscriptions.stats.map(({ labels }) => labels);
+    return new Set([...subscribed, ...this.#mesh.traffic.published].map(({ topic }) => topic));
+  }
+
+  /** The brokers of those topics. Asking another broker would open it. */
+  get #brokers(): readonly Broker[] {
+    return [...new Set(Array.from(this.#topics, (topic) => brokerOf(this.#mesh.broker, topic)))];
+  }
+
   get #relays(): readonly (readonly [name: string, stalled: string | undefined])[] {
     return this.#hasOutboxes ? [...this.#mesh.use(outboxes).relays] : [];
   }
@@ -181,9 +192,14 @@ export class Backlog {
   }
 }
 
-async function storedIn(broker: Broker): Promise<Stored> {
-  const [queues = [], scheduled = []] = await Promise.all([broker.queues?.(), broker.scheduled?.()]);
-  return { queues, scheduled };
+async function storedIn(brokers: readonly Broker[]): Promise<Stored> {
+  const all = await Promise.all(
+    brokers.map((broker) => Promise.all([broker.queues?.(), broker.scheduled?.()])),
+  );
+  return {
+    queues: all.flatMap(([queues = []]) => queues),
+    scheduled: all.flatMap(([, scheduled = []]) => scheduled),
+  };
 }
 
 /** Returns a function that writes a gauge with a value for each row. */

@@ -6,10 +6,12 @@
 
 import { importApart } from "../system/async_context.ts";
 import type { DeadLetters } from "../broker/broker.ts";
+import { brokersIn, lettersOf } from "../broker/routes.ts";
+import { uuid } from "../system/entropy.ts";
 import type { Context } from "../model/context.ts";
 import type { ServiceDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
-import type { LaterList, LetterList, NodeBacklog, Redriven } from "../model/event.ts";
+import type { LaterList, LetterList, LetterQuery, NodeBacklog, Redriven } from "../model/event.ts";
 import type { AnyResource, ResourceReport } from "../model/resource.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
@@ -45,6 +47,7 @@ export interface RecordsOptions {
 /** The records of a service's process. */
 export class Records implements DebugRecords {
   readonly #options: RecordsOptions;
+  #letterKeeper: string | undefined;
 
   constructor(options: RecordsOptions) {
     this.#options = options;
@@ -86,16 +89,16 @@ export class Records implements DebugRecords {
     return this.#options.mesh.explain(request);
   }
 
-  letters(): Promise<LetterList> {
-    return listLetters(this.#ownLetters());
+  letters(query?: LetterQuery): Promise<LetterList> {
+    return listLetters(this.#ownLetters(), undefined, { ...query, keeper: this.#keeper });
   }
 
-  redrive(id: string): Promise<Redriven> {
-    return redriveLetters(this.#ownLetters(), id);
+  redrive(query: LetterQuery): Promise<Redriven> {
+    return redriveLetters(this.#ownLetters(), { ...query, keeper: this.#keeper });
   }
 
-  discard(id: string): Promise<number> {
-    return removeLetters(this.#ownLetters(), id);
+  discard(query: LetterQuery): Promise<number> {
+    return removeLetters(this.#ownLetters(), { ...query, keeper: this.#keeper });
   }
 
   backlog(): Promise<NodeBacklog> {
@@ -124,13 +127,18 @@ export class Records implements DebugRecords {
     ];
   }
 
+  get #keeper(): string {
+    return this.#letterKeeper ??= uuid(this.#options.system.entropy);
+  }
+
   /** With a durable broker, every node would report the same dead letters. */
   #ownLetters(): DeadLetters | undefined {
-    const { name, can, deadLetters } = this.#options.mesh.broker;
-    if (!can.durable) return deadLetters;
+    const { broker } = this.#options.mesh;
+    const inMemory = brokersIn(broker).filter(({ can }) => !can.durable);
+    if (inMemory.length > 0) return lettersOf(broker, inMemory);
     throw new MuonError(
       "failed_precondition",
-      `Its broker keeps the dead letters: read them with --broker ${name}`,
+      `Its broker keeps the dead letters: read them with --broker ${broker.name}`,
       { id: "muon.server" },
     );
   }

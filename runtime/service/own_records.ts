@@ -6,6 +6,8 @@
 
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import type { Setting } from "../config/setting_source.ts";
+import { brokerOf } from "../broker/routes.ts";
+import { brokerNameOf } from "../events/broker_name.ts";
 import { DURABLE_ON } from "../events/other_brokers.ts";
 import { deadlineIn, until } from "../mesh/phases.ts";
 import { withUnready } from "../model/record/readiness.ts";
@@ -86,8 +88,10 @@ export class OwnRecords {
         id,
         address,
         interceptors: this.#how.options.interceptors,
-        ofSubscription: ({ queue, durable = queue !== undefined }): Record<string, string> =>
-          durable && broker.can?.durable && brokerName ? { [DURABLE_ON]: brokerName() } : {},
+        ofSubscription: ({ topic, queue, durable = queue !== undefined }): Record<string, string> =>
+          durable && brokerOf(broker, topic).can?.durable && brokerName
+            ? { [DURABLE_ON]: brokerNameOf(topic, { broker, brokerName }) }
+            : {},
         metadata: {
           ...queueSchemas(definition.name, this.#how.handled),
           ...oneHostMetadata(definition, process),

@@ -13,6 +13,7 @@ import { type JobDefinition, storedNameOf } from "../model/job.ts";
 import type { Node } from "../model/record/record.ts";
 import type { Candidate } from "../model/selection.ts";
 import { NO_RESPONSE } from "../selector/readiness_probes.ts";
+import { brokerNameOf } from "../events/broker_name.ts";
 import { rankOf } from "../selector/rendezvous.ts";
 import type { Description } from "../server/debug.ts";
 
@@ -37,7 +38,7 @@ export function queueWork(
   { broker, brokerName }: Pick<Components, "broker" | "brokerName">,
 ): SharedWork {
   // Any caller may see the key, so it has only a hash of the broker's address.
-  const brokerHash = rankOf(0, brokerName?.() ?? broker.name).toString(16);
+  const brokerHash = rankOf(0, brokerNameOf(topic, { broker, brokerName })).toString(16);
   return {
     service,
     key: `queue ${brokerHash} ${topic} ${queue}`,

@@ -7,6 +7,7 @@
 import { captureContext } from "../system/async_context.ts";
 import type { DeliveryResult, Subscription } from "../broker/broker.ts";
 import { PausableSubscription } from "../broker/pausable_subscription.ts";
+import { brokerOf } from "../broker/routes.ts";
 import { isPattern, type ServiceDefinition, type SubscriptionDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type ListedQueue, sumOfQueues } from "../model/event.ts";
@@ -193,7 +194,8 @@ export class Subscriptions {
         });
         return scoped(components.inScope, handler);
       }));
-      const handle = broker.can.postpone ? handleAll : withoutPostponing(handleAll, log);
+      const { can } = brokerOf(broker, topic);
+      const handle = can.postpone ? handleAll : withoutPostponing(handleAll, log);
       const subscribe = (): Promise<Subscription> =>
         broker.subscribe(
           topic,
@@ -204,7 +206,7 @@ export class Subscriptions {
           },
           deliveryOptionsOf(shared, options.eventRetry),
         );
-      const isStored = queue !== undefined && (broker.can.keepsQueues ?? broker.can.durable);
+      const isStored = queue !== undefined && (can.keepsQueues ?? can.durable);
       const work = isStored ? queueWork({ service: definition.name, topic, queue }, components) : undefined;
       return async () => {
         const subscribing = work !== undefined && readiness.hasChecks

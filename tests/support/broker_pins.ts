@@ -97,7 +97,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       ordered: false,
       delay: true,
       postpone: true,
-      wildcard: false,
+      wildcard: true,
       schedule: true,
       uncounted: true,
     },

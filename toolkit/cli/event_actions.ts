@@ -4,9 +4,15 @@
  * @module
  */
 
+import type { LetterQuery } from "../../runtime/model/event.ts";
 import { brokerNameOf, reassignEvents } from "../inspect/backlog.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import { type Asking, discardDeadLetters, redriveDeadLetters } from "../inspect/dead_letters.ts";
+import {
+  type Asking,
+  discardDeadLetters,
+  readDeadLetters,
+  redriveDeadLetters,
+} from "../inspect/dead_letters.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
 import { reportUnread } from "./recordings.ts";
@@ -16,15 +22,19 @@ import { clean } from "./view/style.ts";
 
 type Action<T> = (io: Io, line: CommandLine, how: Asking & T) => Promise<number>;
 
+type Chosen = LetterQuery & { readonly id: string };
+
 /** Delivers dead letters again. Returns the exit code. */
-export const again: Action<{ readonly id: string }> = async (io, line, how) => {
+export const again: Action<Chosen> = async (io, line, how) => {
   const { again, skipped = 0, letters = [], notRemoved = [], unread } = await redriveDeadLetters(line, how);
   reportUnread(io, unread, { all: false });
   if (again + skipped === 0 && how.id !== "all") throw noLetter(how.id);
-  for (const { id, topic, reason } of letters) {
-    writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${id}`);
+  for (const { id, letterId = id, topic, reason } of letters) {
+    writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${letterId}`);
   }
-  for (const { id, reason } of notRemoved) writeNote(io, reason, `muon events --discard ${id}`);
+  for (const { id, letterId = id, reason } of notRemoved) {
+    writeNote(io, reason, `muon events --discard ${letterId}`);
+  }
   const rest = skipped === 0 ? "" : `, and skipping ${skipped}`;
   print(io, {
     again,
@@ -35,7 +45,8 @@ export const again: Action<{ readonly id: string }> = async (io, line, how) => {
 };
 
 /** Deletes dead letters. Returns the exit code. */
-export const discard: Action<{ readonly id: string }> = async (io, line, how) => {
+export const discard: Action<Chosen> = async (io, line, how) => {
+  if (how.id !== "all") await checkOneTopic(line, how);
   const { removed, unread } = await discardDeadLetters(line, how);
   reportUnread(io, unread, { all: false });
   if (removed === 0 && how.id !== "all") throw noLetter(how.id);
@@ -88,6 +99,19 @@ export const reassign: Action<{ readonly from: string; readonly to: string | und
   print(io, { reassigned: moved, to }, `Reassigned ${eventCount(moved)} to ${to}`);
   return unread.length > 0 ? 1 : 0;
 };
+
+/** Events of different topics can have the same id by chance, as Kafka's offsets do. */
+async function checkOneTopic(line: CommandLine, how: Asking & Chosen): Promise<void> {
+  const topics = (await readDeadLetters(line, { ...how, most: 1 })).topics.map(({ topic }) => topic);
+  if (topics.length < 2) return;
+  throw new CommandError(
+    `Events of several topics have the id ${how.id}: ${topics.join(", ")}. Nothing was deleted`,
+    {
+      status: "failed_precondition",
+      next: "add --topic, or use the id in the column LETTER of muon events",
+    },
+  );
+}
 
 function noLetter(id: string): CommandError {
   return new CommandError(`There is no dead letter ${id}`, { next: "muon events" });

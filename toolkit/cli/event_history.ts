@@ -4,13 +4,18 @@
  * @module
  */
 
+import { LOOKS } from "../../runtime/broker/routes.ts";
 import { parseValue } from "../../runtime/config/flag_values.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
+import type { ReadOptions } from "../../runtime/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
+import { BrokerHistory } from "../../os/event/broker_history.ts";
 import { eventHistory } from "../../os/event/history.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { jsonLine } from "./view/json.ts";
 import { clean, styleOf } from "./view/style.ts";
+
+const LOOKING = { [LOOKS]: true };
 
 /** Prints the events of the topics that the command line names. */
 export async function printEvents(
@@ -36,7 +41,14 @@ export async function printEvents(
   if (after === "") throw wrongUse("--after is empty", "take a position from muon events TOPIC --json");
   const pattern = line.words.find((word) => /[*>]/.test(word));
   if (pattern !== undefined) throw wrongUse(`${pattern} is a pattern: name each topic`, "muon events");
-  const history = (await line.mesh()).use(eventHistory);
+  const mesh = await line.mesh();
+  const found = mesh.use(eventHistory);
+  const read =
+    ((topic: string, options: ReadOptions) =>
+      mesh.read(topic, { ...options, ...LOOKING })) as typeof mesh.read;
+  const history = found instanceof BrokerHistory
+    ? new BrokerHistory({ publish: mesh.publish.bind(mesh), read }, line.system.clock)
+    : found;
   const filter = {
     topics: line.words.flatMap((word) => word.split(",")),
     since: since === undefined ? 0 : Math.max(0, timeOf(since, line.system.clock.wall())),

@@ -15,6 +15,7 @@ import { hasProtocol, isDatabase } from "../../runtime/model/record/foreign_node
 import { type Backlog, readBacklog } from "../inspect/backlog.ts";
 import { registryFailure } from "../cli/check_records.ts";
 import { isAlive, type NodeAnswer } from "../cli/nodes.ts";
+import { brokersIn } from "../../runtime/broker/routes.ts";
 import { readDeadLetters } from "../inspect/dead_letters.ts";
 import type { LineWithTimeout } from "../inspect/describe_record.ts";
 import { Descriptions } from "./descriptions.ts";
@@ -271,7 +272,7 @@ export class Monitor implements AsyncDisposable {
     try {
       const broker = await this.#line.broker();
       const { size = 0 } = broker.deadLetters ?? {};
-      if (broker.can.durable && !always && size === this.#letters.size) return;
+      if (brokersIn(broker).every(({ can }) => can.durable) && !always && size === this.#letters.size) return;
       const records = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
       const reading = readDeadLetters(this.#line, { records, signal, timeout: PATIENCE, most: 100 });
       this.#read.letters = reading;

@@ -9,6 +9,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { lacksEndpoint } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
+import { brokerOf, brokersIn } from "../../runtime/broker/routes.ts";
 import {
   type LaneState,
   type ListedQueue,
@@ -60,6 +61,7 @@ export async function readBacklog(
   { patience = PATIENCE, ...how }: Asking & { readonly patience?: number | undefined },
 ): Promise<Backlog> {
   const broker = await line.broker();
+  const storing = brokersIn(broker).filter(({ can, queues }) => can.durable && queues !== undefined);
   const lacking = LACKING.get(line) ?? new Set();
   const records = how.records.map((record) => ({
     ...record,
@@ -74,7 +76,7 @@ export async function readBacklog(
       });
     });
   const [[stored, scheduled = []], nodes, own, left] = await Promise.all([
-    inTime("broker", Promise.all([broker.can.durable ? broker.queues?.() : undefined, broker.scheduled?.()])),
+    inTime("broker", Promise.all([Promise.all(storing.map((one) => one.queues!())), broker.scheduled?.()])),
     askNodes(line, { ...how, records, endpoint: "Debug.Backlog", read: asBacklog }),
     inTime("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
       { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
@@ -91,7 +93,10 @@ export async function readBacklog(
     .filter(({ lanes, refused, problem, stranded }) =>
       lanes.length > 0 || refused > 0 || problem !== undefined || stranded !== undefined
     );
-  const queues = stored ?? sumOfQueues(nodes.results.flatMap(({ queues }) => queues));
+  const inMemory = nodes.results.flatMap(({ queues }) => queues).filter(({ topic }) =>
+    !storing.includes(brokerOf(broker, topic))
+  );
+  const queues = [...stored.flat(), ...sumOfQueues(inMemory)];
   return {
     queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
       .sort((a, b) => a.topic.localeCompare(b.topic) || a.queue.localeCompare(b.queue)),

@@ -4,9 +4,11 @@
  * @module
  */
 
+import type { DeadLetters } from "../../runtime/broker/broker.ts";
+import { brokersIn, lettersOf } from "../../runtime/broker/routes.ts";
 import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
-import type { LetterList, Redriven } from "../../runtime/model/event.ts";
+import type { LetterList, LetterQuery, Redriven } from "../../runtime/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import { askEach, isOnEdge, processesOf } from "../../os/nodes/places.ts";
@@ -25,6 +27,9 @@ export interface Asking {
   readonly timeout?: number | undefined;
 }
 
+/** Chooses among the dead letters. */
+type Choosing = Asking & LetterQuery;
+
 /**
  * Reads the dead letters. `unread` has the nodes whose letters are missing.
  *
@@ -32,69 +37,95 @@ export interface Asking {
  */
 export async function readDeadLetters(
   line: Line,
-  how: Asking & { readonly most: number },
+  { most, ...how }: Choosing & { readonly most: number },
 ): Promise<LetterList & { readonly unread: readonly Unread[] }> {
-  const { can, deadLetters } = await line.broker();
-  if (can.durable) return { ...await listLetters(deadLetters, how.most), unread: [] };
-  const { results, unread } = await askNodes(line, { ...how, endpoint: "Debug.Letters", read: asList });
+  const query = queryOf(how);
+  const { results, unread } = await askKeepers(line, how, {
+    stored: (letters) => listLetters(letters, most, query),
+    endpoint: "Debug.Letters",
+    input: { only: query },
+    read: (list: LetterList) => asList(list, query),
+  });
   const byTopic = Map.groupBy(results.flatMap(({ topics }) => topics), ({ topic }) => topic);
+  const latest = results.flatMap(({ latest }) => latest);
   return {
-    latest: results.flatMap(({ latest }) => latest).sort((a, b) => a.time - b.time).slice(-how.most),
+    latest: results.length === 1 ? latest.slice(-most) : latest.sort((a, b) => a.time - b.time).slice(-most),
     topics: [...byTopic].map(([topic, parts]) => ({ topic, count: sum(parts.map(({ count }) => count)) })),
     unread,
   };
 }
 
-/**
- * Delivers dead letters again. `unread` has the nodes that could not be asked.
- *
- * @param how `id`: that of the event, or `all`.
- */
+/** Delivers dead letters again. `unread` has the nodes that could not be asked. */
 export async function redriveDeadLetters(
   line: Line,
-  { id, ...how }: Asking & { readonly id: string },
+  how: Choosing & { readonly id: string },
 ): Promise<Redriven & { readonly unread: readonly Unread[] }> {
-  const { can, deadLetters } = await withLetters(line);
-  if (can.durable) return { ...await redriveLetters(deadLetters, id), unread: [] };
-  const { results, unread } = await askNodes(line, {
-    ...how,
+  await checkHasLetters(line);
+  const { results, unread } = await askKeepers<Redriven, Redriven>(line, how, {
+    stored: (letters) => redriveLetters(letters, queryOf(how)),
     endpoint: "Debug.Redrive",
-    input: { id },
+    input: inputOf(how),
     read: asRedriven,
   });
   return {
     again: sum(results.map(({ again }) => again)),
-    skipped: sum(results.map(({ skipped }) => skipped)),
-    letters: results.flatMap(({ letters }) => letters),
+    skipped: sum(results.map(({ skipped = 0 }) => skipped)),
+    letters: results.flatMap(({ letters = [] }) => letters),
+    notRemoved: results.flatMap(({ notRemoved = [] }) => notRemoved),
     unread,
   };
 }
 
-/**
- * Deletes dead letters. Returns their number, and the nodes that could not be asked.
- *
- * @param how `id`: that of the event, or `all`.
- */
+/** Deletes dead letters. Returns their number, and the nodes that could not be asked. */
 export async function discardDeadLetters(
   line: Line,
-  { id, ...how }: Asking & { readonly id: string },
+  how: Choosing & { readonly id: string },
 ): Promise<{ readonly removed: number; readonly unread: readonly Unread[] }> {
-  const { can, deadLetters } = await withLetters(line);
-  if (can.durable) return { removed: await removeLetters(deadLetters, id), unread: [] };
-  const read = ({ removed }: { readonly removed: number }) => Number(removed) || 0;
-  const { results, unread } = await askNodes(line, {
-    ...how,
+  await checkHasLetters(line);
+  const { results, unread } = await askKeepers(line, how, {
+    stored: (letters) => removeLetters(letters, queryOf(how)),
     endpoint: "Debug.Discard",
-    input: { id },
-    read,
+    input: inputOf(how),
+    read: ({ removed }: { readonly removed: number }) => Number(removed) || 0,
   });
   return { removed: sum(results), unread };
 }
 
-/** @throws {MuonError} `unimplemented`, if no process can read the broker's dead letters. */
-async function withLetters(line: Line): ReturnType<Line["broker"]> {
+function queryOf({ id = "all", topic, queue }: LetterQuery): LetterQuery {
+  return { id, ...topic !== undefined && { topic }, ...queue !== undefined && { queue } };
+}
+
+/** A node of an earlier release knows only `id`, and refuses an input without it. */
+function inputOf(query: LetterQuery): object {
+  return (query.topic ?? query.queue) === undefined ? { id: query.id } : { only: queryOf(query) };
+}
+
+/** Uses the letters that brokers store, and asks the nodes for those that they have in memory. */
+async function askKeepers<R, T>(
+  line: Line,
+  how: Asking,
+  { stored, ...call }: {
+    readonly stored: (letters: DeadLetters | undefined) => Promise<T>;
+    readonly endpoint: string;
+    readonly input: unknown;
+    readonly read: (response: R) => T;
+  },
+): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
   const broker = await line.broker();
-  if (broker.deadLetters !== undefined) return broker;
+  const durable = brokersIn(broker).filter(({ can }) => can.durable);
+  const ofBrokers = durable.length === 0 ? [] : [await stored(lettersOf(broker, durable))];
+  if (durable.length === brokersIn(broker).length) return { results: ofBrokers, unread: [] };
+  const { results, unread } = await askNodes(line, { ...how, ...call });
+  // A node whose brokers are all durable says so.
+  const isMissing = ({ error }: Unread): boolean =>
+    !broker.can.durable || error.status !== "failed_precondition";
+  return { results: [...ofBrokers, ...results], unread: unread.filter(isMissing) };
+}
+
+/** @throws {MuonError} `unimplemented`, if no process can read the broker's dead letters. */
+async function checkHasLetters(line: Line): Promise<void> {
+  const broker = await line.broker();
+  if (broker.deadLetters !== undefined) return;
   throw new MuonError("unimplemented", `The ${broker.name} broker has no dead letters that muon can change`);
 }
 
@@ -125,13 +156,24 @@ export async function askNodes<R, T>(
 }
 
 /** Any program can be a node, and respond with anything. */
-function asList({ latest, topics }: LetterList): LetterList {
+function asList(list: LetterList, { id = "all", topic, queue }: LetterQuery): LetterList {
+  const latest = list.latest.filter((
+    { id, uniqueId = "", letterId = "", topic, queue, reason, event, time },
+  ) =>
+    [id, uniqueId, letterId, topic, queue, reason, event].every((text) => typeof text === "string") &&
+    new Date(time).getTime() >= 0
+  );
+  const chosen = latest.filter((one) =>
+    ["all", one.id, one.uniqueId, one.letterId].includes(id) && one.topic === (topic ?? one.topic) &&
+    one.queue === (queue ?? one.queue)
+  );
+  // A node of an earlier release has ignored the query.
+  const topics = chosen.length < latest.length
+    ? chosen.map(({ topic }) => ({ topic, count: 1 }))
+    : list.topics;
   return {
+    latest: chosen,
     topics: topics.map(({ topic, count }) => ({ topic: String(topic), count: Number(count) || 0 })),
-    latest: latest.filter(({ id, uniqueId = "", topic, queue, reason, event, time }) =>
-      [id, uniqueId, topic, queue, reason, event].every((text) => typeof text === "string") &&
-      new Date(time).getTime() >= 0
-    ),
   };
 }
 
@@ -139,8 +181,8 @@ function asRedriven({ again, skipped, letters = [] }: Redriven): Required<Omit<R
   return {
     again: Number(again) || 0,
     skipped: Number(skipped) || 0,
-    letters: letters.filter(({ id, topic, reason }) =>
-      [id, topic, reason].every((text) => typeof text === "string")
+    letters: letters.filter(({ id, letterId = "", topic, reason }) =>
+      [id, letterId, topic, reason].every((text) => typeof text === "string")
     ),
   };
 }

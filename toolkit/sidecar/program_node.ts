@@ -9,6 +9,7 @@
 
 import { SERVICE_DEFAULTS } from "../../runtime/config/options.ts";
 import { EVENT_TIMEOUT } from "../../runtime/events/event_carrier.ts";
+import { brokerOf } from "../../runtime/broker/routes.ts";
 import { ACCOUNT_HEADER, CARRIED } from "../../runtime/events/event_credentials.ts";
 import { deadlineIn } from "../../runtime/mesh/phases.ts";
 import { handlerOf } from "../../runtime/model/definition.ts";
@@ -98,7 +99,7 @@ export class ProgramNode implements AsyncDisposable {
       service.subscribe(topic, async (event, context): Promise<DeliveryResult> => {
         if (await this.#deliver(path, { event, context })) return;
         // Any other broker would deliver a postponed event to this node again and again.
-        const { durable, postpone } = service.broker.can;
+        const { durable, postpone } = brokerOf(service.broker, topic).can;
         return { retry: 0, counted: !(concurrency !== undefined && durable && postpone) };
       }, { queue: name, ...limits });
     }

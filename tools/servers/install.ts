@@ -89,6 +89,14 @@ export function fromNpm(spec: string): string {
   return join(prefix, "node_modules");
 }
 
+/** Installs packages of PyPI, such as `pika==1.5.2`. Returns their folder, for `PYTHONPATH`. */
+export function fromPypi(specs: readonly string[]): string {
+  return cached(`pypi-${specs.join("+")}`, (folder) => {
+    const flags = ["--quiet", "--disable-pip-version-check", "--only-binary=:all:", `--target=${folder}`];
+    run(pathOf("python"), ["-m", "pip", "install", ...flags, ...specs]);
+  });
+}
+
 /** Unpacks a package of npm alone, also one for another system. Returns its folder. */
 export function unpackedFromNpm(spec: string): string {
   return cached(`npm-unpacked-${spec}`, (folder) => {

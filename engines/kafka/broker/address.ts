@@ -42,6 +42,7 @@ const FORM: AddressForm = {
     partitions: POSITIVE,
     replicas: POSITIVE,
     groups: /^(topic|plain)$/,
+    partitioner: /^(murmur2|consistent)_random$/,
     format: MESSAGE_FORMAT,
     envelope: ENVELOPE_RULE,
   },
@@ -101,6 +102,8 @@ export interface KafkaAddress {
   readonly replicas: number | undefined;
   /** Whether a consumer group is named as its queue alone. */
   readonly plainGroups: boolean;
+  /** Whether a key goes where librdkafka puts it by default, and not where Java's producer does. */
+  readonly hashesWithCrc: boolean;
   /** How events are written. */
   readonly format: MessageFormat;
   /** Which bodies are read as Go Micro's envelope. */
@@ -110,9 +113,13 @@ export interface KafkaAddress {
 /**
  * Reads an address.
  *
+ * @param how `isExternal`: whether the address is that of external topics.
  * @throws {TypeError} If it is invalid. The message has no password.
  */
-export function kafkaAddress(address: string): KafkaAddress {
+export function kafkaAddress(
+  address: string,
+  { isExternal = false }: { readonly isExternal?: boolean } = {},
+): KafkaAddress {
   const parsed = parseAddress(address, FORM);
   const { servers, text, secure, options } = parsed;
   return {
@@ -127,9 +134,10 @@ export function kafkaAddress(address: string): KafkaAddress {
     createsTopics: options.get("create_topics") !== "false",
     partitions: options.has("partitions") ? Number(options.get("partitions")) : undefined,
     replicas: options.has("replicas") ? Number(options.get("replicas")) : undefined,
-    plainGroups: options.get("groups") === "plain",
+    plainGroups: (options.get("groups") ?? (isExternal ? "plain" : "topic")) === "plain",
+    hashesWithCrc: options.get("partitioner") === "consistent_random",
     format: (options.get("format") ?? "native") as MessageFormat,
-    envelope: envelopeRuleOf(options),
+    envelope: isExternal ? "external" : envelopeRuleOf(options),
   };
 }
 

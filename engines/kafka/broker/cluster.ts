@@ -153,10 +153,16 @@ export class Cluster {
     return topic;
   }
 
-  /** Returns a topic, and creates it if it is missing. One that exists is never changed. */
-  async ensure(name: string, shape: Shape): Promise<Topic> {
+  /** Returns a topic, and creates it if it is missing. One that exists is never changed. An external topic has no shape. */
+  async ensure(name: string, shape: Shape | undefined): Promise<Topic> {
     let topic = await this.find(name);
-    if (topic === undefined) await this.#create(name, shape);
+    if (topic === undefined && shape === undefined) {
+      throw this.shared.error(
+        "refused",
+        `the external topic "${name}" does not exist: ask its owner to create it`,
+      );
+    }
+    if (topic === undefined) await this.#create(name, shape!);
     topic ??= await this.find(name);
     if (topic === undefined) throw this.shared.error("unreachable", `the topic "${name}" is not ready yet`);
     return topic;

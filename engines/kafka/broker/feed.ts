@@ -17,6 +17,12 @@ import { fetchFrom, isOutOfRange } from "./records.ts";
 /** How long the server holds a fetch that finds nothing, in ms. Briefly if another partition may want more meanwhile. */
 const [WAIT, BRIEFLY] = [500, 20];
 
+/**
+ * While the events of a subscription take more memory than this, in bytes, each partition gets only its share of that amount.
+ * So a single partition can use much, and events that wait in some partitions never stop the others.
+ */
+const BUDGET = 33_554_432;
+
 /** Options of {@link Feed}. */
 export interface FeedOptions {
   /** Returns the partitions. */
@@ -86,12 +92,13 @@ export class Feed {
   async #run(): Promise<void> {
     while (!this.#stop.signal.aborted) {
       const seen = this.#wanted.count;
+      this.#unpack();
       const led = await this.#leaders();
       const fetching = new Set([...this.#open.values()].flat());
       for (const [key, all] of Map.groupBy(led, ({ leader }) => hostAndPort(leader))) {
         if (this.#open.has(key)) continue;
         const hungry = all.map(({ partition }) => partition).filter((one) =>
-          one.hungry && !fetching.has(one)
+          one.hungry && one.more === undefined && !fetching.has(one)
         );
         if (hungry.length === 0) continue;
         // The server fills its response from the first partition on.
@@ -104,6 +111,30 @@ export class Feed {
       }
       await this.#wanted.after(seen);
     }
+  }
+
+  /** Unpacks what was fetched for the partitions that have room. */
+  #unpack(): void {
+    const partitions = this.#options.partitions();
+    let memory = partitions.reduce((sum, partition) => sum + partition.memory, 0);
+    let hasAdded = false;
+    for (const partition of partitions) {
+      partition.share = memory < BUDGET ? Infinity : BUDGET / partitions.length;
+      const { more, memory: before } = partition;
+      if (more === undefined || !partition.hungry) continue;
+      // After a failure, the next fetch begins at the damaged batch, and reports it.
+      partition.more = undefined;
+      try {
+        partition.add(more());
+      } catch (error) {
+        this.#fail(partition, error as Error);
+      }
+      memory += partition.memory - before;
+      hasAdded = true;
+    }
+    if (!hasAdded) return;
+    this.#options.notify();
+    this.wake();
   }
 
   async #leaders(): Promise<{ readonly partition: Partition; readonly leader: Node }[]> {

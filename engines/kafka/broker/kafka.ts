@@ -17,6 +17,7 @@ import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { writeNative } from "../../../runtime/broker/native.ts";
 import { pipeline } from "../../../runtime/broker/pipeline.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../runtime/broker/retention.ts";
+import { asExternal, externalIn } from "../../../runtime/broker/routes.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { uuid } from "../../../runtime/system/entropy.ts";
@@ -124,12 +125,13 @@ export async function createKafkaBroker(options: KafkaBrokerOptions): Promise<Ka
     takesMore: true,
   });
   const { tls, system, log = SILENT, retry, maxMessage } = options;
-  const address = kafkaAddress(options.address ?? DEFAULT_ADDRESS);
+  const isExternal = externalIn(options) !== undefined;
+  const address = kafkaAddress(options.address ?? DEFAULT_ADDRESS, { isExternal });
   const clientId = address.clientId ?? options.clientId ?? "muon";
   const token = tokenSource(address, options);
   const kafka = await loadKafka();
   const cluster = new Cluster({ kafka, address, tls, clientId, token, clock: system.clock }, log);
-  const names = new Names(options.namespace, address.plainGroups);
+  const names = new Names(options.namespace, address.plainGroups, { isExternal });
   const driver = kafkaDriver(cluster, names, options);
   try {
     const marker = await cluster.patiently(() => cluster.find(names.marker), system.clock.now() + START)
@@ -163,7 +165,7 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
   const { format } = cluster.address;
   const lease = Math.ceil(checkLease(options.lease ?? LEASE));
   const keep = retention === undefined ? undefined : Math.min(2 ** 53, Math.ceil(checkRetention(retention)));
-  const events = eventShape(cluster.address, keep);
+  const events = names.isExternal ? undefined : eventShape(cluster.address, keep);
   const writers = new Map<string, Writer>();
   const births = new Births(cluster, tableOf(names.queues, BIRTHS));
   const queues = new Queues(cluster, names, births);
@@ -173,10 +175,13 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     return await writerOf(names.redrive(place), REDRIVE).write(record).then(() => true);
   });
 
-  function writerOf(name: string, shape: Shape): Writer {
+  function writerOf(name: string, shape: Shape | undefined): Writer {
     const known = writers.get(name);
     if (known !== undefined) return known;
-    const writer = new Writer(cluster, { name, shape, platform, turn: Math.floor(random.next() * 2 ** 30) });
+    // All processes must agree on the partition of a key in muon's own topics.
+    const hashesWithCrc = shape === events && cluster.address.hashesWithCrc;
+    const turn = Math.floor(random.next() * 2 ** 30);
+    const writer = new Writer(cluster, { name, shape, platform, turn, hashesWithCrc });
     writers.set(name, writer);
     return writer;
   }
@@ -246,8 +251,10 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
       const record = { key: message.key, header, body: isTombstone ? undefined : body };
       return (signal) => writerOf(names.topic(topic), events).write(record, signal).then(() => 1);
     }),
-    read: (topic, { from = "first", follow = false, signal }) =>
-      readTopic(cluster, names.topic(topic), { topic, from, follow, signal }),
+    async *read(topic, { from = "first", follow = false, signal }) {
+      if (names.isExternal) await cluster.patiently(() => cluster.ensure(topic, undefined));
+      yield* readTopic(cluster, names.topic(topic), { topic, from, follow, signal });
+    },
     // Not the id of the cluster, which is the same in all clusters that were started from one container image.
     async storedId() {
       const id = (await cluster.find(names.queues, { fresh: true }))?.id;
@@ -283,6 +290,7 @@ export default definePlugin({
       maxMessage: limits.maxMessage,
       retention: options.broker_retention,
       lease: options.broker_lease,
+      ...asExternal(options),
     }),
 }) as Plugin<
   "broker",

@@ -28,15 +28,24 @@ export class Names {
   readonly queues: string;
   /** The topic whose existence says that a later release has changed the format. */
   readonly marker: string;
+  /** Whether the topics and their groups belong to others. Only muon's own topics are in the namespace then. */
+  readonly isExternal: boolean;
   readonly #prefix: string;
+  readonly #ownPrefix: string;
   readonly #plainGroups: boolean;
 
-  constructor(namespace: string | undefined, plainGroups: boolean) {
-    this.#prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+  constructor(
+    namespace: string | undefined,
+    plainGroups: boolean,
+    { isExternal = false }: { readonly isExternal?: boolean } = {},
+  ) {
+    this.isExternal = isExternal;
+    this.#ownPrefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+    this.#prefix = isExternal ? "" : this.#ownPrefix;
     this.#plainGroups = plainGroups;
-    this.letters = `${this.#prefix}muon.dead-letters`;
-    this.queues = `${this.#prefix}muon.queues`;
-    this.marker = `${this.#prefix}muon.format.2`;
+    this.letters = `${this.#ownPrefix}muon.dead-letters`;
+    this.queues = `${this.#ownPrefix}muon.queues`;
+    this.marker = `${this.#ownPrefix}muon.format.2`;
   }
 
   /** @throws {TypeError} If Kafka cannot have such a topic, or the name is taken. */
@@ -64,7 +73,7 @@ export class Names {
   /** Returns the topic from which only this queue gets events again. */
   redrive({ topic, queue }: Place): string {
     const hash = fnv1a64(utf8(`${topic} ${queue}`));
-    const readable = `${this.#prefix}muon.redrive.${queue.replace(/[^\w.-]/g, "-")}.${topic}`;
+    const readable = `${this.#ownPrefix}muon.redrive.${queue.replace(/[^\w.-]/g, "-")}.${topic}`;
     return `${readable.slice(0, LONGEST - hash.length - 1)}.${hash}`;
   }
 

@@ -5,7 +5,7 @@
  */
 
 import { type Attempts, type Run, UNTOUCHED, writeProgress } from "./progress.ts";
-import type { Cursor, Fetched, KafkaRecord } from "./records.ts";
+import { type Cursor, type Fetched, type KafkaRecord, RECORD_OVERHEAD, sizeOf } from "./records.ts";
 
 /** More is fetched while fewer events than this could begin. */
 const READY = 256;
@@ -55,6 +55,10 @@ export class Partition implements Cursor {
   due = Infinity;
   /** The offset after the newest event that has begun. */
   begun: number;
+  /** How much {@link Partition.memory} it may take before nothing more is added. */
+  share = Infinity;
+  /** Unpacks what was fetched from `next` on. `undefined`: a fetch is needed. */
+  more: Fetched["more"];
   /** In the order of their offsets. */
   readonly #open = new Map<number, Entry>();
   /** The newest open event of each key. */
@@ -89,7 +93,12 @@ export class Partition implements Cursor {
 
   /** Whether more should be fetched. */
   get hungry(): boolean {
-    return !this.closed && this.#ready.length < READY && !this.#full;
+    return !this.closed && this.#ready.length < READY && !this.#full && this.memory < this.share;
+  }
+
+  /** About how many bytes its events take, without those whose dead letters are refused. */
+  get memory(): number {
+    return this.#bytes - this.#refusedBytes + (this.#open.size - this.#refused.size) * RECORD_OVERHEAD;
   }
 
   /** Whether it stands still until the server takes its dead letters. */
@@ -130,7 +139,8 @@ export class Partition implements Cursor {
   }
 
   /** Adds what was fetched from `next` on. */
-  add({ records, next }: Fetched): void {
+  add({ records, next, more }: Fetched): void {
+    this.more = more;
     for (const record of records) {
       const { offset, key } = record;
       while (this.#inherited.length > 0 && this.#inherited[0]!.to <= offset) this.#inherited.shift();
@@ -163,6 +173,7 @@ export class Partition implements Cursor {
     for (const entry of this.#open.values()) this.#giveBack(entry);
     for (const known of [this.#open, this.#last, this.#settled, this.#refused]) known.clear();
     this.#refusedBytes = 0;
+    this.more = undefined;
     this.begun = offset;
     [this.#ready, this.#delayed, this.#inherited, this.#bytes] = [[], [], [], 0];
     this.next = this.#frontier = offset;
@@ -308,10 +319,6 @@ export class Partition implements Cursor {
     this.#delayed.push(entry);
     this.due = Math.min(this.due, entry.due);
   }
-}
-
-function sizeOf({ value, headers }: KafkaRecord): number {
-  return headers.reduce((size, [, value]) => size + (value?.length ?? 0), value?.length ?? 0);
 }
 
 /** The bytes of a fetched record keep its whole response in memory. */

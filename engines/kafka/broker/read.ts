@@ -9,7 +9,7 @@ import { MuonError } from "../../../runtime/model/errors.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import type { Cluster, Topic } from "./cluster.ts";
 import { readPosition, writePosition } from "./position.ts";
-import { fetchOne, isOutOfRange, type KafkaRecord, messageFrom } from "./records.ts";
+import { type Fetched, fetchOne, isOutOfRange, type KafkaRecord, messageFrom } from "./records.ts";
 
 /** Pause of a reader that follows a topic and has found nothing new, in ms. */
 const POLL = 100;
@@ -98,12 +98,15 @@ async function* merge(
     next: offsets[index] ??= 0,
     /** Fetched and not yet returned, newest first. */
     records: [] as KafkaRecord[],
+    more: undefined as Fetched["more"],
   }));
   const fill = async (part: typeof parts[number]): Promise<void> => {
     while (part.records.length === 0 && part.next < part.end && !signal.aborted) {
-      const { records, next } = await fetchOne(cluster, { topic, ...part }).catch((error) => {
-        throw isOutOfRange(error) ? deleted(topic, `after position ${writePosition(offsets)}`) : error;
-      });
+      const { records, next, more } = part.more?.() ??
+        await fetchOne(cluster, { topic, ...part }).catch((error) => {
+          throw isOutOfRange(error) ? deleted(topic, `after position ${writePosition(offsets)}`) : error;
+        });
+      part.more = more;
       part.records = records.filter(({ offset }) => offset < part.end).reverse();
       part.next = Math.min(next, part.end);
     }

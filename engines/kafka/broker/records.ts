@@ -8,14 +8,19 @@ import type { RecordsBatch } from "@platformatic/kafka";
 import type { Message } from "../../../runtime/broker/broker.ts";
 import { occurrenceOf } from "../../../runtime/broker/event_identity.ts";
 import { type EnvelopeRule, readNative } from "../../../runtime/broker/native.ts";
-import { isError } from "../../../runtime/model/errors.ts";
+import { isError, messageOf } from "../../../runtime/model/errors.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
 import { EMPTY, plainBytes } from "../../../runtime/util/bytes.ts";
 import { type Cluster, READ_COMMITTED, type Topic } from "./cluster.ts";
 import { type Connections, kindOf, type Node } from "./connections.ts";
+import { fetchPacked, type PackedPartition } from "./packed_fetch.ts";
 
 /** How many bytes are fetched from one partition, and from one node. A larger batch comes whole. */
 const [PARTITION_BYTES, NODE_BYTES] = [262_144, 4_194_304];
+/** About how much memory a record takes besides its bytes. */
+export const RECORD_OVERHEAD = 512;
+/** How much memory the records take that are unpacked at a time, in bytes. A batch is unpacked whole. */
+const PORTION = 2 * PARTITION_BYTES;
 /** Attributes of a batch. */
 const [APPEND_TIME, TRANSACTIONAL, CONTROL] = [8, 16, 32];
 
@@ -49,6 +54,8 @@ export interface Fetched {
   readonly records: readonly KafkaRecord[];
   /** Where the next fetch begins. */
   readonly next: number;
+  /** Unpacks the records that follow, or throws if they are damaged. @default {the partition has sent no more} */
+  readonly more?: () => Fetched;
 }
 
 /** Fetches from partitions that one node leads, and waits up to `wait` ms for a record. Each may fail by itself. */
@@ -73,14 +80,12 @@ export async function fetchFrom(
   }));
   const response = await connections.send(
     leader,
-    (to) => cluster.kafka.fetchV13.api.async(to, wait, 1, NODE_BYTES, READ_COMMITTED, 0, -1, topics, [], ""),
+    (to) => fetchPacked(cluster.kafka, to, [wait, 1, NODE_BYTES, READ_COMMITTED, 0, -1, topics, [], ""]),
   ).catch((error: Error) => error);
   const parts = new Map(
     isError(response)
       ? []
-      : response.responses.flatMap(({ topicId, partitions }) =>
-        partitions.map((part) => [`${topicId} ${part.partitionIndex}`, part] as const)
-      ),
+      : response.partitions.map((part) => [`${part.topicId} ${part.index}`, part] as const),
   );
   return cursors.map(({ topic, index, next }) => {
     try {
@@ -89,8 +94,7 @@ export async function fetchFrom(
       connections.check(response.errorCode || (part?.errorCode ?? 0), `read the topic "${topic.name}"`);
       // A client that is over its quota gets an empty response.
       if (part === undefined) return { records: [], next };
-      const { records, abortedTransactions } = part;
-      return committed(records ?? [], abortedTransactions ?? [], next);
+      return committed(explained(part.batches, { connections, topic, index }), part.aborted, next);
     } catch (error) {
       cluster.forget(topic.name);
       return error as Error;
@@ -117,13 +121,39 @@ export function isOutOfRange(error: unknown): boolean {
   return kindOf(error) === "OFFSET_OUT_OF_RANGE";
 }
 
-/** Returns the records from an offset on, without those of aborted transactions and the markers that end one. */
+function* explained(
+  batches: Iterable<RecordsBatch>,
+  { connections, topic, index }: Omit<Cursor, "next"> & { readonly connections: Connections },
+): Generator<RecordsBatch, void> {
+  try {
+    yield* batches;
+  } catch (error) {
+    const place = `partition ${index} of "${topic.name}"`;
+    throw connections.error("refused", `a batch in ${place} cannot be unpacked: ${messageOf(error)}`);
+  }
+}
+
+/** Returns the first records from an offset on, without those of aborted transactions and the markers that end one. */
 export function committed(
-  batches: readonly RecordsBatch[],
-  aborted: readonly { readonly producerId: bigint; readonly firstOffset: bigint }[],
+  batches: Iterable<RecordsBatch>,
+  aborted: PackedPartition["aborted"],
   from: number,
 ): Fetched {
-  const records: KafkaRecord[] = [];
+  const portions = portionsOf(batches, aborted, from);
+  const more = (): Fetched => {
+    const { done, value } = portions.next();
+    return done ? value : { ...value, more };
+  };
+  return more();
+}
+
+function* portionsOf(
+  batches: Iterable<RecordsBatch>,
+  aborted: PackedPartition["aborted"],
+  from: number,
+): Generator<Fetched, Fetched> {
+  let records: KafkaRecord[] = [];
+  let bytes = 0;
   const coming = aborted.toSorted((a, b) => Number(b.firstOffset - a.firstOffset));
   const aborting = new Set<bigint>();
   let next = from;
@@ -145,9 +175,18 @@ export function committed(
         value: value === null ? undefined : plainBytes(value),
         headers,
       });
+      bytes += sizeOf(records.at(-1)!) + RECORD_OVERHEAD;
     }
+    if (bytes < PORTION) continue;
+    yield { records, next };
+    [records, bytes] = [[], 0];
   }
   return { records, next };
+}
+
+/** Returns the bytes of a record's value and of the values of its headers. */
+export function sizeOf({ value, headers }: KafkaRecord): number {
+  return headers.reduce((size, [, value]) => size + (value?.length ?? 0), value?.length ?? 0);
 }
 
 /** Returns the headers of a record as text. */
@@ -167,7 +206,9 @@ export function messageFrom(
   const { key, value, offset, time } = record;
   return readNative(topic, {
     header: headerOf(record),
-    envelope,
+    // The queue's own topic has the dead letters that are sent again, with the headers that muon has given them.
+    envelope: envelope === "external" && partition.topic.name !== topic ? "marked" : envelope,
+    time,
     tombstone: value === undefined,
     body: value ?? EMPTY,
     key,

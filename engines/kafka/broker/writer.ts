@@ -8,6 +8,7 @@ import type { MessageRecord, produceV9 } from "@platformatic/kafka";
 import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import type { Platform } from "../../../runtime/system/platform.ts";
 import { bytesOfText } from "../../../runtime/util/binary_text.ts";
+import { crc32 } from "../../../runtime/util/crc32.ts";
 import { type Cluster, PATIENCE, type Topic } from "./cluster.ts";
 import { isPassing, KafkaError, kindOf, type Node, TIMEOUT } from "./connections.ts";
 import type { Shape } from "./topic_plan.ts";
@@ -35,8 +36,10 @@ export interface Outgoing {
 export interface WriterOptions {
   /** Kafka's name of the topic. */
   readonly name: string;
-  /** How it is created if it is missing. */
-  readonly shape: Shape;
+  /** How it is created if it is missing. `undefined`: it is never created. */
+  readonly shape: Shape | undefined;
+  /** Whether a key's partition follows librdkafka's `consistent_random`. @default {it follows Java's producer} */
+  readonly hashesWithCrc?: boolean;
   /** Runs a function at the end of the turn. */
   readonly platform: Pick<Platform, "endOfTurn">;
   /** Any whole number: the partition of the first record without a key. */
@@ -227,9 +230,10 @@ export class Writer {
     if (failure !== undefined) throw failure;
   }
 
-  /** A key goes where Java's producer puts it. Other records go to the partitions in turn. */
+  /** A key goes where Java's producer, or librdkafka, puts it. Other records go to the partitions in turn. */
   #partitionOf(record: MessageRecord, { leaders }: Topic): number {
     const { key } = record;
+    if (key !== undefined && this.#options.hashesWithCrc) return crc32(key) % leaders.length;
     if (key !== undefined) return this.#cluster.kafka.compatibilityPartitioner(record, key) % leaders.length;
     for (let left = leaders.length; left > 0 && leaders[this.#turn % leaders.length] === undefined; left--) {
       this.#turn++;

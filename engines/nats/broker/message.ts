@@ -4,12 +4,14 @@
  * @module
  */
 
-import type { Msg, NatsConnection } from "@nats-io/transport-node";
-import { RefusedMessage } from "../../../runtime/broker/broker.ts";
-import { decodeMessage, type Delivered, KEY } from "../../../runtime/broker/envelope.ts";
+import type { Msg, MsgHdrs, NatsConnection } from "@nats-io/transport-node";
+import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
+import { decodeMessage, type Delivered, encodeMessage, KEY } from "../../../runtime/broker/envelope.ts";
 import { NEW } from "../../../runtime/broker/inbox.ts";
+import { readNative, type Received, writeNative } from "../../../runtime/broker/native.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
-import { text } from "../../../runtime/util/bytes.ts";
+import { text, utf8 } from "../../../runtime/util/bytes.ts";
+import type { Nats } from "../client/nats.ts";
 
 /** The beginning of Go Micro's JSON for messages. */
 const ENVELOPE = new TextEncoder().encode('{"Header":');
@@ -64,6 +66,58 @@ export function readMessage(
     message: { id: header["Micro-Id"] ?? "", header, body: data, ...key !== undefined && { key } },
     history: NEW,
   };
+}
+
+/** A message to send. */
+export interface Outgoing {
+  /** Its body. */
+  readonly data: Uint8Array;
+  /** Its headers. @default {none} */
+  readonly headers?: MsgHdrs;
+  /** The bytes of both, which count toward the server's limit. */
+  readonly size: number;
+}
+
+/**
+ * Encodes an event: for an external topic with the headers of NATS, and otherwise in Go Micro's JSON.
+ *
+ * @throws {RefusedMessage} If NATS cannot carry a header.
+ */
+export function writeMessage(
+  topic: string,
+  message: Message,
+  { nats, isExternal }: { readonly nats: Nats; readonly isExternal: boolean },
+): Outgoing {
+  if (!isExternal) {
+    const data = encodeMessage(topic, message);
+    return { data, size: data.length };
+  }
+  const { header, body: data } = writeNative(topic, message);
+  const headers = nats.createHeaders();
+  for (const [name, value] of Object.entries(header)) {
+    try {
+      headers.set(name, value);
+    } catch {
+      throw new RefusedMessage(
+        `the message for "${topic}" cannot have the header "${name}": NATS takes no space or colon in a name, and no line ` +
+          "break in a value",
+      );
+    }
+  }
+  return { data, headers, size: data.length + utf8(String(headers)).length };
+}
+
+/**
+ * Reads a message of an external topic. It never throws.
+ *
+ * @param about What only the server knows.
+ */
+export function readExternal(
+  received: Pick<Msg, "subject" | "data" | "headers">,
+  about: Pick<Received, "id" | "occurrence" | "time">,
+): Message {
+  const native = { header: headerOf(received), body: received.data };
+  return readNative(received.subject, { ...native, ...about, envelope: "external" });
 }
 
 /** Reads Go Micro's JSON. Returns `undefined` for any other message. */

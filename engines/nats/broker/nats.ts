@@ -11,15 +11,23 @@ import { createBroker } from "../../../runtime/broker/create_broker.ts";
 import type { MemoryDeadLetters } from "../../../runtime/broker/dead_letters.ts";
 import type { DeliveryPolicy } from "../../../runtime/broker/delivery_policy.ts";
 import type { ListenDriver } from "../../../runtime/broker/driver.ts";
-import { encodeMessage } from "../../../runtime/broker/envelope.ts";
 import { occurrenceOf, withOccurrence } from "../../../runtime/broker/event_identity.ts";
+import { asExternal, externalIn } from "../../../runtime/broker/routes.ts";
 import { definePlugin, type Plugin } from "../../../runtime/plugin/plugin.ts";
 import { waitAtMost } from "../../../runtime/system/clock.ts";
 import { type Logger, SILENT } from "../../../runtime/system/log.ts";
 import type { System } from "../../../runtime/system/platform.ts";
 import { warnOfNames } from "../../../runtime/util/unknown_options.ts";
 import { connectNats, type Nats } from "../client/nats.ts";
-import { checkSize, checkSubject, NAMESPACES, prefixOf, readMessage } from "./message.ts";
+import {
+  checkSize,
+  checkSubject,
+  NAMESPACES,
+  prefixOf,
+  readExternal,
+  readMessage,
+  writeMessage,
+} from "./message.ts";
 
 /** How long a subscription that ends waits for a server that does not respond, in ms. */
 const STOP = 1_000;
@@ -68,7 +76,8 @@ export function createNatsBroker(options: NatsBrokerOptions): NatsBroker {
 
 function natsDriver(options: NatsBrokerOptions): ListenDriver {
   const { nats, system: { clock, platform }, log = SILENT } = options;
-  const prefix = prefixOf(options.namespace);
+  const isExternal = externalIn(options) !== undefined;
+  const prefix = isExternal ? "" : prefixOf(options.namespace);
   const { connection } = nats;
   const endOfTurn = (): Promise<void> => new Promise((resolve) => platform.endOfTurn(resolve));
   /** All publications of a turn of the event loop share one request. */
@@ -98,10 +107,10 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
     checkTopic: checkSubject,
 
     async publish(topic, message) {
-      const payload = encodeMessage(topic, message);
-      checkSize(topic, payload.length, connection);
+      const { data, headers, size } = writeMessage(topic, message, { nats, isExternal });
+      checkSize(topic, size, connection);
       try {
-        connection.publish(prefix + topic, payload);
+        connection.publish(prefix + topic, data, headers && { headers });
         const refusal = (await (flushing ??= flush())).get(prefix + topic);
         if (refusal !== undefined) throw refusal;
       } catch (error) {
@@ -116,12 +125,14 @@ function natsDriver(options: NatsBrokerOptions): ListenDriver {
         if (error !== null) return void (refusal = error);
         // A pattern may match the subjects of namespaces, too.
         if (prefix === "" && received.subject.startsWith(NAMESPACES)) return;
+        // The server delivers nothing twice, so each message without an id is a new event. An inbox is a unique name.
+        const occurrence = (): string => occurrenceOf(undefined, nats.createInbox());
+        if (isExternal) {
+          return deliver(received.subject, readExternal(received, { occurrence: occurrence() }));
+        }
         try {
           const { message } = readMessage(received);
-          // The server delivers nothing twice, so each message without an id is a new event. An inbox is a unique name.
-          const distinct = message.id === ""
-            ? withOccurrence(message, occurrenceOf(undefined, nats.createInbox()))
-            : message;
+          const distinct = message.id === "" ? withOccurrence(message, occurrence()) : message;
           deliver(received.subject.slice(prefix.length), distinct);
         } catch (error) {
           log.error("event dropped: it cannot be read", { topic: received.subject, error });
@@ -160,12 +171,13 @@ export default definePlugin({
   kind: "broker",
   name: "nats",
   namespaces: true,
-  create: async ({ address, namespace, system, log, tls }) =>
+  create: async ({ address, namespace, system, log, tls, options }) =>
     createNatsBroker({
       nats: await connectNats({ address, clock: system.clock, platform: system.platform, log, tls }),
       namespace,
       system,
       log,
+      ...asExternal(options),
     }),
 }) as Plugin<"broker", Record<never, never>>;
 

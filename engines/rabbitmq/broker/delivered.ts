@@ -13,7 +13,17 @@ import type { Timer } from "../../../runtime/system/clock.ts";
 import { compressionOf, decompressed } from "./content_encoding.ts";
 import type { Feed } from "./feed.ts";
 import type { RabbitLetters } from "./letters.ts";
-import { copyOf, countIn, deathsOf, decodeEvent, dueOf, NOTES, type Outgoing, topicOf } from "./message.ts";
+import {
+  copyOf,
+  countIn,
+  deathsOf,
+  decodeEvent,
+  dueOf,
+  NOTES,
+  type Outgoing,
+  topicOf,
+  withoutCopied,
+} from "./message.ts";
 import type { RetryQueues } from "./retries.ts";
 import { type Tally, tallyOf } from "./tally.ts";
 import { type Site, STEPS } from "./topology.ts";
@@ -59,7 +69,8 @@ export class Delivered implements Reserved {
   #compression: ReturnType<typeof compressionOf>;
   #tally: Tally | undefined;
 
-  constructor(raw: AmqpMessage, origin: Origin) {
+  constructor(received: AmqpMessage, origin: Origin) {
+    const raw = origin.site.envelope === "external" ? withoutCopied(received) : received;
     this.topic = topicOf(raw);
     this.message = decodeEvent(this.topic, raw, origin.site.envelope);
     this.#interrupted = raw.fields.redelivered;
@@ -72,6 +83,14 @@ export class Delivered implements Reserved {
   /** Whether its channel has ended, so that the server delivers it again. */
   get isLost(): boolean {
     return this.#origin.feed.ended !== undefined;
+  }
+
+  /**
+   * Whether its dead letter is a rejection. It is never copied then: a copy has the queue's name as its routing key, for
+   * which the dead letter exchange may have no binding.
+   */
+  get #isRejected(): boolean {
+    return this.#origin.site.rejects === true && this.#origin.queue !== undefined;
   }
 
   /** Whether a handler can get it without {@link Delivered.prepare}. */
@@ -169,15 +188,16 @@ export class Delivered implements Reserved {
   async #deliverAfter(delay: number, attempt: number): Promise<void> {
     const { feed, retries, dispatch } = this.#origin;
     try {
-      await this.#replace(() => retries.store(this.#copy(attempt), delay));
+      if (!this.#isRejected) return await this.#replace(() => retries.store(this.#copy(attempt), delay));
     } catch {
       // The retry queues report the refusal. The retry still happens: the message waits here.
-      this.attempt = attempt;
-      this.begin = undefined;
-      if (this.#origin.handingOver !== undefined) return await this.handOver();
-      feed.setAside(this.#raw);
-      this.#wait(delay, () => void this.#inBackground(this.#append(attempt).catch(() => dispatch(this))));
     }
+    this.attempt = attempt;
+    this.begin = undefined;
+    if (this.#origin.handingOver !== undefined) return await this.handOver();
+    feed.setAside(this.#raw);
+    const append = (): void => void this.#inBackground(this.#append(attempt).catch(() => dispatch(this)));
+    this.#wait(delay, this.#isRejected ? () => dispatch(this) : append);
   }
 
   #wait(delay: number, then: () => void): void {
@@ -198,6 +218,10 @@ export class Delivered implements Reserved {
   }
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
+    if (this.#isRejected) {
+      this.#origin.feed.reject(this.#raw, { requeue: false });
+      return void (this.isLost || this.#tally?.delete());
+    }
     try {
       await this.#replace(() => this.#bury(reason, attempts));
     } catch (error) {
@@ -227,7 +251,8 @@ export class Delivered implements Reserved {
     const { feed, handingOver } = this.#origin;
     // Otherwise it could come back here.
     if (handingOver !== undefined) await feed.stop();
-    await this.#append(attempt).catch(() => feed.reject(this.#raw, { requeue: true }));
+    const giveBack = (): void => feed.reject(this.#raw, { requeue: true });
+    await (this.#isRejected ? giveBack() : this.#append(attempt).catch(giveBack));
   }
 
   #append(attempt: number): Promise<void> {

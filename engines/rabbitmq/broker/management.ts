@@ -23,7 +23,7 @@ const FORM: AddressForm = {
   path: /^[\w./-]+$/,
 };
 
-const COLUMNS = "type,arguments,policy,operator_policy,effective_policy_definition";
+const COLUMNS = "type,durable,auto_delete,arguments,policy,operator_policy,effective_policy_definition";
 
 /** The management API at the address in `?management=`. It is only read. */
 export class Management {

@@ -15,6 +15,7 @@ import type { QueueEntry } from "./directory.ts";
 import type { Dispatcher, Recipient } from "./dispatcher.ts";
 import { Feed } from "./feed.ts";
 import { bindingKey } from "./names.ts";
+import { UNSAFE_KINDS, unsafeKindOf } from "./queue_kinds.ts";
 import { RetryQueues } from "./retries.ts";
 import { ensureExchange, exclusive, isDenied, isDirectExchange, quorum, type Site } from "./topology.ts";
 import type { CommonQueues, Kept, Upkeep } from "./upkeep.ts";
@@ -50,6 +51,7 @@ export class RabbitMember implements Member, Recipient {
   #origin: Origin | undefined;
   #signal: AbortSignal | undefined;
   #retired = false;
+  #hasWarnedOfKind = false;
   #hasHandedOver = false;
   /** When the queue is bound again, and the last time that it was. */
   #bindBy = Infinity;
@@ -98,6 +100,12 @@ export class RabbitMember implements Member, Recipient {
     try {
       await ensureExchange(this.#site);
       if (before === undefined && isPattern(topic)) await this.#checkPattern(name);
+      // A queue that muon creates rejects into this queue.
+      if (
+        this.#site.rejects && queue !== undefined && !await rabbit.find((channel) => channel.checkQueue(name))
+      ) {
+        await letters.ensure();
+      }
       const found = await writer.ensure({
         queue: name,
         options: (queue === undefined ? exclusive : quorum)(letters.queue),
@@ -109,6 +117,10 @@ export class RabbitMember implements Member, Recipient {
       });
       if (entry !== undefined && (!found?.consumerCount || names.sharesQueues)) await this.#announce(entry);
       await this.#consume(this.#keep(name, entry));
+      // muon's own names do not occur by chance. The queue cannot vanish meanwhile, as it has a consumer now.
+      if (before === undefined && found !== undefined && names.sharesQueues) {
+        this.#warnOfKind(name, await unsafeKindOf(this.#site, name));
+      }
       if (before !== undefined && found === undefined) {
         log.error("the queue was lost with its events, and is created again", { topic, queue });
         if (queue === undefined) void this.#delete(before);
@@ -117,6 +129,14 @@ export class RabbitMember implements Member, Recipient {
       if (queue === undefined) rabbit.use((channel) => channel.deleteQueue(name)).catch(() => {});
       throw rabbit.error(`subscribe to "${topic}"`, error);
     }
+  }
+
+  #warnOfKind(name: string, kind: string | undefined): void {
+    if (kind === undefined || this.#hasWarnedOfKind) return;
+    this.#hasWarnedOfKind = true;
+    this.#site.log.warn(`the queue "${name}" ${kind}; use a durable classic or quorum queue`, {
+      topic: this.topic,
+    });
   }
 
   /** A direct exchange takes a pattern literally. A queue that exists may have an operator's binding for each topic. */
@@ -155,7 +175,13 @@ export class RabbitMember implements Member, Recipient {
     const feed = new Feed(await site.rabbit.channel(), site, {
       queue: name,
       prefetch: concurrency,
-      receive: (message) => new Delivered(message, origin).arrive(),
+      receive: (message) => {
+        // An account without the right to configure learns the kind only now.
+        if (message.properties.headers?.["x-stream-offset"] !== undefined) {
+          this.#warnOfKind(name, UNSAFE_KINDS.stream);
+        }
+        new Delivered(message, origin).arrive();
+      },
       ended: () => this.#changes.wake(),
     });
     const origin: Origin = {
@@ -284,12 +310,14 @@ export class RabbitMember implements Member, Recipient {
 
   /** Lists the queue, and creates the one for its dead letters. A subscription works without either. */
   async #announce(entry: QueueEntry): Promise<void> {
-    const { log } = this.#site;
+    const { log, rejects } = this.#site;
     const { letters, directory } = this.#options;
     try {
-      await letters.ensure();
+      if (!rejects) await letters.ensure();
       await directory.add(entry);
     } catch (error) {
+      // Rejecting needs no right but that to read the queue.
+      if (rejects && isDenied(error)) return;
       log.warn("the queue may be missing in muon events, and dead letters may not be stored", {
         ...entry,
         error,

@@ -7,6 +7,7 @@
 import type { Message as AmqpMessage, Options, XDeath } from "amqplib";
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { occurrenceOf } from "../../../runtime/broker/event_identity.ts";
+import { contentTypeOf, withoutCopiedHeaders } from "../../../runtime/broker/headers.ts";
 import {
   type EnvelopeRule,
   type MessageFormat,
@@ -78,11 +79,53 @@ export function encodeEvent(topic: string, message: Message, format: MessageForm
     size = Object.entries(header).reduce((sum, entry) => sum + utf8(entry.join("")).length + 6, 0);
     if (size > MAX_HEADERS) refuse(`its headers have ${size} bytes, and at most ${MAX_HEADERS} are taken`);
   }
-  const type = header["Content-Type"] ?? "application/json";
+  const type = contentTypeOf(header) ?? "application/json";
   const properties: Options.Publish = { headers: header, persistent: true, mandatory: true };
   if (isShort(message.id)) properties.messageId = message.id;
   if (isShort(type)) properties.contentType = type;
   return { body, properties };
+}
+
+/**
+ * Returns an event for an external topic. Its headers also set the properties of their names, as which {@link decodeEvent}
+ * shows those. They stay headers, too, because some consumers expect a header `type`.
+ *
+ * @param about `now`: in ms since the epoch.
+ * @throws {RefusedMessage} If a property cannot have its value.
+ */
+export function withProperties(
+  { body, properties: given }: Outgoing,
+  { topic, now }: { readonly topic: string; readonly now: number },
+): Outgoing {
+  const headers: Readonly<Record<string, string | undefined>> = given.headers;
+  const properties: Options.Publish = { ...given, timestamp: Math.floor(now / 1_000) };
+  const refuse = (why: string): never => {
+    throw new RefusedMessage(`the message for "${topic}" cannot be sent to RabbitMQ: ${why}`);
+  };
+  for (const [property, name] of PROPERTIES) {
+    const value = headers[name];
+    if (value === undefined) continue;
+    properties[property] = isShort(value) ? value : refuse(`its ${name} has more than ${SHORT} bytes`);
+  }
+  const { priority } = headers;
+  if (priority === undefined) return { body, properties };
+  if (!/^\d{1,3}$/.test(priority) || Number(priority) > 255) {
+    refuse("its priority must be a number from 0 to 255");
+  }
+  return { body, properties: { ...properties, priority: Number(priority) } };
+}
+
+/**
+ * Returns a message of an external topic without what its producer may have copied from another message: muon's notes, and
+ * the id of another topic's event. Only muon's own copies keep their notes. They come straight to their queue.
+ */
+export function withoutCopied(message: AmqpMessage): AmqpMessage {
+  const { fields: { exchange, routingKey }, properties } = message;
+  const { headers: given = {}, messageId } = properties;
+  if (exchange === "" && NOTES.topic in given) return message;
+  const headers = withoutCopiedHeaders(routingKey, given);
+  const isCopied = messageId === given["Micro-Id"] && headers["Micro-Id"] === undefined;
+  return { ...message, properties: { ...properties, headers, messageId: isCopied ? undefined : messageId } };
 }
 
 /** Returns the topic of a message that the server has delivered. */
@@ -105,10 +148,16 @@ export function decodeEvent(
     if (typeof value !== "object") header[name] = String(value);
     else if (ArrayBuffer.isView(value)) header[name] = textOfBytes(value as Uint8Array);
   }
-  if (contentType && header["Content-Type"] === undefined) header["Content-Type"] = contentType;
+  // On an external topic, the header may have the case that its publisher has chosen.
+  const named = envelope === "external" ? contentTypeOf(header) : header["Content-Type"];
+  if (contentType && named === undefined) header["Content-Type"] = contentType;
   for (const [property, name] of PROPERTIES) if (properties[property]) header[name] ??= properties[property];
+  const { priority, timestamp } = properties;
+  if (envelope === "external" && priority !== undefined) header.priority ??= String(priority);
   return readNative(topic, {
     header,
+    // AMQP counts seconds. Clients in JavaScript and Java often write ms, which as seconds would be after the year 5000.
+    time: typeof timestamp !== "number" ? undefined : timestamp < 1e11 ? timestamp * 1_000 : timestamp,
     body: plainBytes(content),
     id: messageId,
     occurrence: occurrenceIn(properties),

@@ -19,6 +19,8 @@ export interface Naming {
   readonly exchange: string | undefined;
   /** The name of a queue, with `{queue}` and `{topic}` in it. @default {QUEUE.TOPIC} */
   readonly queue: string | undefined;
+  /** Whether the exchange and the queues belong to others, and so are in no namespace. @default {false} */
+  readonly isExternal?: boolean;
 }
 
 /** The names in one namespace. */
@@ -27,11 +29,18 @@ export class Names {
   readonly exchange: string;
   /** Whether subscriptions to different topics can have the same queue on the server. */
   readonly sharesQueues: boolean;
+  /** As {@link Naming.isExternal}. */
+  readonly isExternal: boolean;
   readonly #prefix: string;
+  readonly #ownPrefix: string;
   readonly #template: string | undefined;
 
-  constructor({ namespace, exchange = "muon", queue }: Naming) {
-    this.#prefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+  constructor(
+    { namespace, exchange = "muon", isExternal = false, queue = isExternal ? "{queue}" : undefined }: Naming,
+  ) {
+    this.isExternal = isExternal;
+    this.#ownPrefix = namespace === undefined ? "" : `muon.ns.${namespace}.`;
+    this.#prefix = isExternal ? "" : this.#ownPrefix;
     this.#template = queue;
     this.sharesQueues = queue !== undefined && !queue.includes("{topic}");
     this.exchange = this.#prefix + exchange;
@@ -39,7 +48,7 @@ export class Names {
 
   /** Returns the name of something that muon keeps for itself. */
   own(name: string): string {
-    return `${this.#prefix}muon.${name}`;
+    return `${this.#ownPrefix}muon.${name}`;
   }
 
   /** Returns the queue in which the retries of a queue wait for up to `step` ms. */
@@ -57,7 +66,7 @@ export class Names {
     const name =
       this.#template?.replace(/\{(queue|topic)\}/g, (_, part) => part === "queue" ? queue : topic) ??
         `${queue.replace(/[%~]/g, (sign) => sign === "%" ? "%25" : "%7E").replaceAll(".", "~")}.${topic}`;
-    if (!/^(amq|muon)\./.test(name) && isShort(this.#prefix + name, MAX_QUEUE)) return this.#prefix + name;
+    if (!/^(amq|muon)\./.test(name) && isShort(this.#ownPrefix + name, MAX_QUEUE)) return this.#prefix + name;
     throw new TypeError(
       `On RabbitMQ, the name of a queue must have at most ${MAX_QUEUE} bytes, and not begin with "amq." or "muon.": ` +
         `current value is ${JSON.stringify(this.#prefix + name)}`,

@@ -8,6 +8,10 @@
 export interface QueueSettings {
   /** `classic` or `quorum`. */
   readonly type?: string;
+  /** Whether it survives a restart of the server. */
+  readonly durable?: boolean;
+  /** Whether it is deleted with its last consumer. */
+  readonly auto_delete?: boolean;
   /** What the queue was declared with. */
   readonly arguments?: Readonly<Record<string, unknown>> | null;
   /** Name of its policy. */

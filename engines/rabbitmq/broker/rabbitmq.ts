@@ -16,6 +16,7 @@ import {
   type MessageFormat,
 } from "../../../runtime/broker/native.ts";
 import { pipeline } from "../../../runtime/broker/pipeline.ts";
+import { asExternal, type External, externalIn } from "../../../runtime/broker/routes.ts";
 import { TEXT } from "../../../runtime/engine_support/address.ts";
 import { LIMITS } from "../../../runtime/model/policy.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
@@ -32,7 +33,7 @@ import { Dispatcher } from "./dispatcher.ts";
 import { RabbitLetters } from "./letters.ts";
 import { Management } from "./management.ts";
 import { RabbitMember } from "./member.ts";
-import { encodeEvent } from "./message.ts";
+import { encodeEvent, withProperties } from "./message.ts";
 import { checkRoutingKey, Names } from "./names.ts";
 import { QueueWriter } from "./queue_writer.ts";
 import { Sender } from "./sender.ts";
@@ -46,13 +47,14 @@ const OPTIONS = {
   format: MESSAGE_FORMAT,
   envelope: ENVELOPE_RULE,
   management: TEXT,
+  dead_letters: /^(keep|reject)$/,
 };
 
 /** Options of {@link createRabbitMqBroker}. */
 export interface RabbitMqBrokerOptions {
   /**
    * The servers: `host:port`, or `amqp://user:password@host:port,host:port/vhost`; `amqps://` for TLS. Options after `?`:
-   * `exchange`, `queue`, `format`, `envelope`, `management`, `heartbeat`, `connection_timeout`.
+   * `exchange`, `queue`, `format`, `envelope`, `management`, `dead_letters`, `heartbeat`, `connection_timeout`.
    *
    * @default {"127.0.0.1:5672"}
    */
@@ -109,7 +111,13 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
   const [exchange, queue, format = "native"] = ["exchange", "queue", "format"].map((name) =>
     address.options.get(name)
   );
-  const names = new Names({ namespace, exchange, queue });
+  const external = externalIn(options);
+  if (external !== undefined && exchange === undefined) {
+    throw new TypeError(
+      "The URL of an external topic on RabbitMQ must name its exchange: add ?exchange=NAME",
+    );
+  }
+  const names = new Names({ namespace, exchange, queue, isExternal: external !== undefined });
   const publishing = await connectRabbitMq({ address, clock, log, tls, silence: lease });
   const direct = new Sender(publishing, { exchange: "", clock });
   const rabbit = publishing.another();
@@ -120,15 +128,17 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     writer: new QueueWriter({ rabbit, direct, clock }),
     management,
     maxMessage: maxMessage ?? LIMITS.maxMessage,
-    envelope: envelopeRuleOf(address.options),
+    envelope: external === undefined ? envelopeRuleOf(address.options) : "external",
+    rejects: address.options.get("dead_letters") === "reject",
     names,
     clock,
     entropy,
     platform,
     log,
   };
+  const dispatchers = dispatchersOf(external, `${address.text}/${address.path.replace(/^\/$/, "")}`);
   const driver: QueueDriver = {
-    ...rabbitDriver(site, { lease, format: format as MessageFormat }),
+    ...rabbitDriver(site, { lease, format: format as MessageFormat, dispatchers }),
     namespace,
     address: `${address.text}/${address.path.replace(/^\/$/, "")}?exchange=${names.exchange}`,
   };
@@ -139,6 +149,20 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     throw error;
   }
   return createBroker(driver, { system, log, retry, limits: { maxMessage } }) as RabbitMqBroker;
+}
+
+/** The dispatchers of a process's external topics, by virtual host. A queue may be bound to the exchanges of several. */
+const SHARED = new WeakMap<External, Map<string, Dispatchers>>();
+
+/** By the server's name of the queue. */
+type Dispatchers = Map<string, Dispatcher>;
+
+function dispatchersOf(external: External | undefined, vhost: string): Dispatchers {
+  if (external === undefined) return new Map();
+  const byHost = SHARED.get(external) ?? new Map<string, Dispatchers>();
+  const dispatchers = byHost.get(vhost) ?? new Map();
+  SHARED.set(external, byHost.set(vhost, dispatchers));
+  return dispatchers;
 }
 
 async function checkServer(site: Site, servers: string): Promise<void> {
@@ -162,21 +186,24 @@ async function checkServer(site: Site, servers: string): Promise<void> {
 
 function rabbitDriver(
   site: Site,
-  { lease, format }: { readonly lease: number; readonly format: MessageFormat },
+  { lease, format, dispatchers }: {
+    readonly lease: number;
+    readonly format: MessageFormat;
+    readonly dispatchers: Dispatchers;
+  },
 ): QueueDriver {
   const { rabbit, publishing, direct, names, clock } = site;
   const prepare = (): Promise<void> => ensureExchange({ ...site, rabbit: publishing });
   const events = new Sender(publishing, { exchange: names.exchange, prepare, clock });
   const { publish, publishAll } = pipeline((topic, message) => {
-    const encoded = encodeEvent(topic, message, format);
+    const plain = encodeEvent(topic, message, format);
+    const encoded = names.isExternal ? withProperties(plain, { topic, now: clock.wall() }) : plain;
     return (signal) => events.send(topic, encoded, signal).then(Number);
   });
   const browser = new Browser(site);
   const letters = new RabbitLetters(site, browser);
   const directory = new Directory(site, browser);
   const upkeep = new Upkeep(site, { letters, directory });
-  /** By the server's name of the queue. */
-  const dispatchers = new Map<string, Dispatcher>();
   const dispatcherOf = (topic: string, queue: string | undefined): Dispatcher => {
     if (queue === undefined) return new Dispatcher(clock);
     const name = names.queue(topic, queue);
@@ -238,5 +265,6 @@ export default definePlugin({
       log,
       maxMessage: limits.maxMessage,
       lease: options.broker_lease,
+      ...asExternal(options),
     }),
 }) as Plugin<"broker", { readonly broker_lease: { readonly type: "period"; readonly help: string } }>;

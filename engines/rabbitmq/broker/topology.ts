@@ -29,6 +29,8 @@ export interface Site extends QueueWriterOptions {
   readonly maxMessage: number;
   /** Which bodies are read as Go Micro's envelope. */
   readonly envelope?: EnvelopeRule | undefined;
+  /** Whether a queue's dead letters are rejected, so that the server passes them to the queue's own exchange. @default {false} */
+  readonly rejects?: boolean;
   /** The names on the server. */
   readonly names: Names;
   /** The end of the turn. */
@@ -74,10 +76,17 @@ export function exclusive(next: string): Options.AssertQueue {
 
 /** Creates the exchange of events, unless it exists. `again`: it has existed before. */
 export async function ensureExchange(
-  { rabbit, names: { exchange }, log }: Omit<Site, "direct">,
+  { rabbit, names: { exchange, isExternal }, log }: Omit<Site, "direct">,
   { again = true }: { readonly again?: boolean } = {},
 ): Promise<void> {
   if (await rabbit.find((channel) => channel.checkExchange(exchange))) return;
+  if (isExternal) {
+    throw rabbit.error(
+      `use the exchange "${exchange}"`,
+      "it does not exist: ask its owner to create it",
+      "refused",
+    );
+  }
   if (again) {
     log.error("the exchange was deleted: each queue misses events until a member binds it again", {
       exchange,

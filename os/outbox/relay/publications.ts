@@ -9,6 +9,7 @@
 
 import { type InSequence, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { OCCURRENCE_HEADER } from "../../../runtime/broker/event_identity.ts";
+import { externalBrokerOf } from "../../../runtime/broker/routes.ts";
 import { PROTOBUF } from "../../../runtime/codec/codec.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
 import { timeToSend } from "../../../runtime/engine_support/silence.ts";
@@ -19,6 +20,7 @@ import { MuonError, type Status } from "../../../runtime/model/errors.ts";
 import type { ResourceContext } from "../../../runtime/model/resource.ts";
 import { isNewerFormat } from "../../../runtime/model/stored_format.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
+import { splitForm } from "../record_form.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. Large events also get time to reach the broker. */
@@ -81,13 +83,18 @@ export class Publications {
   }
 
   async #publish(event: WaitingEvent, inSequence: InSequence | undefined): Promise<Failure | undefined> {
-    const { id, topic, key, header, body } = event;
+    const { id, topic, key, body } = event;
+    let stored: ReturnType<typeof splitForm>;
     let value: unknown;
     try {
-      value = decodeEvent({ id, header, body }, this.#codecs);
+      const { form, header } = stored = splitForm(event.header);
+      value = form.tombstone ? null : form.raw ? body : decodeEvent({ id, header, body }, this.#codecs);
     } catch (cause) {
       return unreadable(cause);
     }
+    const { form: { external, ...form }, header } = stored;
+    const isExternal = externalBrokerOf(partsOf(this.#context).broker, topic) !== undefined;
+    if (external && !isExternal) return { error: withoutRoute(topic), kind: "passing" };
     const metadata = metadataOf(header);
     const vouched = {
       [VOUCHED]: {
@@ -105,13 +112,14 @@ export class Publications {
       const receipt = await this.#context.caller.publish(topic, value, {
         id,
         metadata,
+        ...form,
         ...vouched,
         signal: timeout.signal,
         // Without its type, a protobuf message is decoded as bytes. They are published unchanged.
         ...(header["Content-Type"] === PROTOBUF ? { contentType: PROTOBUF } : {}),
         ...(key === undefined ? {} : { key }),
       });
-      return receipt?.accepted === 0 ? await this.#unreached(topic) : undefined;
+      return receipt?.accepted === 0 && !isExternal ? await this.#unreached(topic) : undefined;
     } catch (thrown) {
       return { error: MuonError.from(thrown), kind: isFinal(thrown) ? "refused" : "passing" };
     } finally {
@@ -147,6 +155,14 @@ export class Publications {
     const late = new MuonError("deadline_exceeded", "The broker does not respond", { id: "muon.outbox" });
     for (const timeout of this.#running) timeout.abort(late);
   }
+}
+
+function withoutRoute(topic: string): MuonError {
+  return new MuonError(
+    "failed_precondition",
+    `The event is for the external topic "${topic}", and waits for a process that lists this topic in --external_topics`,
+    { id: "muon.outbox" },
+  );
 }
 
 function unreadable(cause: unknown): Failure {

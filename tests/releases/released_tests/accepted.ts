@@ -6,6 +6,7 @@
  */
 
 import type { AcceptedLine } from "./golden.ts";
+import { LETTER_IDS } from "./letter_ids.ts";
 import type { AcceptedFailure } from "./verdict.ts";
 
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
@@ -67,6 +68,29 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
 
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  ...LETTER_IDS,
+  ...[
+    {
+      line: 124,
+      was: "2> error  --topic goes with --delete_queue, --later or --now, and --to with --reassign",
+      now: [
+        "TOPIC           PUBLISHED BY  HANDLED BY   EVENTS  PER S  DEAD LETTERS",
+        "payment.failed  –             shop.orders       0    0.0             0",
+        "",
+      ],
+    },
+    {
+      line: 125,
+      was: "2>     → muon help events",
+      now: ["TOPIC           QUEUE   MEMBERS  WAITING  OLDEST"],
+    },
+    { line: 126, was: "exit 2", now: ["payment.failed  orders        1        0       –"] },
+  ].map((change): AcceptedLine => ({
+    file: "events.txt",
+    ...change,
+    kind: "corrected wrong result",
+    reason: "--topic chooses dead letters, and is no longer refused.",
+  })),
   {
     file: "new.txt",
     line: 2,

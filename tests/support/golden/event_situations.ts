@@ -18,6 +18,15 @@ export const EVENT_SITUATIONS: Readonly<Record<string, (run: Run) => unknown>> =
   "a dead letter waits": (run) => leaveDeadLetters(run, 1),
   "21 dead letters wait": (run) => leaveDeadLetters(run, 21),
   "two dead letters share an id": (run) => leaveDeadLetters(run, 2, { id: "reminder", delay: 0 }),
+  "letters of two topics share an id"(run) {
+    const letters = ["order.placed", "order.paid"].flatMap((topic) =>
+      ["mail", "ledger"].map((queue) => {
+        const message = { id: "0-25", header: {}, body: new Uint8Array(0) };
+        return { topic, queue, message, attempts: 1, reason: "a bug", time: 0 };
+      })
+    );
+    useStoringBroker(run, { deadLetters: Object.assign(letters, { remove: () => true }) });
+  },
   "events are stored"(run) {
     const time = run.shop.clock.wall();
     const times: Record<string, number[]> = { "order.placed": [-7_200_000, -2_000], "order.paid": [-60_000] };

@@ -15,6 +15,7 @@ import { reportUnread } from "../recordings.ts";
 import { allServices } from "../services.ts";
 import { backlogJson, backlogText } from "../view/backlog.ts";
 import { jsonLine } from "../view/json.ts";
+import { clean } from "../view/style.ts";
 import { table } from "../view/table.ts";
 
 /** How many dead letters a terminal shows. */
@@ -37,13 +38,14 @@ export default defineCommand({
     "events muon.service.changed muon.config.changed --since 1h --follow",
   ],
   flags: {
-    again: { type: "string", help: "Deliver a dead letter again, by its event's id, or all" },
-    discard: { type: "string", help: "Delete a dead letter, by its event's id, or all" },
+    again: { type: "string", help: "Deliver a dead letter again, by its id or its event's, or all" },
+    discard: { type: "string", help: "Delete a dead letter, by its id or its event's, or all" },
+    queue: { type: "string", help: "Only the dead letters of this queue" },
     delete_queue: { type: "string", help: "Delete a queue without members, and its events" },
     later: { type: "boolean", help: "List the events for later, in the broker and in outboxes" },
     id: { type: "string", help: "With --later: only the events with this id" },
     now: { type: "string", help: "Deliver an event for later now, by its id" },
-    topic: { type: "string", help: "With --delete_queue, --later or --now: only this topic" },
+    topic: { type: "string", help: "Only the dead letters, the queue or the events for later of this topic" },
     reassign: { type: "string", help: "Give the events in outboxes that are for this broker to another" },
     to: { type: "string", help: "With --reassign: the new broker, or any (default: the one of --broker)" },
     since: {
@@ -70,12 +72,16 @@ export default defineCommand({
       throw wrongUse(`Choose --${first} or --${second}, not both`, "muon help events");
     }
     if (id !== undefined && !later) throw wrongUse("--id goes with --later", "muon help events");
-    const takesTopic = queue !== undefined || now !== undefined || later;
-    if ((topic !== undefined && !takesTopic) || (to !== undefined && from === undefined)) {
-      throw wrongUse(
-        "--topic goes with --delete_queue, --later or --now, and --to with --reassign",
-        "muon help events",
-      );
+    if (to !== undefined && from === undefined) {
+      throw wrongUse("--to goes with --reassign", "muon help events");
+    }
+    if (topic !== undefined && (from !== undefined || line.words.length > 0)) {
+      throw wrongUse("--topic goes neither with --reassign nor with topics after events", "muon help events");
+    }
+    const ofLetters = line.words.length === 0 &&
+      (first === undefined || first === "again" || first === "discard");
+    if (line.flags.queue !== undefined && !ofLetters) {
+      throw wrongUse("--queue goes with --again, --discard or the list of dead letters", "muon help events");
     }
     if (line.words.length > 0) {
       if (first !== undefined) throw wrongUse(`--${first} takes no topics`, "muon help events");
@@ -91,17 +97,28 @@ export default defineCommand({
     const asking = { records, signal: io.signal, timeout };
     if (later) return await printLater(io, line, { ...asking, topic, id, limit: line.flags.first });
     if (now !== undefined) return await deliverChosen(io, line, { ...asking, topic, id: now });
-    if (again !== undefined) return await actions.again(io, line, { ...asking, id: again });
-    if (discard !== undefined) return await actions.discard(io, line, { ...asking, id: discard });
+    const choosing = { ...asking, topic, queue: line.flags.queue };
+    if (again !== undefined) return await actions.again(io, line, { ...choosing, id: again });
+    if (discard !== undefined) return await actions.discard(io, line, { ...choosing, id: discard });
     if (queue !== undefined) return await actions.deleteQueue(io, line, { ...asking, queue, topic });
     if (from !== undefined) return await actions.reassign(io, line, { ...asking, from, to });
-    const readingLetters = readDeadLetters(line, { ...asking, most: io.json ? Infinity : SHOWN });
+    const readingLetters = readDeadLetters(line, { ...choosing, most: io.json ? Infinity : SHOWN });
     const [letters, publishers, backlog] = await Promise.all([
       readingLetters.catch((): undefined => undefined),
       publishersOf(line, asking),
       readBacklog(line, { ...asking, patience: timeout }),
     ]);
-    show(io, { letters, handlers: handlersOf(records), publishers, backlog, now: line.system.clock.wall() });
+    const only = (["topic", "queue"] as const).flatMap((name) =>
+      choosing[name] === undefined ? [] : ` --${name} ${choosing[name]}`
+    ).join("");
+    show(io, {
+      letters,
+      handlers: handlersOf(records),
+      publishers,
+      backlog,
+      only,
+      now: line.system.clock.wall(),
+    });
     const unread = new Map([...backlog.unread, ...letters?.unread ?? []].map((one) => [one.node, one]));
     reportUnread(io, [...unread.values()], { all: false });
     // If the dead letters cannot be read, the command fails only after it has shown the rest.
@@ -151,7 +168,9 @@ async function publishersOf(
   return found;
 }
 
-function show(io: Io, { letters, handlers, publishers, backlog, now }: {
+function show(io: Io, { letters, handlers, publishers, backlog, only, now }: {
+  /** The flags that have chosen the dead letters. */
+  readonly only: string;
   readonly backlog: Backlog;
   readonly now: number;
   readonly letters: LetterList | undefined;
@@ -205,17 +224,16 @@ function show(io: Io, { letters, handlers, publishers, backlog, now }: {
   const total = letters.topics.reduce((sum, { count }) => sum + count, 0);
   if (total === 0) return;
   const columns = [
-    "EVENT",
+    "LETTER",
     "TOPIC",
     "QUEUE",
     { title: "REASON", flexible: true },
   ];
-  const rows = letters.latest.map(({ id, uniqueId, topic, queue, reason }) => {
-    // With an id that different events share, --again and --discard would take them all.
-    const isShared = letters.latest.some((other) => other.id === id && other.uniqueId !== uniqueId);
-    return [isShared ? uniqueId ?? id : id, topic, queue, reason];
+  const rows = letters.latest.map(({ id, uniqueId, letterId, topic, queue, reason }) => {
+    // A node of an earlier release knows only the ids of events.
+    return [letterId ?? uniqueId ?? id, topic, queue, reason];
   });
   io.out(`\n${table(columns, rows, { io })}`);
   if (total > SHOWN) io.out(`The latest ${SHOWN} of ${total}; --json has more.\n`);
-  io.out("\nTo deliver them again:  muon events --again all\n");
+  io.out(`\nTo deliver them again:  muon events --again all${clean(only)}\n`);
 }

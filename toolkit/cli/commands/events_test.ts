@@ -4,7 +4,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect, createService } from "../../../mod.ts";
+import { connect, createService, SILENT } from "../../../mod.ts";
 import { definePlugin } from "../../../plugin.ts";
 import { system } from "../../../preset.ts";
 import { createMemoryBroker } from "../../../runtime/broker/memory.ts";
@@ -175,3 +175,46 @@ test("muon events takes topics with commas and a date, and wrong input is a wron
     assert.match(await muon(wrong), /exit 2/, wrong);
   }
 });
+
+for (const broker of ["sqlite", "http"]) {
+  test(`a row's id, --queue and --topic choose dead letters, with ${broker}`, async () => {
+    const folder = await mkdtemp(join(tmpdir(), "muon-events-"));
+    await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+    const code = {
+      registry: "file",
+      registryAddress: join(folder, "nodes"),
+      broker,
+      ...(broker === "sqlite" ? { brokerAddress: join(folder, "events.db") } : {}),
+    };
+    const muon = (line: string) => runMuon(`${line} --timeout 30s`, { code });
+    const left = async (flags = "") =>
+      JSON.parse(await muon(`events --json${flags}`)).deadLetters.map(({ topic, queue }) =>
+        `${topic} ${queue}`
+      ).sort();
+    let isDown = true;
+    await using service = createService({ ...code, name: "shop", log: SILENT });
+    for (const topic of ["paid", "sent"]) {
+      for (const queue of ["audit", "ledger", "mail"]) {
+        service.subscribe(topic, () => isDown ? { deadLetter: "a bug" } : undefined, { queue });
+      }
+    }
+    await service.start();
+    for (const topic of ["paid", "sent"]) await service.publish(topic, 1, { id: "0-25" });
+    await until(() => service.deadLetters.size === 6);
+    isDown = false;
+
+    assert.match(
+      await muon("events --discard 0-25"),
+      /several topics have the id 0-25: .*Nothing was deleted/,
+    );
+    assert.deepEqual(await left(" --queue mail"), ["paid mail", "sent mail"]);
+    const list = await muon("events --queue mail --topic paid");
+    assert.match(list, /--again all --topic paid --queue mail\n$/);
+    const [, id] = /^(\w{16}) +paid +mail /m.exec(list);
+    assert.equal(await muon(`events --discard ${id}`), "Deleted 1 dead letter\n");
+    assert.equal(await muon("events --again all --queue audit"), "Delivering 2 events again\n");
+    assert.deepEqual(await left(), ["paid ledger", "sent ledger", "sent mail"]);
+    assert.equal(await muon("events --discard 0-25 --topic sent"), "Deleted 2 dead letters\n");
+    assert.deepEqual(await left(), ["paid ledger"]);
+  });
+}

@@ -67,8 +67,9 @@ function breakable(text) {
   return text.split(/(?<=[.,]|":)/).map((part) => html`${part}<wbr />`);
 }
 
-/** Several events may share an id. Nodes of earlier releases know no unique id. */
-const idOf = (/** @type {{ id: string, uniqueId?: string }} */ { id, uniqueId }) => uniqueId ?? id;
+/** Several letters may share an event, and several events an id. Nodes of earlier releases know fewer ids. */
+const idOf = (/** @type {{ id: string, uniqueId?: string, letterId?: string }} */ letter) =>
+  letter.letterId ?? letter.uniqueId ?? letter.id;
 
 /** An event that fails again is a new dead letter with the same id. */
 const keyOf = (/** @type {{ id: string, time: number }} */ letter) => `${idOf(letter)} ${letter.time}`;

@@ -9,6 +9,7 @@ import {
   type Broker,
   type DeadLetter,
   type DeadLetters,
+  type Message,
   type ReadFrom,
   RefusedMessage,
   type RetryPolicy,
@@ -18,7 +19,9 @@ import type { QueueDriver } from "../../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../../runtime/broker/member.ts";
 import { checkSequence } from "../../../../runtime/broker/position.ts";
 import { checkRetention, RETENTION_FLAG } from "../../../../runtime/broker/retention.ts";
+import { asExternal, externalIn, onlyLooks } from "../../../../runtime/broker/routes.ts";
 import { timeToSend } from "../../../../runtime/engine_support/silence.ts";
+import { isPattern } from "../../../../runtime/model/definition.ts";
 import { messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import { definePlugin, type Plugin } from "../../../../runtime/plugin/plugin.ts";
 import { sleep } from "../../../../runtime/system/clock.ts";
@@ -26,7 +29,7 @@ import { type Logger, SILENT } from "../../../../runtime/system/log.ts";
 import { warnOfNames } from "../../../../runtime/util/unknown_options.ts";
 import { CODES, JetStreamApi } from "../../client/jetstream.ts";
 import { connectNats, type Nats } from "../../client/nats.ts";
-import { checkSize, checkSubject } from "../message.ts";
+import { checkSize, checkSubject, type Outgoing, writeMessage } from "../message.ts";
 import { jetStreamSchedule } from "./later.ts";
 import { JetStreamLetters, type LetterSource } from "./letters.ts";
 import { JetStreamMember } from "./member.ts";
@@ -34,7 +37,7 @@ import { Notes } from "./notes.ts";
 import { deleteConsumers, placeOf, queuesOf } from "./queues.ts";
 import { readStream, timeOf } from "./read.ts";
 import { StreamSettings } from "./settings.ts";
-import { encodeStored, readStored } from "./stored_message.ts";
+import { readStored, readStoredExternal } from "./stored_message.ts";
 import {
   checkStreams,
   isCode,
@@ -55,6 +58,8 @@ const RESPONSE = 2_000;
 const PATIENCE = 10_000;
 /** Pause before the next attempt, in ms. */
 const PAUSE = 100;
+/** How often a person who follows a topic without a stream looks for that stream, in ms. */
+const LOOK = 500;
 /** Bytes of the header with a message's id, without the id. */
 const ID_HEADER = 27;
 
@@ -112,7 +117,8 @@ export async function createJetStreamBroker(options: JetStreamBrokerOptions): Pr
     takesMore: true,
   });
   try {
-    const jetstream = await openJetStream(options.nats, options.namespace);
+    const isExternal = externalIn(options) !== undefined;
+    const jetstream = await openJetStream(options.nats, options.namespace, { isExternal });
     await checkStreams(jetstream, options.nats);
     const driver = jetStreamDriver(jetstream, options);
     const { letters } = driver;
@@ -133,7 +139,7 @@ function jetStreamDriver(
   options: JetStreamBrokerOptions,
 ): QueueDriver & { readonly letters: JetStreamLetters } {
   const { nats, system: { clock }, log = SILENT, retention, replicas, lease } = options;
-  const { prefix } = jetstream.layout;
+  const { prefix, isExternal } = jetstream.layout;
   checkLease(lease);
   if (retention !== undefined) checkRetention(retention);
   const api = new JetStreamApi(nats, { clock, log });
@@ -148,18 +154,21 @@ function jetStreamDriver(
 
   async function publish(
     topic: string,
-    { data, id, signal }: {
-      readonly data: Uint8Array;
+    { data, headers, size = data.length, id, signal }: Pick<Outgoing, "data"> & Partial<Outgoing> & {
       readonly id: string;
       readonly signal?: AbortSignal | undefined;
     },
   ): Promise<void> {
-    checkSize(topic, data.length + ID_HEADER + id.length, nats.connection);
+    checkSize(topic, size + ID_HEADER + id.length, nats.connection);
     const timeout = RESPONSE + timeToSend(data.length);
     for (const deadline = clock.now() + PATIENCE;; await sleep(clock, PAUSE, { signal })) {
       try {
         await streams.of(topic);
-        return void await jetstream.client.publish(prefix + topic, data, { msgID: id, timeout });
+        return void await jetstream.client.publish(prefix + topic, data, {
+          msgID: id,
+          timeout,
+          ...headers && { headers },
+        });
       } catch (error) {
         signal?.throwIfAborted();
         if (isTooLarge(error)) {
@@ -201,7 +210,7 @@ function jetStreamDriver(
 
   return {
     name: "jetstream",
-    can: BROKER_ABILITIES.jetstream!,
+    can: isExternal ? { ...BROKER_ABILITIES.jetstream!, schedule: false } : BROKER_ABILITIES.jetstream!,
     namespace: options.namespace,
     address: nats.servers,
     checkTopic(topic) {
@@ -209,12 +218,13 @@ function jetStreamDriver(
       checkLength(prefix + topic);
     },
     letters,
-    schedule: jetStreamSchedule({ nats, api, jetstream, streams, clock, publish }),
+    ...!isExternal && { schedule: jetStreamSchedule({ nats, api, jetstream, streams, clock, publish }) },
 
     async publish(topic, message, { signal }) {
+      const outgoing = writeMessage(topic, message, { nats, isExternal });
       await publish(topic, {
-        data: encodeStored(topic, { message, before: 0 }),
-        id: `${ids}.${++published}`,
+        ...outgoing,
+        id: outgoing.headers?.get("Nats-Msg-Id") || `${ids}.${++published}`,
         signal,
       });
       return 1;
@@ -223,6 +233,8 @@ function jetStreamDriver(
     join(topic, { queue, from }) {
       checkSequence(from, "jetstream");
       checkLength(prefix + topic, queue ?? ids);
+      checkPattern(topic);
+      if (isExternal && queue !== undefined) checkConsumerName(queue);
       return JetStreamMember.join({
         nats,
         jetstream,
@@ -242,18 +254,34 @@ function jetStreamDriver(
 
     async *read(topic, options) {
       checkSequence(options.from, "jetstream");
+      const { follow, signal } = options;
       streams.forget(topic);
-      const stream = await streams.of(topic);
-      await checkStored(stream, topic, options.from);
+      // A stream for a subject answers its requests. A program that follows needs one for the events of other clients.
+      let stream = await (follow && !onlyLooks(options) ? streams.of(topic) : streams.find(topic));
+      const from = stream === undefined ? "first" : options.from ?? "first";
+      while (stream === undefined && follow && !signal.aborted) {
+        await sleep(clock, LOOK, { signal }).catch(() => {});
+        if (!signal.aborted) stream = await streams.find(topic);
+      }
+      if (stream === undefined) return;
+      await checkStored(stream, topic, from);
       for await (
-        const stored of readStream({ nats, api, jetstream }, stream, { ...options, subject: prefix + topic })
+        const stored of readStream({ nats, api, jetstream }, stream, {
+          ...options,
+          from,
+          subject: prefix + topic,
+        })
       ) {
         const position = `${stored.seq}`;
-        yield {
-          position,
-          time: timeOf(stored),
-          message: readStored(stored, `${stream}:${position}`, stored.timestampNanos).message,
-        };
+        const id = `${stream}:${position}`;
+        let message: Message;
+        try {
+          ({ message } = (isExternal ? readStoredExternal : readStored)(stored, id, stored.timestampNanos));
+        } catch (error) {
+          if (!onlyLooks(options)) throw error;
+          message = { id, header: {}, body: stored.data };
+        }
+        yield { position, time: timeOf(stored), message };
       }
     },
 
@@ -261,7 +289,7 @@ function jetStreamDriver(
     queues: () => queuesOf(jetstream).catch(failing("list the queues")),
     deleteQueue: (topic, queue) =>
       streams.of(topic).then((stream) =>
-        deleteConsumers(jetstream, placeOf(stream, { subject: prefix + topic, queue }))
+        deleteConsumers(jetstream, placeOf(stream, { subject: prefix + topic, queue, isExact: isExternal }))
       )
         .catch(failing("delete the queue")),
 
@@ -281,6 +309,25 @@ function checkLength(topic: string, queue?: string): void {
   throw new TypeError(
     `On JetStream, topic and queue together may have ${MAX_NAME} characters, where each byte but a letter, digit, dot ` +
       `or hyphen counts as three: "${topic}" has ${length}`,
+  );
+}
+
+/** @throws {MuonError} `unimplemented`, for a pattern that NATS would take literally. */
+function checkPattern(topic: string): void {
+  if (!isPattern(topic.replace(/(^|\.)>$/, "").split(".").filter((part) => part !== "*").join("."))) return;
+  throw new MuonError(
+    "unimplemented",
+    `the jetstream broker would never deliver an event to the pattern "${topic}": write "*" for one part between dots, ` +
+      'and ">" for all further parts',
+    { id: "muon.broker" },
+  );
+}
+
+/** @throws {TypeError} If no consumer can have this name. */
+function checkConsumerName(queue: string): void {
+  if (/^[^\s.*>/\\]+$/.test(queue)) return;
+  throw new TypeError(
+    `On an external topic, a queue is the name of a consumer, which has no white space and none of . * > / \\: current value is "${queue}"`,
   );
 }
 
@@ -309,6 +356,7 @@ export default definePlugin({
       retention: options.broker_retention,
       lease: options.broker_lease,
       replicas: options.jetstream_replicas || undefined,
+      ...asExternal(options),
     }),
 }) as Plugin<"broker", typeof FLAGS>;
 

@@ -162,14 +162,18 @@ export class JetStreamMember implements Member<Reservation> {
   /** Creates the streams and consumers that are missing. */
   async #check(): Promise<void> {
     const { jetstream, streams, nats, api, topic, queue, lease, clock, log } = this.#options;
-    const { prefix, redelivery } = jetstream.layout;
+    const { prefix, redelivery, isExternal } = jetstream.layout;
     const before = this.#joined;
     try {
       if (!nats.connected) throw new Error("the connection is lost");
       this.#checkAt = clock.now() + CHECK;
       if (before !== undefined) streams.forget(topic, redelivery.name);
       const [name] = await Promise.all([streams.of(topic), streams.own(redelivery)]);
-      const place = placeOf(name, { subject: prefix + topic, queue: this.#group });
+      const place = placeOf(name, {
+        subject: prefix + topic,
+        queue: this.#group,
+        isExact: isExternal && queue !== undefined,
+      });
       // An account may lack the right to this.
       const stream = await jetstream.manager.streams.info(name).catch((): undefined => undefined);
       this.#consumers = await addConsumers(jetstream, {
@@ -178,14 +182,18 @@ export class JetStreamMember implements Member<Reservation> {
         durable: queue !== undefined,
         from: this.#start(stream),
         lease: { ms: lease ?? LEASE, set: lease !== undefined && before === undefined },
+        check(found): void {
+          const problem = hasOtherSubjects(found, stream, prefix + topic)
+            ? `has other subjects than "${topic}"`
+            : found.config.deliver_subject && "pushes its events, and muon pulls";
+          if (!problem) return;
+          throw api.error(
+            "refused",
+            `the consumer "${found.name}" of the stream "${name}" ${problem}: choose another queue`,
+          );
+        },
       });
       const { info, added, copies } = this.#consumers;
-      if (hasOtherSubjects(info, stream, prefix + topic)) {
-        throw api.error(
-          "refused",
-          `the consumer "${info.name}" of the stream "${name}" has other subjects than "${topic}": choose another queue`,
-        );
-      }
       if (stream !== undefined && !added && before === undefined) this.#warnings.logDeleted(stream, info);
       await this.#warnings.check(stream, [info, copies]);
       const created = { stream: stream?.created, consumer: info.created };

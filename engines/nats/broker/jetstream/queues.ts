@@ -23,11 +23,20 @@ export interface Place {
   readonly name: string;
 }
 
-/** Returns the place of a queue. A stream that somebody else created may have several topics. */
+/**
+ * Returns the place of a queue. A stream that somebody else created may have several topics.
+ *
+ * @param of `isExact`: whether the consumer has exactly the queue's name, as on an external topic.
+ */
 export function placeOf(
   stream: string,
-  { subject, queue }: { readonly subject: string; readonly queue: string },
+  { subject, queue, isExact }: {
+    readonly subject: string;
+    readonly queue: string;
+    readonly isExact: boolean;
+  },
 ): Place {
+  if (isExact) return { stream, name: queue };
   return { stream, name: nameOf(queue) + (stream === nameOf(subject) ? "" : `+${nameOf(subject)}`) };
 }
 
@@ -41,6 +50,8 @@ export interface ConsumersOptions extends Place {
   readonly from: ReadFrom;
   /** How long an event stays with a member, in ms. `set`: change it in an existing queue, too. */
   readonly lease: { readonly ms: number; readonly set: boolean };
+  /** Throws if the queue cannot continue a consumer that exists. Nothing has been changed then. */
+  readonly check: (found: ConsumerInfo) => void;
 }
 
 /** The consumers of a queue. */
@@ -56,14 +67,17 @@ export interface Consumers {
 /** Adds what is missing of a queue's consumers. */
 export async function addConsumers(
   { manager: { consumers }, layout: { prefix, redelivery } }: JetStream,
-  { stream, name, topic, durable, from, lease }: ConsumersOptions,
+  { stream, name, topic, durable, from, lease, check }: ConsumersOptions,
 ): Promise<Consumers> {
   const ack_wait = Math.round(lease.ms) * NANOS;
+  const existing = await consumers.info(stream, name).catch(nullIfMissing);
+  if (existing !== null) check(existing);
   const add = async (
     stream: string,
     config: Partial<ConsumerConfig> & { readonly name: string },
+    known: ConsumerInfo | null = null,
   ): Promise<Omit<Consumers, "copies">> => {
-    const found = await consumers.info(stream, config.name).catch(nullIfMissing);
+    const found = known ?? await consumers.info(stream, config.name).catch(nullIfMissing);
     if (found !== null) {
       const stays = !lease.set || found.config.ack_wait === ack_wait;
       return {
@@ -86,7 +100,10 @@ export async function addConsumers(
     filter_subject: `${redelivery.prefix}${stream}.${name}`,
     deliver_policy: "all",
   });
-  return { ...await add(stream, { name, filter_subject: prefix + topic, ...startOf(from) }), copies };
+  return {
+    ...await add(stream, { name, filter_subject: prefix + topic, ...startOf(from) }, existing),
+    copies,
+  };
 }
 
 /** Whether a consumer delivers other subjects than a topic's. Another program may have created it under a queue's name. */
@@ -126,25 +143,36 @@ export async function oldestOf({ manager }: JetStream, info: ConsumerInfo): Prom
 
 /** Returns the queues with a name. Each member has one request open at the second consumer. */
 export async function queuesOf(jetstream: JetStream): Promise<QueueState[]> {
-  const { manager: { consumers }, layout: { prefix, redelivery } } = jetstream;
+  const { manager: { consumers }, layout: { prefix, redelivery, isExternal } } = jetstream;
   const all = await Array.fromAsync(consumers.list(redelivery.name)).catch(nullIfMissing) ?? [];
   const states = await Promise.all(all.map(async (again): Promise<QueueState[]> => {
     const [stream, name] = again.config.filter_subject?.slice(redelivery.prefix.length).split(".") ?? [];
     if (!again.config.durable_name || name === undefined) return [];
     const info = await consumers.info(stream!, name).catch(nullIfMissing);
     if (info === null) return [];
+    const subject = isExternal
+      ? await subjectOf(jetstream, info)
+      : info.config.filter_subject ?? textOfName(stream!);
+    // The queue of an external topic is in no namespace.
+    if (!subject.startsWith(prefix)) return [];
     const times = await Promise.all(
       [info, again].map(async (one) => await oldestOf(jetstream, one) ?? Infinity),
     );
     return [{
-      topic: (info.config.filter_subject ?? textOfName(stream!)).slice(prefix.length),
-      queue: textOfName(name.split("+")[0]!),
+      topic: subject.slice(prefix.length),
+      queue: isExternal ? name : textOfName(name.split("+")[0]!),
       members: again.num_waiting,
       waiting: info.num_pending + info.num_ack_pending + again.num_pending + again.num_ack_pending,
       oldest: times.some(Number.isFinite) ? Math.min(...times) : undefined,
     }];
   }));
   return states.flat();
+}
+
+/** Another program may have created a consumer without a filter. muon joins it only if it has a single subject. */
+async function subjectOf({ manager }: JetStream, { config, stream_name }: ConsumerInfo): Promise<string> {
+  return config.filter_subject || config.filter_subjects?.[0] ||
+    (await manager.streams.info(stream_name)).config.subjects?.[0] || "";
 }
 
 function nullIfMissing(error: unknown): null {

@@ -7,13 +7,14 @@
 import type { Msg } from "@nats-io/transport-node";
 import type { Message } from "../../../../runtime/broker/broker.ts";
 import type { Reserved } from "../../../../runtime/broker/member.ts";
+import { isPattern } from "../../../../runtime/model/definition.ts";
 import { messageOf } from "../../../../runtime/model/errors.ts";
 import { utf8 } from "../../../../runtime/util/bytes.ts";
 import type { Nats } from "../../client/nats.ts";
 import type { JetStreamLetters } from "./letters.ts";
 import type { Notes } from "./notes.ts";
 import type { Place } from "./queues.ts";
-import { readStored } from "./stored_message.ts";
+import { readStored, readStoredExternal } from "./stored_message.ts";
 import { isRefusal, NANOS, type Streams } from "./streams.ts";
 
 /**
@@ -28,7 +29,7 @@ const TERMINATE = utf8("+TERM");
 
 /** The consumers that events come from. */
 export interface Source extends Place {
-  /** The topic. */
+  /** The topic or pattern. */
   readonly topic: string;
   /** Name of the queue. */
   readonly queue: string | undefined;
@@ -71,13 +72,20 @@ export class Reservation implements Reserved {
     this.#raw = raw;
     this.#source = source;
     this.#delivery = this.attempt = Number(parts[at + 2]);
-    this.topic = source.topic;
     this.position = `${parts[at + 3]}-${parts[at + 5]}`;
-    this.sequence = parts[at] === source.streams.layout.redelivery.name ? undefined : Number(parts[at + 3]);
+    const { prefix, redelivery, isExternal } = source.streams.layout;
+    const isCopy = parts[at] === redelivery.name;
+    this.sequence = isCopy ? undefined : Number(parts[at + 3]);
+    this.topic = isCopy ? source.topic : raw.subject.slice(prefix.length);
     const id = `${source.stream}:${parts[at + 3]}`;
     try {
-      const { message, before } = readStored(raw, id, parts[at + 5]);
+      const { message, before } = (isExternal && !isCopy ? readStoredExternal : readStored)(
+        raw,
+        id,
+        parts[at + 5]!,
+      );
       this.message = message;
+      if (isCopy && isPattern(source.topic)) this.topic = message.header["Micro-Topic"]!;
       this.attempt += before;
     } catch (error) {
       this.message = { id, header: { "Content-Type": "application/octet-stream" }, body: raw.data };
@@ -158,8 +166,8 @@ export class Reservation implements Reserved {
   }
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
-    const { topic, queue, stream, name, letters } = this.#source;
-    const letter = { topic, queue, message: this.message, attempts, reason };
+    const { queue, stream, name, letters } = this.#source;
+    const letter = { topic: this.topic, queue, message: this.message, attempts, reason };
     await letters.add(letter, { stream, consumer: name, id: this.#raw.reply! });
     this.#finish(TERMINATE);
   }

@@ -8,7 +8,7 @@ import type { Msg } from "@nats-io/transport-node";
 import type { Message } from "../../../../runtime/broker/broker.ts";
 import { encodeMessage } from "../../../../runtime/broker/envelope.ts";
 import { occurrenceOf, withOccurrence } from "../../../../runtime/broker/event_identity.ts";
-import { readMessage } from "../message.ts";
+import { readExternal, readMessage } from "../message.ts";
 
 /** Room for the headers of NATS, which count toward the size of a message, in bytes. */
 export const HEADERS = 512;
@@ -43,6 +43,22 @@ export function readStored(
   if (message.id !== "") return { message, before };
   const named = { ...message, id };
   if (nanos === undefined) return { message: named, before };
-  const time = Number(BigInt(nanos) / 1_000_000n);
-  return { message: withOccurrence(named, occurrenceOf(time, String(nanos))), before };
+  return { message: withOccurrence(named, occurrenceOf(msOf(nanos), String(nanos))), before };
+}
+
+/** As {@link readStored}, for a message in the stream of an external topic. It never throws. */
+export function readStoredExternal(
+  stored: Pick<Msg, "subject" | "data" | "headers">,
+  id: string,
+  nanos: bigint | string,
+): StoredContent {
+  const time = msOf(nanos);
+  return {
+    message: readExternal(stored, { id, time, occurrence: occurrenceOf(time, String(nanos)) }),
+    before: 0,
+  };
+}
+
+function msOf(nanos: bigint | string): number {
+  return Number(BigInt(nanos) / 1_000_000n);
 }

@@ -5,6 +5,8 @@
  */
 
 import type { JetStreamClient, JetStreamManager, StreamConfig } from "@nats-io/jetstream";
+import { covers } from "../../../../runtime/broker/patterns.ts";
+import { isPattern } from "../../../../runtime/model/definition.ts";
 import { isError, messageOf } from "../../../../runtime/model/errors.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../../runtime/system/packages.ts";
@@ -42,6 +44,10 @@ export interface OwnStream {
 export interface Layout {
   /** What the subject of a topic begins with. */
   readonly prefix: string;
+  /** Whether the topics, their streams and their consumers belong to others. Only muon's own streams are in the namespace then. */
+  readonly isExternal: boolean;
+  /** The subject of the stream whose name says that a later release has changed the format. */
+  readonly marker: string;
   /** Stores the dead letters of all queues, each with its own subject. */
   readonly dead: OwnStream;
   /** Stores dead letters that are to be delivered again, until their queue has handled them. */
@@ -52,7 +58,7 @@ export interface Layout {
   readonly later: OwnStream;
 }
 
-function layoutOf(namespace: string | undefined): Layout {
+function layoutOf(namespace: string | undefined, isExternal: boolean): Layout {
   const prefix = prefixOf(namespace);
   const own = (name: string, pattern: string, config: Partial<StreamConfig>): OwnStream => ({
     name: nameOf(prefix) + name,
@@ -60,7 +66,9 @@ function layoutOf(namespace: string | undefined): Layout {
     config: { ...config, subjects: [prefix + pattern] },
   });
   return {
-    prefix,
+    prefix: isExternal ? "" : prefix,
+    isExternal,
+    marker: `${prefix}muon.format`,
     dead: own("muon_dead_letters", "muon.dead.*.*", { max_age: MONTH }),
     redelivery: own("muon_redelivery", "muon.redelivery.*.*", { max_age: MONTH, retention: "workqueue" }),
     notes: own("muon_notes", "muon.notes.>", { max_age: MONTH, max_msgs_per_subject: 1 }),
@@ -93,7 +101,11 @@ export interface JetStream {
  *
  * @throws {StartError} If the package is not installed, or the server has no JetStream.
  */
-export async function openJetStream(nats: Nats, namespace?: string): Promise<JetStream> {
+export async function openJetStream(
+  nats: Nats,
+  namespace?: string,
+  { isExternal = false }: { readonly isExternal?: boolean } = {},
+): Promise<JetStream> {
   const library = await loadPackage<typeof import("@nats-io/jetstream")>("@nats-io/jetstream", {
     neededBy: "NATS",
     load: async () => {
@@ -106,7 +118,7 @@ export async function openJetStream(nats: Nats, namespace?: string): Promise<Jet
   });
   try {
     const manager = await patiently(() => library.jetstreamManager(nats.connection));
-    return { layout: layoutOf(namespace), client: library.jetstream(nats.connection), manager };
+    return { layout: layoutOf(namespace, isExternal), client: library.jetstream(nats.connection), manager };
   } catch (cause) {
     if (!hasNoResponders(cause) && !/not enabled/i.test(messageOf(cause))) {
       throw nats.error("open JetStream", cause);
@@ -144,7 +156,7 @@ async function patiently<T>(request: () => Promise<T>): Promise<T> {
  * @throws {MuonError} `failed_precondition`, if it is a newer one.
  */
 export async function checkStreams({ manager, layout }: JetStream, nats: Nats): Promise<void> {
-  const names = await patiently(() => manager.streams.names(`${layout.prefix}muon.format`).next()).catch(
+  const names = await patiently(() => manager.streams.names(layout.marker).next()).catch(
     (error): string[] => {
       if (/permissions violation/i.test(messageOf(error))) return [];
       throw nats.error("list the streams", error);
@@ -228,11 +240,13 @@ export class Streams {
   /**
    * Returns the name of the stream that stores a topic. That is the stream that somebody has created for the subject, or
    * a new one with the topic's own name.
+   *
+   * @throws {MuonError} If an external topic has no stream, or no single stream has all subjects of a pattern.
    */
   of(topic: string): Promise<string> {
     return this.#once(topic, async () => {
       const subject = this.layout.prefix + topic;
-      const [existing] = await this.#manager.streams.names(subject).next();
+      const existing = await this.find(topic);
       const { retention = DISK_RETENTION } = this.#storage;
       const max_age = retention > LONGEST ? 0 : Math.round(Math.max(SHORTEST, retention)) * NANOS;
       if (existing === undefined) {
@@ -241,6 +255,28 @@ export class Streams {
       if (this.#storage.retention !== undefined) await this.#compare(existing, max_age);
       return existing;
     });
+  }
+
+  /** As {@link Streams.of}, but it creates no stream. */
+  async find(topic: string): Promise<string | undefined> {
+    const subject = this.layout.prefix + topic;
+    const [name, ...others] = await this.#manager.streams.names(subject).next();
+    if (isPattern(topic) && (name === undefined || others.length > 0 || !await this.#covers(name, subject))) {
+      throw this.#api.error(
+        "refused",
+        `no single stream has all subjects of the pattern "${subject}": create such a stream, or name each topic`,
+      );
+    }
+    if (name !== undefined || !this.layout.isExternal) return name;
+    throw this.#api.error(
+      "refused",
+      `no stream has the subject of the external topic "${topic}": ask its owner to create one, or use nats:// for it`,
+    );
+  }
+
+  async #covers(stream: string, pattern: string): Promise<boolean> {
+    const { subjects = [] } = (await this.#manager.streams.info(stream)).config;
+    return subjects.some((subject) => covers(subject, pattern));
   }
 
   /** Returns the name of one of muon's own streams. */

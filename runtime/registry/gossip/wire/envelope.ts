@@ -8,6 +8,7 @@
 import type { Entropy } from "../../../system/entropy.ts";
 import type { Cipher } from "../../../system/peers.ts";
 import { concat, EMPTY, hasAt, utf8 } from "../../../util/bytes.ts";
+import { crc32 } from "../../../util/crc32.ts";
 import { decompress } from "./lzw.ts";
 import {
   decode,
@@ -255,14 +256,4 @@ function checkSize(size: number): number {
 
 function uint32(data: Uint8Array, at: number): number {
   return (data[at]! << 24 | data[at + 1]! << 16 | data[at + 2]! << 8 | data[at + 3]!) >>> 0;
-}
-
-/** CRC-32 (IEEE), bit by bit. Only Go members send checksums, on small datagrams. */
-function crc32(data: Uint8Array): number {
-  let crc = -1;
-  for (const byte of data) {
-    crc ^= byte;
-    for (let bit = 0; bit < 8; bit++) crc = crc >>> 1 ^ -(crc & 1) & 0xedb88320;
-  }
-  return ~crc >>> 0;
 }

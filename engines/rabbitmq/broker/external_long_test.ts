@@ -1,0 +1,123 @@
+/** External topics on RabbitMQ, beside pika. */
+import assert from "node:assert/strict";
+import { Buffer } from "node:buffer";
+import { describe, test } from "node:test";
+import { connect, createService } from "../../../mod.ts";
+import { until } from "../../../testing/conformance/real_time.ts";
+import { python, shopOptions, testExternalTopics, unusedName } from "../../../tests/support/company.ts";
+import { serverOrSkip } from "../../../tests/support/server.ts";
+import { without } from "../../../tools/programs.ts";
+import { foreignClient } from "../test_support/brokers.ts";
+
+const { skip, address, url } = await serverOrSkip("rabbitmq");
+
+async function create(options = { durable: true }, queue = unusedName()) {
+  const [exchange, topic] = [unusedName(), unusedName()];
+  await using client = await foreignClient(url);
+  await client.assertExchange(exchange, "topic");
+  await client.assertQueue(queue, options);
+  await client.bindQueue(queue, exchange, topic);
+  return {
+    topic,
+    queue,
+    exchange,
+    url: `${url}?exchange=${exchange}`,
+    order: { broker: "rabbitmq", address, exchange },
+  };
+}
+
+describe("external topics on RabbitMQ", { skip: skip || without("python") }, () => {
+  testExternalTopics({ create, missing: () => `${url}?exchange=${unusedName()}` });
+
+  test("headers set properties, and a handler reads them under the same names", async () => {
+    const { topic, queue, url, order } = await create();
+    const { service } = shopOptions({ [topic]: url });
+    const headers = { correlation_id: "c1", reply_to: "inbox", type: "Bill", app_id: "shop", priority: "5" };
+    await using mesh = await connect(shopOptions({ [topic]: url }).mesh);
+    await mesh.publish(topic, 1, { id: "e1", headers, contentType: "application/vnd.bill+json" });
+    await assert.rejects(mesh.publish(topic, 1, { headers: { priority: "high" } }), /number from 0 to 255/);
+    const [{ properties: { timestamp: _, ...properties } }] = await python({ ...order, queue, receive: 1 });
+    const expected = {
+      ...headers,
+      priority: 5,
+      content_type: "application/vnd.bill+json",
+      message_id: "e1",
+      delivery_mode: 2,
+    };
+    assert.deepEqual(properties, expected);
+    await python({ ...order, send: [{ topic, body: "1", properties }] });
+    let got;
+    await using shop = createService(service).subscribe(topic, (_, ctx) => void (got = ctx.eventHeaders), {
+      queue,
+    });
+    await shop.start();
+    assert.deepEqual(await until(() => got), { ...headers, "Content-Type": "application/vnd.bill+json" });
+  });
+
+  test("one queue takes the topics of two exchanges, and each method gets its own", async () => {
+    const first = await create();
+    const second = await create(undefined, first.queue);
+    const got = [];
+    await using shop = createService(
+      shopOptions({ [first.topic]: first.url, [second.topic]: second.url }).service,
+    );
+    for (const { topic } of [first, second]) {
+      shop.subscribe(topic, (event) => void got.push(event === topic), { queue: first.queue });
+    }
+    await shop.start();
+    for (let n = 0; n < 20; n++) for (const { topic } of [first, second]) await shop.publish(topic, topic);
+    await until(() => got.length === 40);
+    assert.deepEqual(got, Array(40).fill(true));
+    assert.deepEqual(await Array.fromAsync(shop.deadLetters), []);
+  });
+
+  test("with dead_letters=reject, the queue's own exchange gets a letter under its routing key, also after a retry", async () => {
+    await using client = await foreignClient(url);
+    const failed = await create();
+    const { topic, queue, exchange, url: at } = await create({
+      durable: true,
+      deadLetterExchange: failed.exchange,
+    });
+    await client.bindQueue(failed.queue, failed.exchange, topic);
+    const attempts = [];
+    const { service } = shopOptions({ [topic]: `${at}&dead_letters=reject` });
+    await using shop = createService(service).subscribe(topic, (event, { eventAttempt }) => {
+      attempts.push(`${event} ${eventAttempt}`);
+      if (event === "later") return { retry: 600_000 };
+      throw new Error("a bug");
+    }, { queue, retry: { attempts: 2, backoff: 1 } });
+    await shop.start();
+    for (const body of ["no JSON", '"bad"', '"later"']) client.publish(exchange, topic, Buffer.from(body));
+    const letters = await python({ ...failed.order, queue: failed.queue, receive: 2 });
+    assert.deepEqual(letters.map(({ body }) => body).sort(), ['"bad"', "no JSON"]);
+    assert.deepEqual(attempts.sort(), ["bad 1", "bad 2", "later 1"]);
+    assert.deepEqual(await Array.fromAsync(shop.deadLetters), []);
+    await shop.stop();
+    const { fields, content } = await until(() => client.get(queue));
+    assert.deepEqual([fields.routingKey, String(content)], [topic, '"later"']);
+  });
+
+  for (
+    const [options, warning] of [
+      [{ durable: true, arguments: { "x-queue-type": "stream" } }, /is a stream/],
+      [{ durable: true, arguments: { "x-queue-type": "stream", "x-max-age": "7D" } }, /is a stream/],
+      [{ durable: false }, /is not durable/],
+      [{ durable: true, autoDelete: true }, /has auto-delete/],
+      [{ durable: true, arguments: { "x-queue-type": "quorum" } }, /^$/],
+      [{ durable: true, deadLetterExchange: "failed" }, /^$/],
+    ]
+  ) {
+    test(`the start says whether a queue with ${JSON.stringify(options)} can keep events`, async () => {
+      const { topic, queue, url } = await create(options);
+      const { service, lines } = shopOptions({ [topic]: url });
+      await using shop = createService(service).subscribe(topic, () => {}, { queue });
+      await shop.start();
+      assert.match(lines.filter((line) => line.includes("use a durable classic")).join(), warning);
+    });
+  }
+
+  test("a URL without an exchange is refused", async () => {
+    await using mesh = await connect(shopOptions({ orders: url }).mesh);
+    await assert.rejects(mesh.publish("orders", 1), /must name its exchange: add \?exchange=NAME/);
+  });
+});

@@ -1,0 +1,72 @@
+/**
+ * Finds the broker of a topic. An external topic belongs to other programs, and has a broker of its own.
+ *
+ * @module
+ */
+
+import type { Broker, DeadLetters } from "./broker.ts";
+
+/** The key of the {@link Routes} in the broker of a process that has external topics. */
+export const ROUTES: unique symbol = Symbol.for("muon.broker.routes");
+
+/** The key of an {@link External} in the options of a broker's plugin. */
+export const EXTERNAL: unique symbol = Symbol("muon.broker.external");
+
+/** The key of an option of `read`, for a person who only looks: the read creates nothing, and fails for no body. */
+export const LOOKS: unique symbol = Symbol("muon.broker.looks");
+
+/** The brokers of a process. */
+export interface Routes {
+  /** The process's own broker. It lists no queue and no dead letter of an external topic. */
+  readonly own: Broker;
+  /** The brokers of the external topics. */
+  readonly external: readonly Broker[];
+  /** Returns the broker of an external topic, or of a pattern that has only such topics. */
+  find(topic: string): Broker | undefined;
+  /** Returns the dead letters of some of these brokers as one list. */
+  lettersOf(brokers: readonly Broker[]): DeadLetters;
+}
+
+/** Tells a driver that all its topics are external. The drivers of one process get the same object. */
+export type External = Readonly<Record<never, never>>;
+
+/** Returns the part of a plugin's options that says whether its topics are external. The plugin passes that part on. */
+export function asExternal(options: object): object {
+  return { [EXTERNAL]: externalIn(options) };
+}
+
+/** Returns the {@link External} in the options of a driver; `undefined` for the process's own broker. */
+export function externalIn(options: object): External | undefined {
+  return (options as { readonly [EXTERNAL]?: External })[EXTERNAL];
+}
+
+/** Whether the options of `read` have {@link LOOKS}. */
+export function onlyLooks(options: object): boolean {
+  return LOOKS in options;
+}
+
+/** Returns the broker of a topic if the topic is external. */
+export function externalBrokerOf(broker: Broker | undefined, topic: string): Broker | undefined {
+  return routesOf(broker)?.find(topic);
+}
+
+/** Returns the broker that carries a topic. Ask that broker for its abilities. */
+export function brokerOf(broker: Broker, topic: string): Broker {
+  const routes = routesOf(broker);
+  return routes === undefined ? broker : routes.find(topic) ?? routes.own;
+}
+
+/** Returns all brokers of a process, its own first. */
+export function brokersIn(broker: Broker): readonly Broker[] {
+  const routes = routesOf(broker);
+  return routes === undefined ? [broker] : [routes.own, ...routes.external];
+}
+
+/** Returns the dead letters of some of the {@link brokersIn} a broker. */
+export function lettersOf(broker: Broker, some: readonly Broker[]): DeadLetters | undefined {
+  return routesOf(broker)?.lettersOf(some) ?? some[0]?.deadLetters;
+}
+
+function routesOf(broker: Broker | undefined): Routes | undefined {
+  return (broker as { readonly [ROUTES]?: Routes } | undefined)?.[ROUTES];
+}

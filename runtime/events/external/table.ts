@@ -1,0 +1,101 @@
+/**
+ * The external topics of a process, with the URLs of their brokers.
+ *
+ * @module
+ */
+
+import { checkTopicName, isPattern } from "../../model/definition.ts";
+import { splitUrl } from "../../plugin/plugin.ts";
+import { covers, overlap } from "../../broker/patterns.ts";
+
+/** The brokers that can carry external topics. */
+const BROKERS: readonly string[] = ["kafka", "rabbitmq", "jetstream", "nats"];
+
+/** What the names of muon's own topics begin with. */
+const OWN = "muon.";
+
+/** Where the events of an external topic are. */
+export interface Destination {
+  /** The name of the broker's plugin. */
+  readonly name: string;
+  /** The address for that plugin. */
+  readonly address: string | undefined;
+}
+
+/** Finds the destination of a topic. */
+export class TopicTable {
+  /** Each destination once. */
+  readonly destinations: readonly Destination[];
+  /** By topic or pattern. */
+  readonly #entries = new Map<string, Destination>();
+  readonly #patterns: readonly string[];
+
+  /**
+   * @param urls The URLs of brokers, by topic or pattern.
+   * @throws {TypeError} If a name or a URL is invalid, or a topic has two brokers. The message has no URL.
+   */
+  constructor(urls: Readonly<Record<string, string | undefined>>) {
+    const byUrl = new Map<string, Destination>();
+    for (const [topic, url] of Object.entries(urls)) {
+      if (url === undefined) continue;
+      checkName(topic);
+      const destination = byUrl.get(url) ?? destinationOf(topic, url);
+      const rival = this.#entries.keys().find((other) =>
+        this.#entries.get(other) !== destination && overlap(other, topic)
+      );
+      if (rival !== undefined) {
+        throw new TypeError(`The external topics "${rival}" and "${topic}" overlap, and have different URLs`);
+      }
+      byUrl.set(url, destination);
+      this.#entries.set(topic, destination);
+    }
+    this.destinations = [...byUrl.values()];
+    this.#patterns = [...this.#entries.keys()].filter(isPattern);
+  }
+
+  /** Returns the destination of a topic, or of all topics of a pattern; `undefined` if there is none. */
+  find(topic: string): Destination | undefined {
+    const exact = this.#entries.get(topic);
+    if (exact !== undefined || typeof topic !== "string" || topic.startsWith(OWN)) return exact;
+    const pattern = this.#patterns.find((pattern) => covers(pattern, topic));
+    return pattern === undefined ? undefined : this.#entries.get(pattern);
+  }
+
+  /** @throws {TypeError} If only some topics of a pattern are external. A subscription has one broker, and would miss events. */
+  checkUndivided(topic: string): void {
+    if (this.find(topic) !== undefined || topic.startsWith(OWN)) return;
+    const external = this.#entries.keys().find((other) => overlap(other, topic));
+    if (external === undefined) return;
+    throw new TypeError(
+      `Cannot subscribe to "${topic}": it matches the external topic "${external}", and topics of another broker. ` +
+        "Subscribe to each topic by its name, or list the whole pattern as external",
+    );
+  }
+}
+
+function checkName(topic: string): void {
+  checkTopicName(topic);
+  const parts = topic.split(".");
+  const isValid = (part: string, at: number): boolean =>
+    !isPattern(part) || part === "*" || part === ">" && at === parts.length - 1;
+  if (topic.startsWith(OWN)) {
+    throw new TypeError(`The topic "${topic}" is muon's own, and cannot be external`);
+  }
+  if (parts.every(isValid)) return;
+  throw new TypeError(
+    `The external topic "${topic}" is no pattern: write "*" for one part between dots, and ">" for all further parts`,
+  );
+}
+
+function destinationOf(topic: string, url: string): Destination {
+  const { name, address } = splitUrl(url);
+  if (!BROKERS.includes(name)) {
+    throw new TypeError(
+      `The URL of the external topic "${topic}" must begin with one of ${BROKERS.join("://, ")}://`,
+    );
+  }
+  if (/[?&](format=micro|envelope=)/.test(address ?? "")) {
+    throw new TypeError(`The external topic "${topic}" has no envelope: remove ?format= and ?envelope=`);
+  }
+  return { name, address };
+}

@@ -1,0 +1,199 @@
+/** External topics in memory, and the options of `publish` for the records of other programs. */
+import assert from "node:assert/strict";
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import * as z from "zod";
+import { connect, createService, topic } from "../../mod.ts";
+import { accountOf, allowAnyone, event, kv } from "../../os/mod.ts";
+import { createMemoryBroker } from "../../runtime/broker/memory.ts";
+import { system } from "../../preset.ts";
+import { lineLogger } from "../../runtime/system/log.ts";
+import { text, utf8 } from "../../runtime/util/bytes.ts";
+import { inMemory } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
+
+const externalTopics = { orders: "kafka://company.invalid" };
+const rows = kv("rows", z.number());
+const ACCOUNT = '{"id":"root","scopes":["admin"],"claims":{"aud":"muon","sub":"root"}}';
+
+/** Starts a service. `sent` has the messages of "orders" and "own" as the broker gets them. */
+async function shop(options = {}, subscribe = () => {}) {
+  const lines = [];
+  const log = lineLogger((line) => lines.push(line), { time: false });
+  const broker = createMemoryBroker({ system: await system() });
+  const sent = [];
+  for (const name of ["orders", "own"]) {
+    await broker.subscribe(name, ({ message }) => void sent.push({ ...message, body: text(message.body) }));
+  }
+  const service = createService({
+    ...inMemory(),
+    name: "shop",
+    broker,
+    externalTopics,
+    log,
+    uses: [rows],
+    ...options,
+  });
+  subscribe(service);
+  await service.start();
+  return Object.assign(service, { sent, lines, raw: broker });
+}
+
+const namesOf = ({ header }) =>
+  Object.keys(header).filter((name) => !/^(traceparent|Micro-(Id|Topic|Time))$/.test(name));
+
+test("an external topic gets plain JSON, and the other topics keep their bytes", async () => {
+  const got = [];
+  const orders = topic("orders", z.object({ at: z.date(), note: z.string() }));
+  await using service = await shop(
+    {},
+    (service) =>
+      service.subscribe(
+        orders,
+        (order, { eventTime }) => void got.push([order.at, Date.now() - eventTime < 60_000]),
+      ),
+  );
+  const order = { at: new Date(0), note: "x".repeat(30_000) };
+  await service.publish(orders, order);
+  await service.publish("own", { at: new Date(0) });
+  await until(() => service.sent.length === 2 && got.length === 1);
+  assert.deepEqual(service.sent.map(namesOf), [["Content-Type"], ["Content-Type", "Muon-Event"]]);
+  assert.equal(service.sent[0].body, JSON.stringify(order));
+  assert.deepEqual(got, [[new Date(0), true]]);
+  await assert.rejects(service.publish("orders", new Map()), /Cannot encode the event for orders/);
+  await assert.rejects(
+    service.use(rows).set("a", 1, { publish: event("orders", new Map()) }),
+    /Cannot encode/,
+  );
+  await assert.rejects(
+    service.publish("orders", 1, { delay: 5 }),
+    /external topic "orders" keeps no events for later/,
+  );
+  await assert.rejects(
+    service.broker.publish("orders", service.sent[0], { at: 1 }),
+    /keeps no events for later/,
+  );
+});
+
+test("an external topic neither accepts nor carries an account, a token or a fence", async () => {
+  const got = {};
+  await using service = await shop({ settings: { event_credentials: "keep" } }, (service) => {
+    for (const name of ["orders", "own"]) {
+      service.subscribe(name, (_, ctx) => void (got[name] = [accountOf(ctx)?.id, ctx.eventHeaders]), {
+        interceptors: [allowAnyone],
+      });
+    }
+  });
+  const trusted = {
+    "Micro-Verified-Account": ACCOUNT,
+    "muon-fence": "a@1",
+    "muon-owner-token": "t",
+    team: "a",
+  };
+  for (const name of ["orders", "own"]) {
+    await service.raw.publish(name, { id: "1", header: trusted, body: utf8("1") });
+  }
+  await until(() => got.orders && got.own);
+  assert.equal(got.own[0], "root");
+  assert.deepEqual(got.orders, [undefined, { team: "a" }]);
+  delete got.orders;
+  await service.raw.publish("orders", { id: "2", header: { AUTHORIZATION: "Bearer t" }, body: utf8("1") });
+  assert.deepEqual(await until(() => got.orders), [undefined, {}]);
+
+  service.sent.length = 0;
+  await service.broker.publish("orders", { id: "3", header: { ...trusted, cookie: "a" }, body: utf8("1") });
+  const options = { metadata: { authorization: "Bearer t" }, headers: { Cookie: "a" } };
+  await service.publish("orders", 1, options);
+  await service.use(rows).set("a", 1, { publish: event("orders", 1, options) });
+  await until(() => service.sent.length === 3);
+  assert.deepEqual(service.sent.map(namesOf), [["team"], ["Content-Type"], ["Content-Type"]]);
+  assert.equal(service.lines.filter((line) => line.includes("credentials are left out")).length, 1);
+});
+
+for (const name of ["orders", "own"]) {
+  for (const way of ["publish", "an outbox"]) {
+    test(`${way} writes headers, bytes and tombstones to the topic ${name}`, async () => {
+      await using service = await shop();
+      const publish = (...args) =>
+        way === "publish"
+          ? service.publish(...args)
+          : service.use(rows).set("a", 1, { publish: event(...args) });
+      const [bytes, headers] = [utf8("<a/>"), {
+        "content-type": "text/xml",
+        Tenant: "ä\n",
+        "X-Auth-Token": "secret",
+      }];
+      const first = publish(name, bytes, { raw: true, headers, metadata: { tenant: "b" } });
+      [bytes[1], headers.Tenant] = [0, "changed"];
+      await first;
+      await publish(name, utf8("1"), { raw: true });
+      await publish(name, { a: 1 }, { headers: { "Content-Type": "application/cloudevents+json" } });
+      await publish(topic(name, z.object({})), null, { key: "k", tombstone: true });
+      await until(() => service.sent.length === 4);
+      const own = ({ header }) => Object.fromEntries(namesOf({ header }).map((name) => [name, header[name]]));
+      assert.deepEqual(service.sent.map((message) => [message.body, own(message)]), [
+        ["<a/>", { "content-type": "text/xml", Tenant: "ä\n" }],
+        ["1", { "Content-Type": "application/octet-stream" }],
+        ['{"a":1}', { "Content-Type": "application/cloudevents+json" }],
+        ["", { "Micro-Tombstone": "true" }],
+      ]);
+      for (
+        const [value, options, message] of [
+          [1, { headers: { "micro-verified-account": ACCOUNT } }, /muon reserves that name/],
+          [1, { headers: { "X-Micro-Id": "1" } }, /muon reserves that name/],
+          [1, { headers: { "Muon-Event": "AQ==" } }, /muon reserves that name/],
+          [1, { headers: { n: 1 } }, /must be a text/],
+          [1, { headers: new Map([["a", "b"]]) }, /must be an object/],
+          [1, { headers: { "Content-Type": "text/xml" } }, /text\/xml/],
+          ["text", { raw: true }, /must be a Uint8Array/],
+          [1, { raw: "yes" }, /must be a boolean/],
+          [1, { key: "k", tombstone: true }, /publish null/],
+          [null, { tombstone: true }, /with the option "key"/],
+        ]
+      ) await assert.rejects(async () => await publish(name, value, options), message);
+      assert.equal(service.sent.length, 4);
+    });
+  }
+}
+
+test("a process without the route leaves an outbox's event for an external topic waiting", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-external-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const settings = { kv: `sqlite:${join(folder, "kv.db")}` };
+  const away = (next) => (call) => call.kind === "event" ? Promise.reject(new Error("away")) : next(call);
+  {
+    await using writer = await shop({ settings, callInterceptors: [away] });
+    await writer.use(rows).set("a", 1, { publish: event("orders", 1) });
+  }
+  await using stranger = await shop({ settings, externalTopics: {} });
+  await until(() =>
+    stranger.lines.some((line) => line.includes("waits for a process that lists this topic"))
+  );
+  await using routed = await shop({ settings });
+  await until(() => routed.sent.length === 1);
+  assert.deepEqual(stranger.sent, []);
+});
+
+test("each topic has the abilities of its broker, and a broker that is not used is not asked", async () => {
+  const options = { registry: "memory", transport: "memory", name: "shop", logLevel: "error", edition: 2027 };
+  const urls = { "bell.>": "nats://company.invalid", ...externalTopics };
+  const start = async (name, how) => {
+    await using service = createService({ ...options, externalTopics: urls }).subscribe(name, () => {}, how);
+    await service.start();
+  };
+  await assert.rejects(start("bell.a", { queue: "q" }), /the nats broker does not keep events/);
+  await start("own", { everyNode: true });
+  await using mesh = await connect({ registry: "memory", logLevel: "error", externalTopics: urls });
+  assert.throws(() => mesh.read("bell.a"), /the nats broker does not keep events/);
+  await assert.rejects(mesh.broker.subscribe("*", () => {}), /matches the external topic "orders"/);
+  await assert.rejects(
+    connect({ registry: "memory", externalTopics: { a: "redis://a" } }),
+    /must begin with one of/,
+  );
+  await assert.rejects(
+    async () => await connect({ externalTopics: "a=nats://a:secret@b" }),
+    ({ message }) => message.includes("must be an object") && !message.includes("secret"),
+  );
+});
