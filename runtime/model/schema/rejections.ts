@@ -152,7 +152,7 @@ function visitZod3(schema: unknown): void {
   for (const inner of [...Object.values(def), ...Object.values(shape?.() ?? {})].flat()) visitZod3(inner);
 }
 
-/** Keeps the promises of a function from counting as unhandled. Whoever awaits one still gets its error. */
+/** Keeps a function's promises from counting as unhandled. Code that awaits such a promise gets its error. */
 function markHandled(holder: object, name: string): void {
   const original = Reflect.get(holder, name);
   if (typeof original !== "function" || guarded.has(original)) return;

@@ -24,6 +24,12 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     reason: "The test expects that the default of z.date() is not stored.",
   },
   {
+    file: "runtime/events/unique_id_test.ts",
+    test: "a unique id chooses one of the dead letters that share an id",
+    kind: "private detail",
+    reason: "removeLetters and redriveLetters, which no entry exports, take a query instead of an id.",
+  },
+  {
     file: "tests/doors/gateway_test.ts",
     test: "nothing that is not declared can be called at the gateway, from any page or program",
     kind: "corrected wrong result",
