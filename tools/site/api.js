@@ -8,15 +8,17 @@
 import { readFile, writeFile } from "node:fs/promises";
 import { join, relative } from "node:path";
 import process from "node:process";
-import { Application, Converter, PageEvent, ReflectionKind } from "typedoc";
+import { Application, Comment, Converter, PageEvent, ReflectionKind } from "typedoc";
 import ts from "typescript";
 
-const NOT_EXPORTED = "not exported";
+/** The module of the types that an entry point has in its signatures, and does not export. */
+const SUPPORTING = "supporting types";
 const INTRODUCTION = `# API reference
 
 These pages are generated from the doc comments of the source. Most applications import only from
-\`@muon/muon\`, \`@muon/muon/os\` and \`@muon/muon/testing\`. An interface under "${NOT_EXPORTED}" is part of a
-signature, but you cannot import it. [Older programs](../docs/reference/older_programs.md#deprecated-names) lists the deprecated names.`;
+\`@muon/muon\`, \`@muon/muon/os\` and \`@muon/muon/testing\`. An interface under "${SUPPORTING}" is part of a
+signature, and its page says from where you can import it, if at all.
+[Older programs](../docs/reference/older_programs.md#deprecated-names) lists the deprecated names.`;
 
 const [root, out] = process.argv.slice(2);
 const navigationJson = join(out, "navigation.json");
@@ -26,7 +28,7 @@ const app = await Application.bootstrapWithPlugins({
   name: "API reference",
   out,
   readme: "none",
-  internalModule: NOT_EXPORTED,
+  internalModule: SUPPORTING,
   excludeExternals: true,
   disableSources: true,
   jsDocCompatibility: { defaultTag: false },
@@ -51,9 +53,14 @@ app.renderer.on(
   PageEvent.END,
   (page) => page.contents = page.contents.replaceAll(/<a id="[^"]*"><\/a> ?/g, ""),
 );
-app.converter.on(Converter.EVENT_RESOLVE_BEGIN, ({ project }) => removeHelperTypes(project));
+const entries = entryPoints();
+app.converter.on(Converter.EVENT_RESOLVE_BEGIN, (context) => {
+  removeHelperTypes(context.project);
+  showImports(context);
+});
 
-const project = app.converter.convert(entryPoints());
+// The types of these entry points appear beside the signatures that have them.
+const project = app.converter.convert(entries.filter(({ path }) => !path.startsWith("./inferred")));
 project.readme = [{ kind: "text", text: INTRODUCTION }];
 for (const reflection of Object.values(project.reflections)) {
   if (reflection.comment !== undefined) completeComment(reflection);
@@ -73,9 +80,7 @@ process.exit(app.logger.hasErrors() ? 1 : 0);
  */
 function entryPoints() {
   const read = (file) => ts.readConfigFile(join(root, file), ts.sys.readFile).config;
-  const { name, exports: all } = read("deno.json");
-  // Only the compiler imports these.
-  const exports = Object.fromEntries(Object.entries(all).filter(([path]) => !path.startsWith("./inferred")));
+  const { name, exports } = read("deno.json");
   const { options } = ts.convertCompilerOptionsFromJson(read("tsconfig.json").compilerOptions, root);
   const host = {
     ...ts.createCompilerHost(options),
@@ -86,22 +91,55 @@ function entryPoints() {
   };
   const program = ts.createProgram(Object.values(exports).map((file) => join(root, file)), options, host);
   return Object.entries(exports).map(([path, file]) => ({
+    path,
     displayName: name + path.slice(1),
     program,
     sourceFile: program.getSourceFile(join(root, file)),
   }));
 }
 
-/** Of what is not exported, only interfaces tell a user something, such as the options of `@Method`. */
+function supportingModules(project) {
+  return project.getReflectionsByKind(ReflectionKind.Module).filter(({ name }) => name === SUPPORTING);
+}
+
+/** Of the supporting types, only interfaces tell a user something, such as the options of `@Method`. */
 function removeHelperTypes(project) {
-  const modules = project.getReflectionsByKind(ReflectionKind.Module).filter(({ name }) =>
-    name === NOT_EXPORTED
-  );
-  for (const module of modules) {
+  for (const module of supportingModules(project)) {
     const helpers = module.children.filter((child) => !child.kindOf(ReflectionKind.Interface));
     for (const helper of helpers) project.removeReflection(helper);
     if (!module.children?.length) project.removeReflection(module);
   }
+}
+
+/** Adds to the comment of each supporting type how to import it. */
+function showImports(context) {
+  const all = entries.flatMap(exportsOf);
+  for (const module of supportingModules(context.project)) {
+    const { path } = entries.find(({ displayName }) => displayName === module.parent.name);
+    const companion = `./inferred${path.slice(1)}`;
+    for (const type of module.children) {
+      const found = all.filter(({ symbol }) => symbol === context.getSymbolFromReflection(type));
+      const best = found.find(({ entry }) => entry.path === companion) ?? found[0];
+      const note = best === undefined
+        ? { kind: "text", text: "No entry point exports this type, or only under a deprecated name." }
+        : {
+          kind: "code",
+          text: `\`\`\`ts\nimport type { ${best.name} } from "${best.entry.displayName}";\n\`\`\``,
+        };
+      type.comment ??= new Comment();
+      type.comment.summary.push({ kind: "text", text: "\n\n" }, note);
+    }
+  }
+}
+
+/** Returns the names that an entry point exports, each with the symbol of its declaration. */
+function exportsOf(entry) {
+  const checker = entry.program.getTypeChecker();
+  return checker.getExportsOfModule(checker.getSymbolAtLocation(entry.sourceFile)).map((exported) => ({
+    entry,
+    name: exported.name,
+    symbol: exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported,
+  }));
 }
 
 /** Shows a default as a line instead of a section, and links a `typeof` to the function that has the parameters. */
