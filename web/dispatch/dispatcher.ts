@@ -86,7 +86,10 @@ export class Dispatcher {
     return andThen(answer, (final) => final.error === undefined ? final : errorAnswer(final, request));
   }
 
-  /** The only way from a request to a method. A handler that calls a method comes back here with its `choice`. */
+  /**
+   * Takes a request to its method. A handler that calls a method comes back here with its `choice`. A WebSocket goes on in
+   * {@link Dispatcher.socket}, which a gateway also calls directly.
+   */
   #dispatch(sent: BareRequest, arrival: ApiArrival, choice?: HandlerChoice): Answer {
     const { settings } = this;
     const { router, backend, isWeb } = settings;
