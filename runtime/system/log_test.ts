@@ -419,3 +419,48 @@ test("a caller reads no credentials", () => {
   ];
   for (const text of texts) assert.match(redactForCaller(text), /\[redacted\]/, text);
 });
+
+test("a form's first field, a password with a slash, and headers in a text are redacted", () => {
+  const found = [
+    ["client_secret=p1&grant_type=code", "client_secret=[redacted]&grant_type=code"],
+    ['sent "token=p1&a=1" twice', 'sent "token=[redacted]&a=1" twice'],
+    ["postgres://shop:p1/p2/p3@db:5432/shop", "postgres://shop:[redacted]@db:5432/shop"],
+    ["redis://:/p1+p2=@cache", "redis://:[redacted]@cache"],
+    ["cookie: a=p1; b=p2\naccept: */*", "cookie: [redacted]\naccept: */*"],
+    ["got Set-Cookie: sid=p1; HttpOnly", "got Set-Cookie: [redacted]"],
+    ["sent x-api-key: p1-p2 to it", "sent x-api-key: [redacted] to it"],
+    ["X-Auth-Token:p1", "X-Auth-Token:[redacted]"],
+    [
+      '[["a","1"],["x-api-key","p1"],["token","p2"]]',
+      '[["a","1"],["x-api-key","[redacted]"],["token","[redacted]"]]',
+    ],
+  ];
+  for (const [text, left] of found) {
+    assert.equal(redact(text), left);
+    assert.equal(redactForCaller(text), left);
+    assert.equal(redact(left), left, "once more");
+  }
+  const harmless = [
+    "grant_type=code&scope=read",
+    "set MUON_ADMIN_SECRET=NEW,OLD",
+    "http://localhost:5173/node_modules/@muon/muon",
+    "http://[::1]:80/@a",
+    "nats://a:4222,b:4222/x?mail=a@b",
+    "file:///C:/shop/node_modules/@muon/muon/mod.js",
+    "invalid token: expired",
+    "cookie: is missing",
+    "x-request-id: 7",
+    '["token","user"]',
+  ];
+  for (const text of harmless) assert.equal(redact(text), text);
+  assert.equal(redactForCaller("x-api-key: Required"), "x-api-key: Required");
+  assert.equal(redact("x-api-key: plainword"), "x-api-key: [redacted]");
+});
+
+test("the pairs of metadata are redacted by their names", () => {
+  const fields = { metadata: [["x-api-key", "p1"], ["tenant", "acme"]], names: ["token", "user"] };
+  const left = { metadata: [["x-api-key", "[redacted]"], ["tenant", "acme"]], names: ["token", "user"] };
+  const [{ metadata, names }] = objects((log) => log.info("a", fields));
+  assert.deepEqual({ metadata, names }, left);
+  assert.ok(line("a", fields).includes(`metadata=${JSON.stringify(left.metadata)}`));
+});

@@ -18,13 +18,20 @@ const SECRET_END_CAMEL = /[a-z\d](?:Pwd|Pass|Auth|O(?:tp|TP)|P(?:in|IN)|Session(
 const SECRET_KEYS = new Map<string, boolean>();
 const MOST_KEYS = 1_000;
 const URL_PASSWORD = /(\w:\/\/[^\s/:@]*:)[^\s/]+(?=@)/g;
+/** A password with a slash that is not escaped. Digits alone are a port, and a path may have an `@`. */
+const PASSWORD_WITH_SLASH = /(\w:\/\/[^\s/:@[]*:)(?!\d+\b)[^\s/@"']*\/[^\s@"']{0,256}(?=@)/g;
 /** In the address of NATS or NSQ, a user without a password is a token. Each server of a list may have one. */
 const NATS_ADDRESS = /\b(?:nats|jetstream|tls|wss?|nsq):\S{1,4096}@/g;
 const NATS_TOKEN = /(^\w+:(?!\/)|\/\/|,)[^/:@,]+(?=@)/g;
 /** As in the connection strings of PostgreSQL. */
 const SPACED_PASSWORD = /( password=)(?:'(?:[^'\\]|\\.)*'|[^\s"]+)/g;
 const QUERY_SECRET = /([?&;]([\w.~%[\]-]+)=)[^\s&;#"'<>]+/g;
+const FIRST_FORM_FIELD = /(?<![^\s"'<>])(([\w.~%[\]-]+)=)[^\s&;#"'<>]+(?=&[\w.~%[\]-]+=)/g;
 const JSON_SECRET = /("([\w.~-]+)"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
+const JSON_PAIR = /((?:\[|\],)\["([\w.~-]+)",)"(?:[^"\\]|\\.)*"(?=\])/g;
+const COOKIES = /(\bcookie: *)[\w.-]+=[^\r\n]*/gi;
+/** Only a hyphen tells the name of a header from a word of a sentence, as in "invalid token: expired". */
+const HEADER = /(?<![\w-])(((?:x|api)-[\w-]+): *)[\w.~+/=-]+/gi;
 const CREDENTIALS = /\b(Bearer|Basic)\s+[\w.~+/=-]{8,}/gi;
 // Short credentials can look like normal text. They are recognized by `authorization` before them, by the capital
 // letter of the scheme, or by characters that normal words do not have. TOKEN and KEY are placeholders in advice.
@@ -40,9 +47,11 @@ const BEARER_PROSE = /(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}/;
  */
 const BASIC_PROSE =
   /(?:[Bb]asic|BASIC)\s+(?:(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4}[A-Z]{0,2})\b[./+-]?){1,4}|\w{1,3}|\w{5,7})/;
+/** An error about a header, as in "x-api-key: Required". */
+const HEADER_PROSE = /[\w-]+: +[A-Z]?[a-z]{1,20}/;
 const AFTER_NO_HEADER = /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)/;
 const PLAIN_WORD = new RegExp(
-  `${AFTER_NO_HEADER.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source})\\.*(?![\\w.~+/=-])`,
+  `${AFTER_NO_HEADER.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source}|${HEADER_PROSE.source})\\.*(?![\\w.~+/=-])`,
   "y",
 );
 /** Any word can be a scheme, so only the header's name and the length tell its token from a sentence. */
@@ -51,14 +60,14 @@ const PRIVATE_KEY =
   /-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[^-]|-(?!----))*(?:-----END [A-Z ]*PRIVATE KEY-----)?/g;
 /** Quick check: most texts contain none of these and need no further search. */
 const MAY_HOLD_SECRETS =
-  /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|"\s*:|bearer|basic|authorization|PRIVATE KEY/i;
+  /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|"\s*:|\["|(?:x|api)-|cookie:|bearer|basic|authorization|PRIVATE KEY/i;
 
 /** Replaces a secret. */
 export const REDACTED = "[redacted]";
 
 /**
- * Removes secrets from a text: passwords and tokens in addresses, query parameters and JSON strings whose names look like secrets,
- * `Bearer` and `Basic` credentials, and private keys in PEM.
+ * Removes secrets from a text: passwords and tokens in addresses, query parameters, headers and JSON strings whose names look like secrets,
+ * cookies, `Bearer` and `Basic` credentials, and private keys in PEM.
  *
  * @example
  * ```ts
@@ -93,23 +102,29 @@ function withoutSecrets(text: string, isProse: IsProse): string {
 }
 
 function replaceSecrets(text: string, isProse: IsProse): string {
+  const bare = (all: string, before: string, name: string): string =>
+    isSecret(name) ? before + REDACTED : all;
+  const quoted = (all: string, before: string, name: string): string =>
+    isSecret(name) ? `${before}"${REDACTED}"` : all;
   return text
     .replaceAll(PRIVATE_KEY, REDACTED)
     .replaceAll(URL_PASSWORD, `$1${REDACTED}`)
+    .replaceAll(PASSWORD_WITH_SLASH, `$1${REDACTED}`)
     .replaceAll(NATS_ADDRESS, (address) => address.replaceAll(NATS_TOKEN, `$1${REDACTED}`))
     .replaceAll(SPACED_PASSWORD, `$1${REDACTED}`)
-    .replaceAll(QUERY_SECRET, (all, before: string, name: string) => isSecret(name) ? before + REDACTED : all)
-    .replaceAll(
-      JSON_SECRET,
-      (all, before: string, name: string) => isSecret(name) ? `${before}"${REDACTED}"` : all,
-    )
+    .replaceAll(QUERY_SECRET, bare)
+    .replaceAll(FIRST_FORM_FIELD, bare)
+    .replaceAll(JSON_SECRET, quoted)
+    .replaceAll(JSON_PAIR, quoted)
+    .replaceAll(COOKIES, `$1${REDACTED}`)
     .replaceAll(CREDENTIALS, (all, scheme, at, whole) => isProse(whole, at) ? all : `${scheme} ${REDACTED}`)
     .replaceAll(OTHER_SCHEME, `$1${REDACTED}`)
     .replaceAll(
       SHORT_CREDENTIALS,
       (all, header, scheme, at, whole) => isProse(whole, at) ? all : (header ?? scheme) + REDACTED,
     )
-    .replaceAll(SHORT_BEARER, (all, scheme, at, whole) => isProse(whole, at) ? all : scheme + REDACTED);
+    .replaceAll(SHORT_BEARER, (all, scheme, at, whole) => isProse(whole, at) ? all : scheme + REDACTED)
+    .replaceAll(HEADER, (all, before, name, at, whole) => isProse(whole, at) ? all : bare(all, before, name));
 }
 
 /** Removes the secrets of what is meant as an address, but may have any form. */
@@ -162,9 +177,12 @@ export function stringify(value: unknown): string | undefined {
   // Maps, sets and errors are copied, so JSON.stringify would not notice one that contains itself, such as an error
   // that is its own cause. It would continue until the stack overflows.
   const copied = new Set<unknown>();
+  const secretPairs = new Set<unknown>();
   try {
     return JSON.stringify(value, function (this: Record<string, unknown>, key, inner) {
       if (key !== "" && isSecret(key)) return REDACTED;
+      if (key === "1" && secretPairs.has(this)) return REDACTED;
+      if (Array.isArray(inner)) inner.filter(isSecretPair).forEach((pair) => secretPairs.add(pair));
       if (typeof inner === "string") return redact(inner);
       if (typeof inner === "bigint") return inner.toString();
       const copy = inner instanceof Map || inner instanceof Set || isError(inner);
@@ -178,6 +196,11 @@ export function stringify(value: unknown): string | undefined {
   } catch {
     return undefined;
   }
+}
+
+/** Whether an item of a list is an entry with a secret's name, as in `[...ctx.metadata]`. */
+function isSecretPair(item: unknown): boolean {
+  return Array.isArray(item) && item.length === 2 && typeof item[0] === "string" && isSecret(item[0]);
 }
 
 function hasHttpMember(value: unknown): boolean {
