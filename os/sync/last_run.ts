@@ -13,6 +13,16 @@ export function lastRunNote(
   return `last run ${isoTime(began)} on ${node}: ${status}`;
 }
 
+/** Describes when a job is due, in ms since the epoch. */
+export function nextRunText(due: number): string {
+  return due < Infinity ? `next run ${isoTime(due)}` : "no further run";
+}
+
+/** Reads a text of {@link nextRunText}. Returns `Infinity` if the text names no time. */
+export function nextRunIn(text: unknown): number {
+  return new Date(/^next run (\S+)$/.exec(String(text))?.[1] ?? "").getTime() || Infinity;
+}
+
 /** Reads a note of {@link lastRunNote}. `time` is the start of the run, in ms since the epoch. */
 export function lastRunIn(note: string = ""): { readonly time: number; readonly status: string } | undefined {
   const [, began = "", status] = /^last run (\S+) on .*: (\w+)$/.exec(note) ?? [];

@@ -15,7 +15,7 @@ import { untilAborted } from "../../runtime/util/async.ts";
 import { isoTime } from "../../runtime/util/iso_time.ts";
 import { LOCKS } from "../store/fence.ts";
 import { Documents } from "../kv/documents.ts";
-import { lastRunNote } from "./last_run.ts";
+import { lastRunNote, nextRunText } from "./last_run.ts";
 import { lock } from "./lock.ts";
 import { lockStore } from "./lock_store.ts";
 import type { Lease, Lock } from "./sync.ts";
@@ -100,9 +100,10 @@ export class Schedule implements Scheduler, RunsOnDemand {
   report(): Promise<ResourceFact[]> {
     return Promise.all([...this.#due].map(async ([name, due]) => {
       const last = (await this.#runs.get(name))?.value;
+      const hasBegun = last?.next !== undefined && last.began >= due;
       return {
         name,
-        value: due < Infinity ? `next run ${isoTime(due)}` : "no further run",
+        value: nextRunText(hasBegun ? last.next ?? Infinity : due),
         note: last === undefined ? "no run yet" : lastRunNote(last),
       };
     }));

@@ -49,6 +49,7 @@ async function openMesh() {
       await finished(service.start());
       return service;
     },
+    doctor: (flags = "") => finished(runMuon(`doctor ${flags}`.trim(), { code: code() })),
     calls: (count, call) => finished(Promise.allSettled(Array.from({ length: count }, call))),
     /** Returns the warnings of `muon doctor`, after checking its exit code, and that a dashboard finds the same. */
     async findings(ofDashboard = {}) {
@@ -192,6 +193,55 @@ test("a job is found while its last run has failed, also long after that run", a
   isBroken = false;
   await world.clock.advance(600_000);
   await assertFinds(world, []);
+});
+
+test("a job whose run hangs is found when its next time is a minute late", async () => {
+  const hanging = Promise.withResolvers();
+  @Service("reports")
+  class Reports {
+    @Every(600_000, { timeout: Infinity })
+    send() {
+      return hanging.promise;
+    }
+  }
+  await using world = await openMesh();
+  using _ = { [Symbol.dispose]: hanging.resolve };
+  await world.start(Reports);
+  await world.clock.advance(600_000 - world.clock.wall() % 600_000);
+  await world.clock.advance(630_000);
+  await assertFinds(world, []);
+  await world.clock.advance(100_000);
+  await assertFinds(world, [/^reports send: the job has been due for 2m.*, and its last run has not ended/]);
+  hanging.resolve();
+  await world.clock.advance(5_000);
+  await assertFinds(world, []);
+});
+
+test("doctor shows the last error of a method and of a job, and prefers a fault to a caller's mistake", async () => {
+  @Service("reports")
+  class Reports {
+    @Every(600_000)
+    send() {
+      throw new Error("the printer is away");
+    }
+  }
+  await using world = await openMesh();
+  await world.start(Reports);
+  await world.start(payments((isWrong) => {
+    if (isWrong) throw new MuonError("invalid_argument", "no such card");
+    fail();
+  }));
+  await world.clock.advance(600_000);
+  await world.calls(2, charge(world, false));
+  await world.calls(1, charge(world, true));
+  assert.match(
+    await world.doctor(),
+    /calls failed in the last minute\n {4}the bank is away\n {4}→ muon trace/,
+  );
+  assert.deepEqual(JSON.parse(await world.doctor("--json")).flatMap(({ cause }) => cause ?? []), [
+    "the bank is away",
+    "the printer is away",
+  ]);
 });
 
 test("the last run of a job is found after its node has stopped, and is forgotten after a run on another node", async () => {

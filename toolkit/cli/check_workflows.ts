@@ -18,7 +18,7 @@ const SURGE = 10;
 
 /** Returns the workflows whose runs are blocked, have failed, or wait for a node or for their code. */
 export async function checkWorkflows(
-  { line, records, signal, watching }: Survey,
+  { line, records, signal }: Survey,
 ): Promise<readonly Finding[]> {
   const ofProcesses = records.filter(({ nodes }) => !nodes.every(isOnEdge));
   const nodes = new WorkflowNodes(line, signal);
@@ -27,8 +27,7 @@ export async function checkWorkflows(
     const { service, workflow, blocked = 0 } = overview;
     const about = { kind: "workflow", service, name: workflow } as const;
     const known = { service, workflow, records: ofProcesses.filter(({ name }) => name === service) };
-    // Only the dashboard shows the cause.
-    const cause = blocked > 0 && watching !== undefined ? await whyBlocked(nodes, known) : undefined;
+    const cause = blocked > 0 ? await whyBlocked(nodes, known) : undefined;
     return [
       ...Array.from(
         problemsOf(overview, cause),

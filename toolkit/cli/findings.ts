@@ -12,7 +12,7 @@ import type { Asking } from "../inspect/dead_letters.ts";
 import type { LineWithTimeout } from "../inspect/describe_record.ts";
 import type { NodeAnswer } from "./nodes.ts";
 
-/** Something that a check has found. `muon doctor` prints the first three fields. */
+/** Something that a check has found. `muon doctor` prints the first three fields, and the cause. */
 export interface Finding {
   /** Whether it is well; `warn`: somebody should look at it. `false` makes `muon doctor` end with 1. */
   readonly ok: boolean | "warn";

@@ -5,6 +5,7 @@ import { readStats } from "../../dashboard/stats.ts";
 import { registryFailure } from "../check_records.ts";
 import { CHECKS } from "../checks.ts";
 import { defineCommand, wrongUse } from "../command.ts";
+import { withCauses } from "../finding_causes.ts";
 import type { Finding, Survey } from "../findings.ts";
 import { eachNode, isAlive } from "../nodes.ts";
 import { allServices, shortIds, unreadableIn } from "../services.ts";
@@ -69,12 +70,15 @@ export default defineCommand({
       timeout: line.flags.timeout,
     };
     for (const { find } of CHECKS) findings.push(...await find(survey));
-    if (io.json) io.out(`${jsonLine(findings.map(({ ok, what, next }) => ({ ok, what, next })))}\n`);
-    else {
+    const explained = await withCauses(findings, { ...survey, line });
+    if (io.json) {
+      io.out(`${jsonLine(explained.map(({ ok, what, next, cause }) => ({ ok, what, next, cause })))}\n`);
+    } else {
       const { green, yellow, red, dim } = styleOf(io);
-      for (const { ok, what, next } of findings) {
+      for (const { ok, what, next, cause } of explained) {
         const mark = ok === true ? green("✓") : ok === "warn" ? yellow("!") : red("✗");
-        io.out(`${mark} ${clean(what)}\n${next === undefined ? "" : dim(`    → ${clean(next)}\n`)}`);
+        io.out(`${mark} ${clean(what)}\n${cause === undefined ? "" : `    ${clean(cause)}\n`}`);
+        if (next !== undefined) io.out(dim(`    → ${clean(next)}\n`));
       }
     }
     return findings.some(({ ok }) => ok === false) ? 1 : 0;

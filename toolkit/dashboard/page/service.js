@@ -138,17 +138,22 @@ function Methods({ state, name, methods, chosen }) {
 const STATES = { ok: "ok", down: "does not respond", plain: "ok, no statistics", unknown: "not asked" };
 
 /** @param {{ node: State["nodes"][number] }} props */
-function NodeState({ node: { state, error, unready } }) {
+function NodeState({ node: { state, error, unready, recent } }) {
   if (unready !== undefined) return html`<td class="broken">not ready</td>`;
+  if (state === "ok" && isFailing(recent)) return html`<td class="broken">calls fail</td>`;
   return html`<td class=${state === "down" ? "broken" : ""} title=${error}>${STATES[state]}</td>`;
+}
+
+/** @param {State["nodes"][number]["recent"]} recent */
+function isFailing(recent) {
+  return recent !== undefined && recent.errors > 0 && recent.errors >= recent.requests * 0.01;
 }
 
 /** @param {{ node: State["nodes"][number] }} props */
 function NodeFailures({ node: { recent } }) {
   if (recent === undefined) return html`<td class="number">–</td>`;
   const { requests, errors } = recent;
-  const isBroken = errors > 0 && errors >= requests * 0.01;
-  return html`<td class=${`number ${isBroken ? "broken" : ""}`}>${number(errors)} of ${
+  return html`<td class=${`number ${isFailing(recent) ? "broken" : ""}`}>${number(errors)} of ${
     number(requests)
   }</td>`;
 }
