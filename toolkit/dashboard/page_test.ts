@@ -11,7 +11,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { assertSize } from "../../tests/releases/sizes.ts";
 import { launchChromium } from "../../tests/support/chromium.ts";
 import { z } from "zod";
-import { createService } from "../../mod.ts";
+import { createService, Method, Service } from "../../mod.ts";
 import { config, configStore, kv, lock } from "../../os/mod.ts";
 import { type Shop, startShop, startWeb } from "../../tests/support/shop.ts";
 import { bundlePage } from "../../tools/build/page.ts";
@@ -240,6 +240,22 @@ describe("the page of muon web", { skip }, () => {
     await billing.use(nightly).acquire();
     await billing.use(configStore).update("billing", { discount: 0.25 }, { author: "Ada" });
     for (const text of ["0.25", "Ada", (await billing.use(nightly).holder())!.node]) await shows(text);
+  });
+
+  test("does not call a node ok whose calls fail", async () => {
+    @Service("shop.broken")
+    class Broken {
+      @Method()
+      work() {
+        throw new Error("broken");
+      }
+    }
+    const broken = added.use(createService(shop.options).handle(Broken));
+    await broken.start();
+    await assert.rejects(broken.call("shop.broken", "Broken.Work"));
+    await open("/services/shop.broken");
+    await shows("calls fail");
+    await broken.stop();
   });
 
   test("has no finding of axe on any page, in light and dark, on a desktop and a phone", async () => {

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { DOCTOR_CAUSES } from "./doctor_causes.ts";
 import type { AcceptedLine } from "./golden.ts";
 import { LETTER_IDS } from "./letter_ids.ts";
 import type { AcceptedFailure } from "./verdict.ts";
@@ -74,6 +75,7 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
 
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [
+  ...DOCTOR_CAUSES,
   ...LETTER_IDS,
   ...[
     {
