@@ -11,7 +11,7 @@ import { homedir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
 import { buildGo } from "../../tests/interop/go.ts";
-import { takeTurn } from "../../tests/support/claim.ts";
+import { lockFile } from "../../tests/support/claim.ts";
 import { findProgram, pathOf, type ProgramName, PROGRAMS } from "../programs.ts";
 import type { Program } from "./servers.ts";
 
@@ -142,10 +142,10 @@ function cached(name: string, fill: (folder: string) => void): string {
   const folder = join(cache, name.replace(/[^\w.+-]/g, "-"));
   const complete = join(folder, ".complete");
   if (existsSync(complete)) return folder;
-  // On a fresh machine, several test files ask at once. Each would delete what another is still filling.
-  using _ = takeTurn("install");
-  if (existsSync(complete)) return folder;
   mkdirSync(cache, { recursive: true });
+  // On a fresh machine, several programs ask at once. Each would delete what another is still filling.
+  using _ = lockFile(join(cache, "install.lock"));
+  if (existsSync(complete)) return folder;
   rmSync(folder, { recursive: true, force: true });
   fill(folder);
   writeFileSync(complete, "");

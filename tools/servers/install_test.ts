@@ -1,7 +1,7 @@
 // test: once
 // test: posix
 import assert from "node:assert/strict";
-import { mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { delimiter, join } from "node:path";
 import process from "node:process";
@@ -16,14 +16,19 @@ mkdir -p "\${2#--prefix=}"
 `;
 const INSTALL = `import { fromNpm } from "${new URL("install.ts", import.meta.url)}";\nfromNpm("tool@1");`;
 
-test("test files that need a program at the same time install it once", async (t) => {
+test("programs that need a tool at the same time install it once, also after a killed install", async (t) => {
   const folder = await mkdtemp(join(tmpdir(), "muon-install-"));
   t.after(() => rm(folder, { recursive: true }));
   await writeFile(join(folder, "npm"), NPM, { mode: 0o755 });
   await writeFile(join(folder, "main.ts"), INSTALL);
+  await mkdir(join(folder, "muon"));
+  await writeFile(join(folder, "empty.ts"), "");
+  await using killed = spawnOn("bun", join(folder, "empty.ts"));
+  await killed.exited;
+  await writeFile(join(folder, "muon", "install.lock"), String(killed.pid));
   const env = {
+    MUON_TEST_SHARED: undefined,
     XDG_CACHE_HOME: folder,
-    MUON_TEST_SHARED: folder,
     PATH: folder + delimiter + process.env.PATH,
   };
 
