@@ -15,6 +15,7 @@ import {
   toJson,
 } from "@bufbuild/protobuf";
 import type { Marshal, OnDroppedKey } from "../runtime/codec/codec.ts";
+import { messageOf } from "../runtime/model/errors.ts";
 import { unreadable, unwritable } from "../runtime/protobuf/errors.ts";
 import { type Fields, fieldsOf, hasFields } from "../runtime/protobuf/message_type.ts";
 import { checkKeys } from "./dropped_keys.ts";
@@ -38,7 +39,7 @@ export function jsonMarshal(desc: DescMessage, { plain, registry, report }: Json
       checkKeys(desc, value, report);
       return toJson(desc, create(desc, fieldsOf(value)), { registry });
     } catch (cause) {
-      throw unwritable(desc.typeName, cause);
+      throw unwritable(desc.typeName, withCure(cause));
     }
   };
   return {
@@ -54,10 +55,17 @@ export function jsonMarshal(desc: DescMessage, { plain, registry, report }: Json
           ignoreUnknownFields: true,
         });
       } catch (cause) {
-        throw unreadable(desc.typeName, cause);
+        throw unreadable(desc.typeName, withCure(cause));
       }
     },
   };
+}
+
+/** protobuf-es speaks of a registry, which muon's users know by another name. */
+function withCure(error: unknown): unknown {
+  const text = messageOf(error);
+  if (!text.endsWith("is not in the type registry")) return error;
+  return new Error(`${text}; name the type in the option types of message() or proto()`, { cause: error });
 }
 
 /**

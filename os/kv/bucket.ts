@@ -28,7 +28,7 @@ import type { Draft } from "./draft.ts";
 import { LOCKS } from "../store/fence.ts";
 import { type KvChange, type KvEntry, type KvStep, MAX_TTL } from "../store/kv.ts";
 import { checkName, keyIn } from "../store/names.ts";
-import { checkInvalidDates, invalidDates, jsonFor } from "./message_values.ts";
+import { checkInvalidDates, invalidDates, jsonFor, noteOnBytes } from "./message_values.ts";
 import { checkReadsBack, type StoredValue, storedValue } from "./stored_value.ts";
 import { type StoreCall, stores } from "./stores.ts";
 import { CONFLICT } from "./turns.ts";
@@ -250,7 +250,9 @@ export class BucketCore implements Bucket<unknown> {
       const checking = storedValue(
         this.#options.schema,
         json,
-        isUpdate ? `result of the update of ${full}, as an input,` : `value of ${full}, as it is stored,`,
+        isUpdate
+          ? `result of the update of ${full}, as an input,`
+          : `value of ${full}, as it is stored,${isPromise(writing) ? noteOnBytes(value) : ""}`,
       );
       checked = isPromise(checking) ? await checking : checking;
       checkInvalidDates(dates, checked.read, full);

@@ -113,6 +113,11 @@ function isLacking(value: unknown): boolean {
   return typeof value === "bigint" || isBytes(value) || typeof value === "number" && !Number.isFinite(value);
 }
 
+/** Returns what an error about a value's JSON says of its bytes, which JSON has turned into objects. */
+export function noteOnBytes(value: unknown): string {
+  return pathsTo(isBytes, value).length === 0 ? "" : " without its bytes (store them as base64 text),";
+}
+
 /** Returns where a value has an invalid `Date`, which JSON turns into `null`. */
 export function invalidDates(value: unknown): Path[] {
   if (isJsonValue(value, LIMITS.maxDepth)) return [];

@@ -212,9 +212,11 @@ function conditionsOf(
     }
     conditions.push(equal(Array.from(condition.in, (value) => stored(`${at}.in`, value))));
   }
-  const [from, to] = ["from", "to"].map((end) =>
-    end in condition ? meant(stored(`${at}.${end}`, condition[end])) : undefined
-  );
+  const [from, to] = ["from", "to"].map((end) => {
+    if (!(end in condition)) return undefined;
+    if (condition[end] !== undefined) return meant(stored(`${at}.${end}`, condition[end]));
+    throw invalid(`${at}.${end} must be a number or a text; for an open end, leave out ${end}`, undefined);
+  });
   if (from === null || to === null || typeof (from ?? to) !== typeof (to ?? from)) {
     throw invalid(`from and to of ${at} must be both numbers or both texts`, condition);
   }

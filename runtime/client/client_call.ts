@@ -26,7 +26,7 @@ import { CallAttempts, type RetriedCall } from "./call_attempts.ts";
 import { CallLifetime, type EndableCall } from "./call_lifetime.ts";
 import { errorForCaller } from "./callers.ts";
 import type { CallPlan } from "./client_core.ts";
-import { whileSending } from "./inputs.ts";
+import { explainedTimeout } from "./inputs.ts";
 import { PassedInput } from "./passed_input.ts";
 import { canceled } from "./pending_call.ts";
 import { missingError } from "./pick_node.ts";
@@ -240,14 +240,25 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
     const { client: { callers, calls }, pending, site } = this.#plan;
     this.#life.end();
     if (pending.settled) return;
-    const isLate = this.#attempts.current?.isSendingInput === true && this.#life.left(this.#now()) <= 0;
-    const error = errorForCaller(isLate ? whileSending(thrown) : thrown, {
+    const error = errorForCaller(explainedTimeout(thrown, this.#whyLate()), {
       where: this.#attempts.where,
       callers,
       site,
     });
     calls.fail(this.#attempts.made, error);
     pending.fail(error, callers === "await" ? callers : undefined);
+  }
+
+  /** Says what may have used up the call's time, if its time is over. */
+  #whyLate(): string | undefined {
+    const { current } = this.#attempts;
+    if (current === undefined || this.#life.left(this.#now()) > 0) return undefined;
+    if (current.isSendingInput) {
+      return "the input was still being sent, and the timeout includes the time for that";
+    }
+    return this.kind === "server"
+      ? "a stream whose first item may be late needs timeout: Infinity"
+      : undefined;
   }
 
   /** Ends the call on both sides. The caller gets the error at once. */

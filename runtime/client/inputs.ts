@@ -5,7 +5,7 @@
  */
 
 import type { Marshal } from "../codec/codec.ts";
-import { messageOf, MuonError, withReason } from "../model/errors.ts";
+import { givenReason, messageOf, MuonError, withReason } from "../model/errors.ts";
 import type { ClientStream } from "../transport/transport.ts";
 import { giveBack } from "../util/message_buffer.ts";
 
@@ -43,13 +43,17 @@ function unwritable(
   return withReason(error, "unencodable");
 }
 
-/** Returns a timeout that says that the input was not complete. Returns any other error as it is. */
-export function whileSending(error: unknown): unknown {
-  if (!(error instanceof MuonError) || error.status !== "deadline_exceeded") return error;
-  const { id, where, answered } = error;
-  const detail =
-    `${error.detail}: the input was still being sent, and the timeout includes the time for that`;
-  return new MuonError("deadline_exceeded", detail, { id, where, answered, cause: error });
+/** Returns a timeout whose text ends with an explanation. Returns any other error as it is. */
+export function explainedTimeout(error: unknown, why: string | undefined): unknown {
+  if (why === undefined || !(error instanceof MuonError) || error.status !== "deadline_exceeded") {
+    return error;
+  }
+  const { id, where, answered, notProcessed, details } = error;
+  const options = { id, where, answered, notProcessed, ...details && { details }, cause: error };
+  return withReason(
+    new MuonError("deadline_exceeded", `${error.detail}: ${why}`, options),
+    givenReason(error),
+  );
 }
 
 /**

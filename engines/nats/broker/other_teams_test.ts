@@ -81,6 +81,18 @@ describe("other teams on NATS", { skip }, () => {
     }
   });
 
+  test("a work queue can be joined only from its first event, and the error says so", async () => {
+    await using other = await operatorOf(address);
+    const name = unusedName();
+    await other.manager.streams.add({ name, subjects: [name], retention: "workqueue" });
+    await using mesh = await connect(shopOptions({ [name]: url }).mesh);
+    await assert.rejects(
+      mesh.broker.subscribe(name, () => {}, { queue: "q" }),
+      /subscribe with from: "first"/,
+    );
+    await mesh.broker.subscribe(name, () => {}, { queue: "q", from: "first" });
+  });
+
   test("a consumer that muon cannot continue is refused", async () => {
     await using other = await operatorOf(address);
     const name = unusedName();

@@ -36,6 +36,7 @@ export const CODES = {
   subjectsOverlap: 10_065,
   wrongSequence: 10_071,
   notClustered: 10_074,
+  workQueueFromFirst: 10_101,
   sizeRequired: 10_113,
   offline: 10_118,
   tooManyPending: 10_121,

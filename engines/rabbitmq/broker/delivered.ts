@@ -118,7 +118,8 @@ export class Delivered implements Reserved {
   markAsStray(): void {
     const { queue } = this.#origin.feed;
     this.unreadable = this.hasTopic
-      ? `the queue "${queue}" is also bound to "${this.topic}", which this subscription does not handle`
+      ? `the queue "${queue}" is also bound to "${this.topic}", which this subscription does not handle; ` +
+        'for all routing keys, as of a fanout exchange, subscribe to ">"'
       : `its routing key names none of the topics that share the queue "${queue}"`;
   }
 

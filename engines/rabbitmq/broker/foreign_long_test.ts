@@ -107,6 +107,7 @@ describe("a queue with several bindings", { skip }, () => {
     other.send("b", "b");
     await until(() => got.length === 1 && broker.deadLetters.total === 1);
     assert.deepEqual(ids(got), ["plain"]);
+    assert.match((await Array.fromAsync(broker.deadLetters))[0].reason, /fanout exchange, subscribe to ">"/);
   });
 });
 

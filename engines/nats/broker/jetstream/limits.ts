@@ -40,6 +40,11 @@ export async function addWithinLimits(
   try {
     return await consumers.add(stream, config);
   } catch (error) {
+    if (isCode(error, CODES.workQueueFromFirst)) {
+      throw new Error(`the stream "${stream}" is a work queue: subscribe with from: "first"`, {
+        cause: error,
+      });
+    }
     // For a setting of 0, the server chooses a value that is allowed.
     if (isCode(error, CODES.inactiveTooLong) && config.inactive_threshold) {
       return await addWithinLimits(consumers, stream, { ...config, inactive_threshold: 0 });
