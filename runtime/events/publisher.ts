@@ -132,7 +132,7 @@ export class Publisher {
   #warnedOfKey = false;
   #warnedOfRequired = false;
   /** Learns of each event that the broker has taken. */
-  onPublished: ((topic: string) => void) | undefined;
+  onPublished: (() => void) | undefined;
 
   constructor(options: PublisherOptions) {
     this.#options = options;
@@ -414,7 +414,7 @@ export class Publisher {
         ? { signal }
         : { signal, inSequence: vouched.inSequence },
     );
-    this.onPublished?.(name);
+    this.onPublished?.();
     // An outbox keeps such an event, and says so itself.
     if (receipt?.accepted === 0 && !vouched?.relayed && !isExternal) void this.#checkElsewhere(name);
     if (options.required && receipt.accepted === 0) {

@@ -326,7 +326,8 @@ export class MeshCore implements Mesh, Outgoing {
   /** Calls other services that are stopping in this process directly, without the network, and tells them of its events. */
   preferNear(neighbour: Neighbour): void {
     this.#client.preferNear((call) => neighbour.pick(call));
-    this.#publisher.onPublished = (topic) => neighbour.announceEvent(topic);
+    if (this.traffic.published.length > 0) neighbour.announceEvent();
+    this.#publisher.onPublished = () => neighbour.announceEvent();
   }
 
   /** Waits until the work of `waitUntil` has ended, or the signal is aborted. */

@@ -64,7 +64,7 @@ export interface NeighbourOptions {
   /** Event handlers in progress. */
   readonly handling: ReadonlySet<Promise<unknown>>;
   /** Learns of an event that a stopping service of the process has published. */
-  readonly expectEvent: (topic: string) => void;
+  readonly expectEvent: () => void;
 }
 
 /** The services of one `createService`, as the others in its process call them. Those may be of another copy of muon, so they read no private field. */
@@ -72,6 +72,8 @@ export class Neighbour implements AsyncDisposable {
   readonly #options: NeighbourOptions;
   /** Until the end of its start, only its own mesh may call it. */
   isStarting = true;
+  /** Whether its mesh has published an event. A route may wait for the effect of such an event. */
+  hasPublished = false;
   /** Resolves for each kind of work when that is finished. */
   readonly progress: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
     methods: Promise.withResolvers(),
@@ -97,14 +99,20 @@ export class Neighbour implements AsyncDisposable {
   }
 
   /** Tells all stopping services of an event that its mesh has published. */
-  announceEvent(topic: string): void {
+  announceEvent(): void {
+    this.hasPublished = true;
     // An older copy of muon lacks the method.
-    for (const neighbour of this.#options.neighbours.stopping) neighbour.expectEvent?.(topic);
+    for (const neighbour of this.#options.neighbours.stopping) neighbour.expectEvent?.();
   }
 
   /** Learns of an event that a stopping service has published. */
-  expectEvent(topic: string): void {
-    this.#options.expectEvent(topic);
+  expectEvent(): void {
+    this.#options.expectEvent();
+  }
+
+  /** Whether any stopping service has published an event. */
+  get mayAwaitEvents(): boolean {
+    return [...this.#options.neighbours.stopping].some(({ hasPublished }) => hasPublished);
   }
 
   /** Whether it has a service of this name. */

@@ -53,7 +53,7 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
     const routes = ports.drainPublic(signal);
     // The events of a stored queue wait for another node, so a slow route is no reason to take more of them.
     void untilHandlersDone(parts, { work: "methods", done: calls }, signal)
-      .then(() => parts.subscriptions.leaveStoredQueues(signal));
+      .then(() => parts.neighbour?.mayAwaitEvents || parts.subscriptions.leaveStoredQueues(signal));
     await untilHandlersDone(parts, { work: "calls", done: Promise.all([calls, routes]) }, signal);
     await Promise.all([
       calls,

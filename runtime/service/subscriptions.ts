@@ -8,7 +8,7 @@ import { captureContext } from "../system/async_context.ts";
 import type { DeliveryResult, Subscription } from "../broker/broker.ts";
 import { PausableSubscription } from "../broker/pausable_subscription.ts";
 import { brokerOf } from "../broker/routes.ts";
-import { isPattern, type ServiceDefinition, type SubscriptionDefinition } from "../model/definition.ts";
+import type { ServiceDefinition, SubscriptionDefinition } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type ListedQueue, sumOfQueues } from "../model/event.ts";
 import type { Timer } from "../system/clock.ts";
@@ -45,8 +45,8 @@ interface Open {
   readonly work: SharedWork | undefined;
   /** Subscribes once more. */
   readonly subscribe: () => Promise<Subscription>;
-  /** Whether a stop keeps it until the routes have ended. */
-  isKept?: boolean;
+  /** Whether another subscription has taken its place. */
+  isReplaced?: boolean;
   /** Resolves when it has ended, if a stop has ended it before the others. */
   drained?: Promise<void> | undefined;
   /** Why it has ended by itself. */
@@ -296,22 +296,20 @@ export class Subscriptions {
   /** Begins to end the subscriptions whose events the broker stores. {@link Subscriptions.drain} waits for them. */
   leaveStoredQueues(signal: AbortSignal): void {
     for (const open of this.#open) {
-      if (open.work === undefined || open.isKept) continue;
+      if (open.work === undefined) continue;
       open.drained = drainAll([open.made], signal);
       open.drained.catch(() => {});
     }
   }
 
-  /** Keeps the stored queues of a topic, or joins them again: a route may wait for the effect of an event that it has published. */
-  keepStoredQueues(published: string): void {
+  /** Joins the stored queues again that a stop has left: a route may wait for the effect of an event that it has published. */
+  rejoinStoredQueues(): void {
     for (const open of [...this.#open]) {
-      const { topic } = open.stats.labels;
-      if (open.isKept || topic !== published && !isPattern(topic)) continue;
-      open.isKept = true;
-      if (open.drained === undefined) continue;
+      if (open.drained === undefined || open.isReplaced) continue;
       const made = new PausableSubscription(open.subscribe);
       this.#options.own(made);
       this.#open.push({ ...open, made, drained: undefined });
+      open.isReplaced = true;
       // The subscription reports a failure as its problem, and the event waits for another node.
       made.resume().catch(() => {});
     }

@@ -334,6 +334,40 @@ for (const publisher of ["videos", "site"]) {
   });
 }
 
+test("a stop keeps the stored queues of a process that has published: a route may wait for a reply", async () => {
+  const [asked, encoded] = [Promise.withResolvers(), Promise.withResolvers()];
+  const app = new Hono().get("/encode", async (c) => {
+    await site.publish("encode", 1);
+    asked.resolve();
+    return c.text(await encoded.promise);
+  });
+  const seen = [];
+  const web = defineWeb({ app });
+  await using site = createService({
+    name: "site",
+    log: SILENT,
+    stopTimeout,
+    publicAddress: "127.0.0.1:0",
+    web,
+  })
+    .subscribe("encoded", (n) => void seen.push(n), { queue: "replies" });
+  await site.start();
+  await using other = await connect({ log: SILENT });
+  using _ = { [Symbol.dispose]: () => encoded.resolve("lost") };
+  const response = doorAt(site.publicAddress).send("GET /encode");
+  await asked.promise;
+
+  const stopped = site.stop();
+  await untilClosed(doorAt(site.publicAddress));
+  for (let n = 0; n < 10; n++) {
+    await other.publish("encoded", n);
+    await until(() => seen.includes(n));
+  }
+  encoded.resolve("done");
+  assert.equal((await response).text, "done");
+  await stopped;
+});
+
 /** Each round gives the queue the time in which the other subscription gets two events. Returns the last event. */
 async function untilQueueIsLeft(mesh, seen) {
   let last = 0;
