@@ -134,6 +134,19 @@ describe("behind PgBouncer", { skip }, () => {
     );
   });
 
+  test("a user's trigger finds the tables of the role's own search path", async () => {
+    const database = await newDatabase();
+    await using shop = await startProcess(database.pooled, "shop");
+    await psql(
+      database,
+      "CREATE TABLE audit (key text)",
+      "CREATE FUNCTION note() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (NEW.key); RETURN NEW; END'",
+      "CREATE TRIGGER noting AFTER INSERT ON muon_shop.muon_kv FOR EACH ROW EXECUTE FUNCTION note()",
+    );
+    await shop.kv.commit(["a", "b"].map((key) => ({ key, value: utf8("1") })));
+    assert.match(await psql(database, "SELECT string_agg(key, ',' ORDER BY key) FROM audit"), /\ba,b\b/);
+  });
+
   test("a role that may create nothing uses the tables of muon sql, whatever its search path is", async () => {
     const database = await newDatabase();
     await psql(database, "CREATE ROLE clerk LOGIN", "ALTER ROLE clerk SET search_path = muon_other");

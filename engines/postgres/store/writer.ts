@@ -162,8 +162,10 @@ export class PostgresWriter implements AsyncDisposable {
     );
     const takesTurn = commits.length > 1 && this.uniqueTables.size > 0 &&
       tablesOf(commits).some((table) => this.uniqueTables.has(table));
-    // The function finds its tables by the search path. This setting ends with the statement's transaction.
-    const path = session.qualifier && `set_config('search_path', '${session.qualifier}', true)`;
+    // The function finds its tables by the search path. This setting ends with the statement's transaction, and keeps the
+    // role's own schemas for a user's triggers.
+    const path = session.qualifier &&
+      `set_config('search_path', concat_ws(',', '${session.qualifier}', nullif(current_setting('search_path'), '')), true)`;
     const first = [takesTurn && IN_TURN, path].filter(Boolean).join();
     return session.prepared(FORMATS[version]!.write + (first && ` FROM ${first}`), [json]);
   }
