@@ -81,6 +81,17 @@ describe("other teams on NATS", { skip }, () => {
     }
   });
 
+  test("two subjects of a stream cannot share a queue, also at the first start", async () => {
+    await using other = await operatorOf(address);
+    const name = unusedName();
+    await other.manager.streams.add({ name, subjects: [`${name}.>`] });
+    await using shop = createService(shopOptions({ [`${name}.>`]: url }).service);
+    for (const end of ["placed", "cancelled"]) {
+      shop.subscribe(`${name}.${end}`, () => {}, { queue: "billing" });
+    }
+    await assert.rejects(shop.start(), /has other subjects/);
+  });
+
   test("a work queue can be joined only from its first event, and the error says so", async () => {
     await using other = await operatorOf(address);
     const name = unusedName();

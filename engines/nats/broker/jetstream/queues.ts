@@ -64,8 +64,26 @@ export interface Consumers {
   readonly copies: ConsumerInfo;
 }
 
-/** Adds what is missing of a queue's consumers. */
-export async function addConsumers(
+/** The latest {@link addConsumers} of each queue on a connection. */
+const adding = new WeakMap<JetStream, Map<string, Promise<unknown>>>();
+
+/**
+ * Adds what is missing of a queue's consumers. The members of a queue take turns, so that the second finds the consumer
+ * of the first. Otherwise, NATS 2.9 would change its subject.
+ */
+export function addConsumers(jetstream: JetStream, options: ConsumersOptions): Promise<Consumers> {
+  const queues = adding.get(jetstream) ?? new Map<string, Promise<unknown>>();
+  adding.set(jetstream, queues);
+  const key = `${options.stream} ${options.name}`;
+  const added = Promise.resolve(queues.get(key)).then(() => addInTurn(jetstream, options));
+  const turn: Promise<unknown> = added.catch(() => {}).then(() =>
+    queues.get(key) === turn && queues.delete(key)
+  );
+  queues.set(key, turn);
+  return added;
+}
+
+async function addInTurn(
   { manager: { consumers }, layout: { prefix, redelivery } }: JetStream,
   { stream, name, topic, durable, from, lease, check }: ConsumersOptions,
 ): Promise<Consumers> {
@@ -100,10 +118,10 @@ export async function addConsumers(
     filter_subject: `${redelivery.prefix}${stream}.${name}`,
     deliver_policy: "all",
   });
-  return {
-    ...await add(stream, { name, filter_subject: prefix + topic, ...startOf(from) }, existing),
-    copies,
-  };
+  const own = await add(stream, { name, filter_subject: prefix + topic, ...startOf(from) }, existing);
+  // Another process may have created it meanwhile.
+  if (existing === null && !own.added) check(own.info);
+  return { ...own, copies };
 }
 
 /** Whether a consumer delivers other subjects than a topic's. Another program may have created it under a queue's name. */
