@@ -17,7 +17,7 @@ export const LOOKS: unique symbol = Symbol("muon.broker.looks");
 
 /** The brokers of a process. */
 export interface Routes {
-  /** The process's own broker. It lists no queue and no dead letter of an external topic. */
+  /** The process's own broker. It lists no queue of an external topic. */
   readonly own: Broker;
   /** The brokers of the external topics. */
   readonly external: readonly Broker[];

@@ -5,7 +5,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import * as z from "zod";
-import { connect, createService, topic } from "../../mod.ts";
+import { connect, createService, SILENT, topic } from "../../mod.ts";
 import { accountOf, allowAnyone, event, kv } from "../../os/mod.ts";
 import { createMemoryBroker } from "../../runtime/broker/memory.ts";
 import { system } from "../../preset.ts";
@@ -13,6 +13,7 @@ import { lineLogger } from "../../runtime/system/log.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
+import { runMuon } from "../support/command.ts";
 
 const externalTopics = { orders: "kafka://company.invalid" };
 const rows = kv("rows", z.number());
@@ -174,6 +175,26 @@ test("a process without the route leaves an outbox's event for an external topic
   await using routed = await shop({ settings });
   await until(() => routed.sent.length === 1);
   assert.deepEqual(stranger.sent, []);
+});
+
+test("the command finds the letters from before a topic was external, and asks only the brokers of --topic", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-external-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const own = {
+    registry: "memory",
+    broker: "sqlite",
+    brokerAddress: join(folder, "events.db"),
+    logLevel: "error",
+  };
+  {
+    await using before = createService({ ...own, name: "shop", transport: "memory", log: SILENT })
+      .subscribe("bell", () => ({ deadLetter: "old" }), { queue: "q" });
+    await before.start();
+    await before.publish("bell", 1);
+    await until(() => before.deadLetters.total === 1);
+  }
+  const code = { ...own, externalTopics: { bell: "nats://company.invalid", ...externalTopics } };
+  assert.match(await runMuon("events --discard all --topic bell", { code }), /^Deleted 1 dead letter/);
 });
 
 test("each topic has the abilities of its broker, and a broker that is not used is not asked", async () => {

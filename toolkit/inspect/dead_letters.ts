@@ -5,7 +5,7 @@
  */
 
 import type { DeadLetters } from "../../runtime/broker/broker.ts";
-import { brokersIn, lettersOf } from "../../runtime/broker/routes.ts";
+import { brokerOf, brokersIn, lettersOf } from "../../runtime/broker/routes.ts";
 import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterList, LetterQuery, Redriven } from "../../runtime/model/event.ts";
@@ -103,7 +103,7 @@ function inputOf(query: LetterQuery): object {
 /** Uses the letters that brokers store, and asks the nodes for those that they have in memory. */
 async function askKeepers<R, T>(
   line: Line,
-  how: Asking,
+  how: Choosing,
   { stored, ...call }: {
     readonly stored: (letters: DeadLetters | undefined) => Promise<T>;
     readonly endpoint: string;
@@ -112,9 +112,13 @@ async function askKeepers<R, T>(
   },
 ): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
   const broker = await line.broker();
-  const durable = brokersIn(broker).filter(({ can }) => can.durable);
+  // The broker of another external topic may be down.
+  const keepers = brokersIn(broker).filter((one, at) =>
+    at === 0 || how.topic === undefined || one === brokerOf(broker, how.topic)
+  );
+  const durable = keepers.filter(({ can }) => can.durable);
   const ofBrokers = durable.length === 0 ? [] : [await stored(lettersOf(broker, durable))];
-  if (durable.length === brokersIn(broker).length) return { results: ofBrokers, unread: [] };
+  if (durable.length === keepers.length) return { results: ofBrokers, unread: [] };
   const { results, unread } = await askNodes(line, { ...how, ...call });
   // A node whose brokers are all durable says so.
   const isMissing = ({ error }: Unread): boolean =>

@@ -71,6 +71,25 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
     assert.deepEqual(await Array.fromAsync(shop.deadLetters), []);
   });
 
+  test("a letter whose routing key is no listed topic is found by its queue", async () => {
+    const [own, others] = [await create(), await create()];
+    await using client = await foreignClient(url);
+    await using running = new AsyncDisposableStack();
+    const shops = [];
+    for (const { topic, queue, exchange, url } of [others, own]) {
+      const shop = running.use(createService(shopOptions({ [topic]: url }).service));
+      await shop.subscribe(topic, () => {}, { queue }).start();
+      await client.bindQueue(queue, exchange, "stray");
+      client.publish(exchange, "stray", Buffer.from("1"));
+      await until(() => shop.deadLetters.total === 1);
+      shops.push(shop);
+    }
+    const { deadLetters } = shops.at(-1);
+    const letters = await Array.fromAsync(deadLetters);
+    assert.deepEqual(letters.map(({ topic, queue }) => [topic, queue]), [["stray", own.queue]]);
+    assert.equal(await deadLetters.remove(letters[0]), true);
+  });
+
   test("with dead_letters=reject, the queue's own exchange gets a letter under its routing key, also after a retry", async () => {
     await using client = await foreignClient(url);
     const failed = await create();

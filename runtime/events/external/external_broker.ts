@@ -39,6 +39,8 @@ export interface ExternalBrokerOptions extends Destination {
   readonly connect: (signal: AbortSignal) => Promise<Connected>;
   /** Whether a topic is one of this broker. The server also has the queues of other topics. */
   readonly carries: (topic: string) => boolean;
+  /** Names this broker in errors. */
+  readonly firstTopic: string;
   /** Gives each message its time, for a broker in memory. @default {the server has the times} */
   readonly clock?: Pick<Clock, "wall"> | undefined;
 }
@@ -75,7 +77,10 @@ export class ExternalBroker implements Broker {
       this.#connecting = undefined;
       if (signal.aborted) throw cause;
       // An outbox must keep its event also after a mistake in the address.
-      throw new MuonError("unavailable", MuonError.from(cause).detail, {
+      const detail = `Check the URL of the external topic "${this.#options.firstTopic}". ${
+        MuonError.from(cause).detail
+      }`;
+      throw new MuonError("unavailable", detail, {
         id: "muon.broker",
         cause,
         notProcessed: true,

@@ -6,16 +6,18 @@
 
 import { placeName } from "../broker_name.ts";
 import { MuonError } from "../../model/errors.ts";
-import type { Broker, DeadLetter, DeadLetters } from "../../broker/broker.ts";
+import type { Broker, DeadLetter, DeadLetters, QueueState } from "../../broker/broker.ts";
 import { ExternalBroker } from "./external_broker.ts";
 
 /**
- * Each broker contributes the letters of its own topics. A company's server also has the letters of other teams, and
- * several brokers of a process may be on one server.
+ * Each external broker contributes the letters of its own topics and queues. A company's server also has the letters of
+ * other teams, and several brokers of a process may be on one server.
  */
 export class JoinedLetters implements DeadLetters {
   readonly #brokers: readonly Broker[];
   readonly #brokerOf: (topic: string) => Broker;
+  /** Where the letters are that are not on the broker of their topic. */
+  readonly #strays = new WeakMap<DeadLetter, Broker>();
 
   constructor(brokers: readonly Broker[], brokerOf: (topic: string) => Broker) {
     this.#brokers = brokers;
@@ -51,16 +53,29 @@ export class JoinedLetters implements DeadLetters {
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<DeadLetter, void> {
+    await Promise.all(
+      this.#brokers.map((one) => one instanceof ExternalBroker && one.can.durable && one.connect()),
+    );
     for (const broker of this.#brokers) {
-      if (broker instanceof ExternalBroker && broker.can.durable) await broker.connect();
+      let queues: readonly QueueState[] | undefined;
       for await (const letter of connected(broker)?.deadLetters ?? []) {
-        if (this.#brokerOf(letter.topic) === broker) yield letter;
+        const owner = this.#brokerOf(letter.topic);
+        if (owner !== broker) {
+          if (placeOf(owner) === placeOf(broker)) continue;
+          // The process's own broker has letters from before a topic was external. A queue of RabbitMQ can get any topic.
+          if (broker instanceof ExternalBroker) {
+            queues ??= await broker.queues?.() ?? [];
+            if (!queues.some(({ queue }) => queue === letter.queue)) continue;
+          }
+          this.#strays.set(letter, broker);
+        }
+        yield letter;
       }
     }
   }
 
-  #keeperOf({ topic }: DeadLetter): DeadLetters | undefined {
-    return connected(this.#brokerOf(topic))?.deadLetters;
+  #keeperOf(letter: DeadLetter): DeadLetters | undefined {
+    return connected(this.#strays.get(letter) ?? this.#brokerOf(letter.topic))?.deadLetters;
   }
 
   /** The places of letters that this process is connected to, each once. */
@@ -78,6 +93,12 @@ export class JoinedLetters implements DeadLetters {
 
 function connected(broker: Broker): Broker | undefined {
   return broker instanceof ExternalBroker ? broker.connected : broker;
+}
+
+/** Only a driver knows the default port, so the place is exact once the broker is connected. */
+function placeOf(broker: Broker): string {
+  const { name, address } = connected(broker) ?? broker;
+  return placeName(name, address);
 }
 
 function sum(numbers: readonly number[]): number {

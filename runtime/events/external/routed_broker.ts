@@ -33,6 +33,7 @@ export function routeTopics(own: Broker, { urls, connect, clock }: RouteOptions)
     destination,
     new ExternalBroker({
       carries: (topic) => table.find(topic) === destination,
+      firstTopic: Object.keys(urls).find((topic) => table.find(topic) === destination)!,
       ...connect === undefined
         ? {
           name: own.name,
