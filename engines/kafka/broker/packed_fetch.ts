@@ -67,7 +67,9 @@ function readResponse(kafka: Kafka, reader: Reader): PackedResponse {
       reader.readInt32(); // The preferred replica.
       const bytes = reader.readNullableBytes();
       // A copy, or the records of one partition would keep the whole response in memory.
-      const batches = bytes === null ? [] : unpack(kafka, Uint8Array.prototype.slice.call(bytes) as Bytes);
+      const batches: PackedPartition["batches"] = bytes === null
+        ? []
+        : unpack(kafka, Uint8Array.prototype.slice.call(bytes) as Bytes);
       return { topicId, index, errorCode, aborted, batches };
     });
   }).flat();
