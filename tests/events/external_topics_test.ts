@@ -113,6 +113,18 @@ test("an external topic neither accepts nor carries an account, a token or a fen
   assert.equal(service.lines.filter((line) => line.includes("credentials are left out")).length, 1);
 });
 
+test("a read of an external topic has no header that muon trusts", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "muon-external-"));
+  await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
+  const options = { ...inMemory(), broker: "sqlite", brokerAddress: join(folder, "events.db"), log: SILENT };
+  await using company = await connect(options);
+  const header = { "Micro-Verified-Account": ACCOUNT, team: "a" };
+  await company.broker.publish("orders", { id: "1", header, body: utf8("1") });
+  await using mesh = await connect({ ...options, externalTopics });
+  const stored = await Array.fromAsync(mesh.broker.read("orders", { from: "first" }));
+  assert.deepEqual(stored.map(({ message }) => message.header), [{ team: "a" }]);
+});
+
 for (const name of ["orders", "own"]) {
   for (const way of ["publish", "an outbox"]) {
     test(`${way} writes headers, bytes and tombstones to the topic ${name}`, async () => {
