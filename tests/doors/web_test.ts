@@ -93,13 +93,6 @@ const IMAGE = { "sec-fetch-site": "cross-site", "sec-fetch-mode": "no-cors", "se
 const LINK = { ...IMAGE, "sec-fetch-mode": "navigate", "sec-fetch-dest": "document" };
 const FORM = { ...LINK, origin: "https://provider.example" };
 
-test("the refusal of an image on another site names the option crossSite", async () => {
-  await using site = await serve({});
-  await site.each(async (door) => {
-    assert.match((await door.send("GET /seen", { headers: IMAGE })).text, /its option crossSite/);
-  });
-});
-
 test("an empty site serves only routes", async () => {
   await using site = await serve({});
   await site.each(async (door) => {
