@@ -236,7 +236,7 @@ test("doctor shows the last error of a method and of a job, and prefers a fault 
   await world.calls(1, charge(world, true));
   assert.match(
     await world.doctor(),
-    /calls failed in the last minute\n {4}the bank is away\n {4}→ muon trace/,
+    /calls failed in the last minute\n {4}→ muon trace\n {4}cause: the bank is away/,
   );
   assert.deepEqual(JSON.parse(await world.doctor("--json")).flatMap(({ cause }) => cause ?? []), [
     "the bank is away",

@@ -77,8 +77,8 @@ export default defineCommand({
       const { green, yellow, red, dim } = styleOf(io);
       for (const { ok, what, next, cause } of explained) {
         const mark = ok === true ? green("✓") : ok === "warn" ? yellow("!") : red("✗");
-        io.out(`${mark} ${clean(what)}\n${cause === undefined ? "" : `    ${clean(cause)}\n`}`);
-        if (next !== undefined) io.out(dim(`    → ${clean(next)}\n`));
+        io.out(`${mark} ${clean(what)}\n${next === undefined ? "" : dim(`    → ${clean(next)}\n`)}`);
+        if (cause !== undefined) io.out(`    cause: ${clean(cause)}\n`);
       }
     }
     return findings.some(({ ok }) => ok === false) ? 1 : 0;
