@@ -24,6 +24,7 @@ import { decodeAnswers, unreadable } from "./answers.ts";
 import { type CallEncoding, encodingOf } from "./call_encoding.ts";
 import { addAwaiting, errorForCaller } from "./callers.ts";
 import type { CallPlan, NearPick } from "./client_core.ts";
+import { withGrpcAdvice } from "./dial_errors.ts";
 import { pickOfAddress, transportOfAddress } from "./direct_address.ts";
 import { type CalledMethod, isCrowded } from "./extra_connections.ts";
 import { pump } from "./inputs.ts";
@@ -317,7 +318,7 @@ export class Attempt implements ReplySink, CalledMethod {
     const { connections } = this.#plan.client;
     const { signal } = this.#call;
     if (isNear(this.#pick)) return this.#pick.connection();
-    return connections.connect(this.#peer, {
+    const connecting = connections.connect(this.#peer, {
       name: this.#transport,
       method: this,
       signal,
@@ -326,6 +327,11 @@ export class Attempt implements ReplySink, CalledMethod {
         return this.#mayLeave();
       },
     });
+    const { options, target } = this.#plan;
+    if (!target.takesMessages || options?.address === undefined || this.#transport !== undefined) {
+      return connecting;
+    }
+    return connecting.catch((error) => Promise.reject(withGrpcAdvice(error, this.node.address)));
   }
 
   /** Whether the call need not wait for this node. */

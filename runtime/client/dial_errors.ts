@@ -4,7 +4,7 @@
  * @module
  */
 
-import { messageOf, MuonError } from "../model/errors.ts";
+import { givenReason, messageOf, MuonError, withReason } from "../model/errors.ts";
 import type { Node } from "../model/record/record.ts";
 import type { Transport } from "../transport/transport.ts";
 
@@ -38,6 +38,20 @@ export async function explainDialError(
     error.status,
     `${error.detail}; it wants TLS: call ${scheme}://${node.address}`,
     { id: error.id, where, notProcessed: error.notProcessed, cause: error },
+  );
+}
+
+/**
+ * Adds advice to the error of a WebSocket that a client of a `.proto` file could not open. Its server is likely to speak
+ * only gRPC, which an address without a scheme does not choose. Returns any other error as it is.
+ */
+export function withGrpcAdvice(error: unknown, address: string): unknown {
+  if (!(error instanceof MuonError) || error.id !== "muon.platform") return error;
+  const { status, detail, id, where, notProcessed } = error;
+  const advised = `${detail}; for a server of gRPC, call grpc://${address}, or grpcs:// with TLS`;
+  return withReason(
+    new MuonError(status, advised, { id, where, notProcessed, cause: error }),
+    givenReason(error),
   );
 }
 

@@ -30,6 +30,14 @@ test("grpc-js and connect-node make and serve all four kinds of calls, with and 
       });
       assert.deepEqual(visited, VISITED, `muon calls ${library}`);
     }
+    await assert.rejects(shop.getItem({ id: 1n }, { address: `127.0.0.1:${port}`, timeout: 60_000 }), {
+      detail: new RegExp(`; for a server of gRPC, call grpc://127.0.0.1:${port}, or grpcs:// with TLS$`),
+      notProcessed: true,
+    });
+    await assert.rejects(
+      shop.getItem({ id: 1n }, { address: `ws://127.0.0.1:${port}`, timeout: 60_000 }),
+      ({ detail }) => !detail.includes("grpc://"),
+    );
   }
 });
 
