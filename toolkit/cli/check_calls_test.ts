@@ -12,7 +12,7 @@ import {
   SILENT,
   Subscribe,
 } from "../../mod.ts";
-import { Every } from "../../os/mod.ts";
+import { Every, Workflow, workflows } from "../../os/mod.ts";
 import { createVirtualSystem, VirtualClock, VirtualFiles, VirtualNetwork } from "../../testing.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { Monitor } from "../dashboard/monitor.ts";
@@ -333,3 +333,41 @@ test("a service without a node is found by the calls that fail", async () => {
     "bank has no node, and calls of payments to it have failed → start it, or compare the names: muon list",
   ]);
 });
+
+for (const [name, timeOfAttempt] of [["between its attempts", 0], ["during an attempt", 20_000]]) {
+  test(`a step that is retried is found ${name}, with its error`, async () => {
+    let isDown = true;
+    let attempts = 0;
+    await using world = await openMesh();
+    @Service("orders")
+    class Orders {
+      @Workflow({ perAccount: false })
+      async checkout(_, flow) {
+        await flow.step("charge", async () => {
+          if (++attempts > 3) await new Promise((resolve) => world.clock.after(timeOfAttempt, resolve));
+          if (isDown) throw new MuonError("unavailable", "the bank is closed");
+        }, { retry: { backoff: 10_000, maxBackoff: 10_000 } });
+        await flow.sleep("cool off", 3_600_000);
+      }
+    }
+    await world.start(Orders);
+    await world.finished(workflows(world.mesh, "orders").checkout("7").start());
+    await world.clock.advance(100);
+    assert.deepEqual((await world.findings()).doctor, [], "one failure is no warning");
+    assert.match(await world.doctor(), /✓ orders checkout retries a step in 1 run/);
+
+    while (attempts < 4) await world.clock.advance(1_000);
+    const { doctor, dashboard } = await world.findings();
+    for (const [first] of [doctor, dashboard]) {
+      assert.match(
+        first,
+        /^orders checkout retries a step in 1 run; the step "charge" has failed [34] times/,
+      );
+    }
+    assert.match(await world.doctor(), /muon workflows show orders checkout 7\n.*the bank is closed/);
+
+    isDown = false;
+    await world.clock.advance(60_000);
+    assert.doesNotMatch(await world.doctor(), /retries/);
+  });
+}

@@ -5,18 +5,21 @@
  */
 
 import { isOnEdge } from "../../os/nodes/places.ts";
-import type { FailureGroup } from "../../os/workflow/inspect/messages.ts";
+import type { FailureGroup, RunDetails, RunPage } from "../../os/workflow/inspect/messages.ts";
+import { labelOf } from "../../os/workflow/replay/tasks.ts";
 import { type KnownWorkflow, WorkflowNodes, type WorkflowOverview } from "../inspect/workflows.ts";
 import type { Finding, Survey } from "./findings.ts";
 import { ago } from "./view/duration.ts";
-import { countText, orphanAdvice, retryCommand } from "./view/workflows.ts";
+import { countText, orphanAdvice, retryCommand, showCommand } from "./view/workflows.ts";
 
 /** For how long a run may be due before it is reported, in ms. A node with room takes it within a second. */
 const BEHIND = 60_000;
 /** From so many recent runs, a group of failures is reported if they are most of its runs. */
 const SURGE = 10;
+/** From so many failed attempts of a step, its retries are a warning. A single failure is what retries are for. */
+const LASTING_FAILURES = 3;
 
-/** Returns the workflows whose runs are blocked, have failed, or wait for a node or for their code. */
+/** Returns the workflows whose runs are blocked, retry a step, have failed, or wait for a node or for their code. */
 export async function checkWorkflows(
   { line, records, signal }: Survey,
 ): Promise<readonly Finding[]> {
@@ -28,12 +31,13 @@ export async function checkWorkflows(
     const about = { kind: "workflow", service, name: workflow } as const;
     const known = { service, workflow, records: ofProcesses.filter(({ name }) => name === service) };
     const cause = blocked > 0 ? await whyBlocked(nodes, known) : undefined;
+    const retries = overview.error === undefined ? await retriesOf(nodes, known) : [];
     return [
       ...Array.from(
         problemsOf(overview, cause),
         (problem): Finding => ({ ok: "warn", isUrgent: true, ...problem, about }),
       ),
-      ...Array.from(failuresOf(overview), (failure): Finding => ({ ...failure, about })),
+      ...[...retries, ...failuresOf(overview)].map((finding): Finding => ({ ...finding, about })),
     ];
   }));
   return [
@@ -46,6 +50,30 @@ export async function checkWorkflows(
 function whyBlocked(nodes: WorkflowNodes, known: KnownWorkflow): Promise<string | undefined> {
   return nodes.ask(known, { action: "list", state: "blocked", limit: 1 })
     .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
+}
+
+/** Returns a finding if runs repeat a step. The oldest of these runs stands for all. */
+async function retriesOf(nodes: WorkflowNodes, known: KnownWorkflow): Promise<readonly Finding[]> {
+  const { service, workflow } = known;
+  // Older nodes do not know the action, a run may end meanwhile, and the overview has the error of a store that is down.
+  const { runs = [] } = await nodes.ask(known, { action: "retried" }).catch((): Partial<RunPage> => ({}));
+  if (runs.length === 0) return [];
+  const { id, account: starter, isOwned } = runs[0]!;
+  const account = isOwned ? starter : undefined;
+  const { tasks = [] } = await nodes.ask(known, { action: "show", id, account })
+    .catch((): Partial<RunDetails> => ({}));
+  const task = tasks.find(({ outcome, failures }) => outcome === "open" && failures >= LASTING_FAILURES);
+  const what = `${service} ${workflow} retries a step in ${
+    runs.length === 1 ? "1 run" : `at least ${runs.length} runs`
+  }`;
+  if (task === undefined) return [{ ok: true, what }];
+  return [{
+    ok: "warn",
+    isUrgent: true,
+    what: `${what}; ${labelOf(task)} has failed ${task.failures} times`,
+    cause: task.reason,
+    next: showCommand(service, { workflow, id, account }),
+  }];
 }
 
 /** A shop has declined cards every day, so only faults and surges are warnings. Failed runs never change the exit code. */

@@ -219,7 +219,8 @@ export function isUnreachable({ status }: MuonError): boolean {
 /** Whether a node has refused a request because its release does not know it. */
 function isTooNew({ action, protocol }: OperatorRequest, error: MuonError): boolean {
   return error.status === "invalid_argument" &&
-    (action === "orphans" || (protocol !== undefined && error.id !== ERROR_ID) || lacksNoEffect(error));
+    (action === "orphans" || action === "retried" || (protocol !== undefined && error.id !== ERROR_ID) ||
+      lacksNoEffect(error));
 }
 
 /** A second node could renew a key that has taken effect meanwhile. Selected runs have marks against that. */

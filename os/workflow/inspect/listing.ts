@@ -7,7 +7,7 @@
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
 import type { EngineParts } from "../parts.ts";
-import { statusOf, type StoredHead, versionIn } from "../store/head.ts";
+import { type Head, statusOf, type StoredHead, versionIn } from "../store/head.ts";
 import { idOf, timeOf } from "../store/keys.ts";
 import { accountOf } from "./addressing.ts";
 import type { FailedIndex } from "./failed_index.ts";
@@ -26,6 +26,8 @@ const MOST_SEARCHED = 2_000;
 const LISTED_TASKS = 3;
 /** How many heads are read at a time. */
 const AT_ONCE = 50;
+/** How many of the runs that are due next are searched for retries. A retry is due soon, so few runs come before it. */
+const MOST_RETRIED = 100;
 
 /** Returns a page of runs. Blocked and failed runs have an index: for another state, the heads are searched. */
 export async function listRuns(
@@ -49,6 +51,23 @@ export async function listRuns(
 function listed(stored: StoredHead): ListedRun {
   const { unread: _, ...status } = statusOf(stored);
   return { ...status, ...accountOf(stored), open: status.open.slice(0, LISTED_TASKS) };
+}
+
+/** Returns the runs that will repeat a failed step or undo, oldest first. Blocked runs have their own index. */
+export async function retriedRuns({ runs }: EngineParts): Promise<ListedRun[]> {
+  const due = await runs.list(runs.keys.of("due"), { limit: MOST_RETRIED });
+  const heads: (StoredHead | undefined)[] = [];
+  for (let at = 0; at < due.length; at += AT_ONCE) {
+    heads.push(...await Promise.all(due.slice(at, at + AT_ONCE).map(({ key }) => runs.head(idOf(key)))));
+  }
+  return heads.flatMap((stored) => stored !== undefined && isRetried(stored.head) ? [listed(stored)] : [])
+    .sort((a, b) => a.started - b.started);
+}
+
+/** A step gets the time `until` only through a failed attempt. */
+function isRetried({ state, ended, open = [] }: Head): boolean {
+  return state !== "blocked" && ended === undefined &&
+    open.some(({ type, until }) => (type === "step" || type === "undo") && until !== undefined);
 }
 
 /** Counts the blocked runs, and finds the oldest due run. */

@@ -50,6 +50,8 @@ export interface Responses extends Readonly<Record<BulkAction | "delete", Change
   readonly failures: FailurePage;
   /** The workflows of all services that have due runs in the node's store, and are not `served`. */
   readonly orphans: { readonly orphans: readonly OrphanedWorkflow[] };
+  /** Of the runs that are due next, those that will repeat a failed step or undo. The oldest run comes first. */
+  readonly retried: Pick<RunPage, "runs">;
 }
 
 /** What an operator can do. */
@@ -79,7 +81,7 @@ export interface RunFilter extends RunCriteria {
 
 /**
  * A request of an operator. `list` and `select` take a filter, `failures` takes `after` and `limit`, `orphans` takes `served`,
- * and `summary` and `index` take nothing. All other actions take the id of a run.
+ * and `summary`, `index` and `retried` take nothing. All other actions take the id of a run.
  */
 export interface OperatorRequest<A extends Action = Action> extends RunFilter {
   /** What to do. */

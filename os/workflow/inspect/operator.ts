@@ -19,7 +19,7 @@ import type { RunStore } from "../store/run_store.ts";
 import { accountOf, storedIdOf } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
 import { FailedIndex } from "./failed_index.ts";
-import { backlogOf, listRuns, summaryOf } from "./listing.ts";
+import { backlogOf, listRuns, retriedRuns, summaryOf } from "./listing.ts";
 import { BULK_ACTIONS, type BulkAction, type Changed, type RunDetails } from "./messages.ts";
 import { orphansOf } from "./orphans.ts";
 import { requestOf, wrongRequest } from "./request.ts";
@@ -66,6 +66,7 @@ async function* respond(engine: Engine, failed: FailedIndex, request: unknown): 
   else if (action === "index") yield { isComplete: await failed.search() };
   else if (action === "failures") yield await failed.page(filter);
   else if (action === "orphans") yield { orphans: await orphansOf(parts, served) };
+  else if (action === "retried") yield { runs: await retriedRuns(parts) };
   else if (action === "select") {
     if (purpose === undefined) throw wrongRequest(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
     yield await selectRuns(parts.runs, purpose, filter);

@@ -42,7 +42,18 @@ const SELECTED_RUN: Field = {
 };
 
 const REQUEST = fields<OperatorRequest>({
-  action: oneOf(["summary", "list", "show", "export", "select", "index", "failures", "orphans", ...CHANGES]),
+  action: oneOf([
+    "summary",
+    "list",
+    "show",
+    "export",
+    "select",
+    "index",
+    "failures",
+    "orphans",
+    "retried",
+    ...CHANGES,
+  ]),
   id: optional(STORED_ID),
   prefix: optional(RUN_ID),
   state: optional(oneOf(RUN_STATES)),

@@ -105,7 +105,7 @@ export function retryCommand(
 }
 
 /** Returns the command that shows a run. */
-function showCommand(service: string, { workflow, id, account }: ChildRun): string {
+export function showCommand(service: string, { workflow, id, account }: ChildRun): string {
   const words = id.startsWith("-") ? `-- ${shellWord(id)}` : shellWord(id);
   const owner = account === undefined ? "" : `--account=${shellWord(account)} `;
   return `muon workflows show ${service} ${workflow} ${owner}${words}`;
