@@ -83,8 +83,12 @@ const SHARED: BuildOptions = {
 const [folder = "dist"] = process.argv.slice(2);
 const out = resolve(ROOT, folder);
 
-const { exports } = JSON.parse(await readFile(join(ROOT, "package.json"), "utf8")) as {
+const { exports, peerDependencies, peerDependenciesMeta } = JSON.parse(
+  await readFile(join(ROOT, "package.json"), "utf8"),
+) as {
   exports: Record<string, string | { default: string }>;
+  peerDependencies: object;
+  peerDependenciesMeta: object;
 };
 const library = Object.values(exports).flatMap((target) =>
   typeof target === "string" ? [] : target.default.replace("./dist/", "")
@@ -244,7 +248,16 @@ async function buildForEdge(): Promise<void> {
   }
   // The lazy modules of the other entries are mostly drivers, of which a program should run only those that it uses.
   await makeImportsStatic(["edge.js", "mod.js"].map((file) => join(outdir, file)));
-  await writeFile(join(outdir, "package.json"), '{ "type": "module", "sideEffects": false }\n');
+  // Outside of node_modules, Vite looks for optional packages only in the nearest manifest, and only if that has a name.
+  const manifest = {
+    name: "@muon/muon-workerd",
+    private: true,
+    type: "module",
+    sideEffects: false,
+    peerDependencies,
+    peerDependenciesMeta,
+  };
+  await writeFile(join(outdir, "package.json"), `${JSON.stringify(manifest)}\n`);
 }
 
 async function writeUnbuiltFiles({ outputs }: Metafile): Promise<void> {
