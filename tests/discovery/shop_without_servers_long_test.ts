@@ -25,8 +25,8 @@ async function shopProject() {
     "package.json",
     `{ "type": "module", "dependencies": { "@muon/muon": "*", "zod": "*" } }`,
   );
-  await mkdir(join(project.folder, "dist"));
-  await project.write("dist/index.html", "the shop");
+  await mkdir(join(project.folder, "www"));
+  await project.write("www/index.html", "the shop");
   return project;
 }
 
@@ -96,7 +96,7 @@ test("as Bun binaries on gossip, every order is charged once and shipped", OPTIO
   await using project = await shopProject();
   const [build] = (await blockWith(GUIDE, "--outfile gateway")).split("\n");
   await project.sh(`${build} && ${build.replaceAll("gateway", "services")}`);
-  for (const name of ["dist", "node_modules"]) await rm(join(project.folder, name), { recursive: true });
+  for (const name of ["www", "node_modules"]) await rm(join(project.folder, name), { recursive: true });
   await trade(project, {
     command: (name) => [join(project.folder, name)],
     variables: ([seed]) => ({ MUON_REGISTRY: `gossip://${seed.address}`, MUON_GOSSIP_KEY: KEY }),

@@ -36,15 +36,15 @@ async function buildSite(project: Project, { isNative = false } = {}): Promise<v
     await project.write("web.ts", site.replace("defineWeb({", '$& server: "native",'));
   }
   await project.link(["jose", "zod", "vite", "tsx"]);
-  await writeStaticSite(join(project.folder, "dist"));
-  await project.sh("node node_modules/vite/bin/vite.js build --no-emptyOutDir");
+  await writeStaticSite(join(project.folder, "www"));
+  await project.sh("node node_modules/vite/bin/vite.js build --outDir www --no-emptyOutDir");
   await mkdir(join(project.folder, "old"));
   await project.write(
     "old/index.html",
     (await readFile(join(project.folder, "index.html"), "utf8")).replace(", routes: true", "")
       .replace("@muon/muon/browser", join(OLD.folder, "toolkit/browser/mod.ts")),
   );
-  await project.sh("node node_modules/vite/bin/vite.js build old --base /old/ --outDir ../dist/old");
+  await project.sh("node node_modules/vite/bin/vite.js build old --base /old/ --outDir ../www/old");
 }
 
 async function until(page: Page, condition: string): Promise<void> {

@@ -18,10 +18,10 @@ test("a trial that begins on the page ends after the binary was killed and start
   await using project = await Project.of("greeter");
   await project.link(["zod", "vite"]);
   await cp(join(ROOT, "tests/fixtures/trials"), project.folder, { recursive: true });
-  await project.sh("node node_modules/vite/bin/vite.js build");
+  await project.sh("node node_modules/vite/bin/vite.js build --outDir www");
   const [build] = (await blockWith("docs/guides/single_file.md", "--asset")).split("\n");
   await project.sh(build);
-  for (const folder of ["dist", "node_modules"]) await rm(join(project.folder, folder), { recursive: true });
+  for (const folder of ["www", "node_modules"]) await rm(join(project.folder, folder), { recursive: true });
 
   const [port] = await freePorts(1);
   const start = () => project.start(`./site --public_address 127.0.0.1:${port}`);

@@ -44,7 +44,7 @@ test("a user logs in and out, and no other page can use the cookie", {
     await project.write(file, await block(`// ${file}`));
   }
   await project.write("index.html", await block("<title>"));
-  await project.sh(`${VITE} build`);
+  await project.sh((await block("vite build")).split("\n")[0].replace("npx vite", VITE));
   await using stack = new AsyncDisposableStack();
   const chromium = stack.adopt(await launchChromium(), (opened) => opened.close());
   const [ownPort, vitePort, apiPort] = await freePorts(3);
@@ -57,11 +57,21 @@ test("a user logs in and out, and no other page can use the cookie", {
   await vite.ready(/Local:/);
   await visit(chromium, `http://localhost:${vitePort}`);
 
-  const withoutWeb =
-    "--expose notes --api_static dist --api_static_fallback index.html --api_auth auth:,none";
+  const withoutWeb = "--expose notes --api_static www --api_static_fallback index.html --api_auth auth:,none";
   await using api = project.start(`${MUON} api ${withoutWeb} --api_address 127.0.0.1:${apiPort}`);
   await api.ready(/muon api on/);
   await visit(chromium, `http://localhost:${apiPort}`);
+});
+
+test("Vite scans a project's own copy of muon without the optional packages", async () => {
+  await using project = await Project.of("greeter");
+  await project.link(["vite"]);
+  await project.sh(
+    "mkdir vendor && mv node_modules/@muon/muon vendor && ln -s ../../vendor/muon node_modules/@muon/muon",
+  );
+  await project.write("index.html", '<script type="module" src="/page.js"></script>');
+  await project.write("page.js", 'import * as muon from "@muon/muon"; console.log(muon);');
+  assert.doesNotMatch(await project.sh(`${VITE} optimize 2>&1`), /could not be resolved/);
 });
 
 async function visit(chromium: Browser, url: string): Promise<void> {
