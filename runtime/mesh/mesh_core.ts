@@ -325,8 +325,13 @@ export class MeshCore implements Mesh, Outgoing {
 
   /** Calls other services that are stopping in this process directly, without the network, and tells them of its events. */
   preferNear(neighbour: Neighbour): void {
-    this.#client.preferNear((call) => neighbour.pick(call));
-    if (this.traffic.published.length > 0) neighbour.announceEvent();
+    // A service that is called may reply with an event, so a call counts as a publication.
+    this.#client.preferNear((call) => {
+      neighbour.announceEvent();
+      return neighbour.pick(call);
+    });
+    const { published, calls } = this.traffic;
+    if (published.length > 0 || calls.length > 0) neighbour.announceEvent();
     this.#publisher.onPublished = () => neighbour.announceEvent();
   }
 

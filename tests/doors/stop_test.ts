@@ -11,6 +11,7 @@ import { z } from "zod";
 import { connect, createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
+import { lineLogger } from "../../runtime/system/log.ts";
 import { realLimit, until } from "../../testing/conformance/real_time.ts";
 import { defineWeb } from "../../web/site/mod.ts";
 import { apiDoor, doorAt, HAS_NATIVE_SERVER, publicDoor } from "../support/doors.ts";
@@ -334,39 +335,46 @@ for (const publisher of ["videos", "site"]) {
   });
 }
 
-test("a stop keeps the stored queues of a process that has published: a route may wait for a reply", async () => {
-  const [asked, encoded] = [Promise.withResolvers(), Promise.withResolvers()];
-  const app = new Hono().get("/encode", async (c) => {
-    await site.publish("encode", 1);
-    asked.resolve();
-    return c.text(await encoded.promise);
-  });
-  const seen = [];
-  const web = defineWeb({ app });
-  await using site = createService({
-    name: "site",
-    log: SILENT,
-    stopTimeout,
-    publicAddress: "127.0.0.1:0",
-    web,
-  })
-    .subscribe("encoded", (n) => void seen.push(n), { queue: "replies" });
-  await site.start();
-  await using other = await connect({ log: SILENT });
-  using _ = { [Symbol.dispose]: () => encoded.resolve("lost") };
-  const response = doorAt(site.publicAddress).send("GET /encode");
-  await asked.promise;
+const ASKS = {
+  published: (site) => site.publish("encode", 1),
+  called: (site) => site.call("encoder", "Debug.Health", {}),
+};
+for (const [how, ask] of Object.entries(ASKS)) {
+  test(`a stop keeps the stored queues of a process that has ${how}: a route may wait for a reply`, async () => {
+    const [asked, encoded] = [Promise.withResolvers(), Promise.withResolvers()];
+    const app = new Hono().get("/encode", async (c) => {
+      await ask(site);
+      asked.resolve();
+      return c.text(await encoded.promise);
+    });
+    const [seen, lines] = [[], []];
+    const web = defineWeb({ app });
+    await using site = createService({
+      name: "site",
+      log: lineLogger((line) => lines.push(line), { level: "debug" }),
+      stopTimeout,
+      publicAddress: "127.0.0.1:0",
+      web,
+    })
+      .subscribe("encoded", (n) => void seen.push(n), { queue: "replies" });
+    await site.start();
+    await using other = createService({ name: "encoder", log: SILENT });
+    await other.start();
+    using _ = { [Symbol.dispose]: () => encoded.resolve("lost") };
+    const response = doorAt(site.publicAddress).send("GET /encode");
+    await asked.promise;
 
-  const stopped = site.stop();
-  await untilClosed(doorAt(site.publicAddress));
-  for (let n = 0; n < 10; n++) {
-    await other.publish("encoded", n);
-    await until(() => seen.includes(n));
-  }
-  encoded.resolve("done");
-  assert.equal((await response).text, "done");
-  await stopped;
-});
+    const stopped = site.stop();
+    await until(() => lines.some((line) => line.includes("calls finished")));
+    for (let n = 0; n < 10; n++) {
+      await other.publish("encoded", n);
+      await until(() => seen.includes(n));
+    }
+    encoded.resolve("done");
+    assert.equal((await response).text, "done");
+    await stopped;
+  });
+}
 
 /** Each round gives the queue the time in which the other subscription gets two events. Returns the last event. */
 async function untilQueueIsLeft(mesh, seen) {
