@@ -62,6 +62,13 @@ export function brokersIn(broker: Broker): readonly Broker[] {
   return routes === undefined ? [broker] : [routes.own, ...routes.external];
 }
 
+/** Returns the {@link brokersIn} a broker, without the external brokers of other topics than this one. Those may be down. */
+export function brokersFor(broker: Broker, topic: string | undefined): readonly Broker[] {
+  return brokersIn(broker).filter((one, at) =>
+    at === 0 || topic === undefined || one === brokerOf(broker, topic)
+  );
+}
+
 /** Returns the dead letters of some of the {@link brokersIn} a broker. */
 export function lettersOf(broker: Broker, some: readonly Broker[]): DeadLetters | undefined {
   return routesOf(broker)?.lettersOf(some) ?? some[0]?.deadLetters;

@@ -206,6 +206,8 @@ test("the command finds the letters from before a topic was external, and asks o
     await until(() => before.deadLetters.total === 1);
   }
   const code = { ...own, externalTopics: { bell: "nats://company.invalid", ...externalTopics } };
+  assert.match(await runMuon("events --topic bell", { code }), /bell +q +old/);
+  assert.match(await runMuon("events --again all --topic bell", { code }), /without that external topic/);
   assert.match(await runMuon("events --discard all --topic bell", { code }), /^Deleted 1 dead letter/);
 });
 

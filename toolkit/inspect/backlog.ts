@@ -9,7 +9,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { lacksEndpoint } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
-import { brokerOf, brokersIn } from "../../runtime/broker/routes.ts";
+import { brokerOf, brokersFor, brokersIn } from "../../runtime/broker/routes.ts";
 import {
   type LaneState,
   type ListedQueue,
@@ -58,10 +58,15 @@ export interface Backlog {
  */
 export async function readBacklog(
   line: Line,
-  { patience = PATIENCE, ...how }: Asking & { readonly patience?: number | undefined },
+  { patience = PATIENCE, topic, ...how }: Asking & {
+    readonly patience?: number | undefined;
+    /** Leaves out the external brokers of other topics. @default {all brokers} */
+    readonly topic?: string | undefined;
+  },
 ): Promise<Backlog> {
   const broker = await line.broker();
   const storing = brokersIn(broker).filter(({ can, queues }) => can.durable && queues !== undefined);
+  const asked = brokersFor(broker, topic).filter((one) => storing.includes(one));
   const lacking = LACKING.get(line) ?? new Set();
   const records = how.records.map((record) => ({
     ...record,
@@ -76,7 +81,7 @@ export async function readBacklog(
       });
     });
   const [[stored, scheduled = []], nodes, own, left] = await Promise.all([
-    inTime("broker", Promise.all([Promise.all(storing.map((one) => one.queues!())), broker.scheduled?.()])),
+    inTime("broker", Promise.all([Promise.all(asked.map((one) => one.queues!())), broker.scheduled?.()])),
     askNodes(line, { ...how, records, endpoint: "Debug.Backlog", read: asBacklog }),
     inTime("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
       { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },

@@ -5,7 +5,7 @@
  */
 
 import type { DeadLetters } from "../../runtime/broker/broker.ts";
-import { brokerOf, brokersIn, lettersOf } from "../../runtime/broker/routes.ts";
+import { brokersFor, lettersOf } from "../../runtime/broker/routes.ts";
 import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterList, LetterQuery, Redriven } from "../../runtime/model/event.ts";
@@ -112,10 +112,7 @@ async function askKeepers<R, T>(
   },
 ): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
   const broker = await line.broker();
-  // The broker of another external topic may be down.
-  const keepers = brokersIn(broker).filter((one, at) =>
-    at === 0 || how.topic === undefined || one === brokerOf(broker, how.topic)
-  );
+  const keepers = brokersFor(broker, how.topic);
   const durable = keepers.filter(({ can }) => can.durable);
   const ofBrokers = durable.length === 0 ? [] : [await stored(lettersOf(broker, durable))];
   if (durable.length === keepers.length) return { results: ofBrokers, unread: [] };

@@ -45,6 +45,14 @@ export class JoinedLetters implements DeadLetters {
   }
 
   async redrive(letter: DeadLetter): Promise<void> {
+    const stray = this.#strays.get(letter);
+    if (stray !== undefined && !(stray instanceof ExternalBroker)) {
+      throw new MuonError(
+        "failed_precondition",
+        "it is older than its external topic, so nobody reads its queue: handle it in a process without that external topic",
+        { id: "muon.broker" },
+      );
+    }
     const keeper = this.#keeperOf(letter);
     if (keeper !== undefined) return await keeper.redrive(letter);
     throw new MuonError("not_found", `the dead letter "${letter.message.id}" is not kept`, {

@@ -106,7 +106,7 @@ export default defineCommand({
     const [letters, publishers, backlog] = await Promise.all([
       readingLetters.catch((): undefined => undefined),
       publishersOf(line, asking),
-      readBacklog(line, { ...asking, patience: timeout }),
+      readBacklog(line, { ...asking, topic, patience: timeout }),
     ]);
     const only = (["topic", "queue"] as const).flatMap((name) =>
       choosing[name] === undefined ? [] : ` --${name} ${choosing[name]}`
