@@ -334,6 +334,25 @@ test("a service without a node is found by the calls that fail", async () => {
   ]);
 });
 
+test("an older run that has failed once hides no run that keeps failing", async () => {
+  @Service("orders")
+  class Orders {
+    @Workflow({ perAccount: false })
+    async checkout(backoff, flow) {
+      await flow.step("charge", () => Promise.reject(new Error("closed")), {
+        retry: { backoff, maxBackoff: backoff },
+      });
+    }
+  }
+  await using world = await openMesh();
+  await world.start(Orders);
+  for (const backoff of [3_600_000, 1_000]) {
+    await world.finished(workflows(world.mesh, "orders").checkout(String(backoff)).start(backoff));
+    await world.clock.advance(5_000);
+  }
+  assert.match(await world.doctor(), /at least 2 runs; the step "charge" has failed .*\n.* checkout 1000\n/);
+});
+
 for (const [name, timeOfAttempt] of [["between its attempts", 0], ["during an attempt", 20_000]]) {
   test(`a step that is retried is found ${name}, with its error`, async () => {
     let isDown = true;

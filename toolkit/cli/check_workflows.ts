@@ -5,9 +5,15 @@
  */
 
 import { isOnEdge } from "../../os/nodes/places.ts";
-import type { FailureGroup, RunDetails, RunPage } from "../../os/workflow/inspect/messages.ts";
+import type { FailureGroup, RunPage } from "../../os/workflow/inspect/messages.ts";
 import { labelOf } from "../../os/workflow/replay/tasks.ts";
-import { type KnownWorkflow, WorkflowNodes, type WorkflowOverview } from "../inspect/workflows.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import {
+  isUnreachable,
+  type KnownWorkflow,
+  WorkflowNodes,
+  type WorkflowOverview,
+} from "../inspect/workflows.ts";
 import type { Finding, Survey } from "./findings.ts";
 import { ago } from "./view/duration.ts";
 import { countText, orphanAdvice, retryCommand, showCommand } from "./view/workflows.ts";
@@ -52,28 +58,37 @@ function whyBlocked(nodes: WorkflowNodes, known: KnownWorkflow): Promise<string 
     .then(({ runs }) => runs[0]?.reason, (): undefined => undefined);
 }
 
-/** Returns a finding if runs repeat a step. The oldest of these runs stands for all. */
+/** Returns a finding if runs repeat a step. The oldest run whose step keeps failing stands for all. */
 async function retriesOf(nodes: WorkflowNodes, known: KnownWorkflow): Promise<readonly Finding[]> {
   const { service, workflow } = known;
-  // Older nodes do not know the action, a run may end meanwhile, and the overview has the error of a store that is down.
+  // Older nodes do not know the action, and the overview has the error of a store that is down.
   const { runs = [] } = await nodes.ask(known, { action: "retried" }).catch((): Partial<RunPage> => ({}));
   if (runs.length === 0) return [];
-  const { id, account: starter, isOwned } = runs[0]!;
-  const account = isOwned ? starter : undefined;
-  const { tasks = [] } = await nodes.ask(known, { action: "show", id, account })
-    .catch((): Partial<RunDetails> => ({}));
-  const task = tasks.find(({ outcome, failures }) => outcome === "open" && failures >= LASTING_FAILURES);
   const what = `${service} ${workflow} retries a step in ${
     runs.length === 1 ? "1 run" : `at least ${runs.length} runs`
   }`;
-  if (task === undefined) return [{ ok: true, what }];
-  return [{
-    ok: "warn",
-    isUrgent: true,
-    what: `${what}; ${labelOf(task)} has failed ${task.failures} times`,
-    cause: task.reason,
-    next: showCommand(service, { workflow, id, account }),
-  }];
+  for (const { id, account: starter, isOwned } of runs) {
+    const account = isOwned ? starter : undefined;
+    const details = await nodes.ask(known, { action: "show", id, account }).catch((error) =>
+      MuonError.from(error)
+    );
+    if (details instanceof MuonError) {
+      if (isUnreachable(details)) break;
+      continue;
+    }
+    const task = details.tasks.find(({ outcome, failures }) =>
+      outcome === "open" && failures >= LASTING_FAILURES
+    );
+    if (task === undefined) continue;
+    return [{
+      ok: "warn",
+      isUrgent: true,
+      what: `${what}; ${labelOf(task)} has failed ${task.failures} times`,
+      cause: task.reason,
+      next: showCommand(service, { workflow, id, account }),
+    }];
+  }
+  return [{ ok: true, what }];
 }
 
 /** A shop has declined cards every day, so only faults and surges are warnings. Failed runs never change the exit code. */
