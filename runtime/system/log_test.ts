@@ -429,6 +429,12 @@ test("a form's first field, a password with a slash, and headers in a text are r
     ["cookie: a=p1; b=p2\naccept: */*", "cookie: [redacted]\naccept: */*"],
     ["got Set-Cookie: sid=p1; HttpOnly", "got Set-Cookie: [redacted]"],
     ["sent x-api-key: p1-p2 to it", "sent x-api-key: [redacted] to it"],
+    ["client_secret=p1&", "client_secret=[redacted]&"],
+    ["body:client_secret=p1&a=1", "body:client_secret=[redacted]&a=1"],
+    ["(client_secret=p1&a=1)", "(client_secret=[redacted]&a=1)"],
+    ["x-api-key: id:p1", "x-api-key: [redacted]"],
+    ["x-api-key: 'p1'", "x-api-key: '[redacted]'"],
+    ["api-key: p1", "api-key: [redacted]"],
     ["X-Auth-Token:p1", "X-Auth-Token:[redacted]"],
     [
       '[["a","1"],["x-api-key","p1"],["token","p2"]]',
@@ -447,6 +453,8 @@ test("a form's first field, a password with a slash, and headers in a text are r
     "http://[::1]:80/@a",
     "nats://a:4222,b:4222/x?mail=a@b",
     "file:///C:/shop/node_modules/@muon/muon/mod.js",
+    "file://C:/shop/node_modules/@muon/muon/mod.js",
+    "api-auth: listening on 8080",
     "invalid token: expired",
     "cookie: is missing",
     "x-request-id: 7",
@@ -463,4 +471,12 @@ test("the pairs of metadata are redacted by their names", () => {
   const [{ metadata, names }] = objects((log) => log.info("a", fields));
   assert.deepEqual({ metadata, names }, left);
   assert.ok(line("a", fields).includes(`metadata=${JSON.stringify(left.metadata)}`));
+  for (
+    const logged of [
+      line("a", fields.metadata),
+      JSON.stringify(objects((log) => log.info("a", fields.metadata))),
+    ]
+  ) {
+    assert.match(logged, /\["x-api-key","\[redacted\]"\].*acme/);
+  }
 });

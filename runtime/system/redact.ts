@@ -19,19 +19,20 @@ const SECRET_KEYS = new Map<string, boolean>();
 const MOST_KEYS = 1_000;
 const URL_PASSWORD = /(\w:\/\/[^\s/:@]*:)[^\s/]+(?=@)/g;
 /** A password with a slash that is not escaped. Digits alone are a port, and a path may have an `@`. */
-const PASSWORD_WITH_SLASH = /(\w:\/\/[^\s/:@[]*:)(?!\d+\b)[^\s/@"']*\/[^\s@"']{0,256}(?=@)/g;
+const PASSWORD_WITH_SLASH = /(\w(?<!\bfile):\/\/[^\s/:@[]*:)(?!\d+\b)[^\s/@"']*\/[^\s@"']{0,256}(?=@)/g;
 /** In the address of NATS or NSQ, a user without a password is a token. Each server of a list may have one. */
 const NATS_ADDRESS = /\b(?:nats|jetstream|tls|wss?|nsq):\S{1,4096}@/g;
 const NATS_TOKEN = /(^\w+:(?!\/)|\/\/|,)[^/:@,]+(?=@)/g;
 /** As in the connection strings of PostgreSQL. */
 const SPACED_PASSWORD = /( password=)(?:'(?:[^'\\]|\\.)*'|[^\s"]+)/g;
 const QUERY_SECRET = /([?&;]([\w.~%[\]-]+)=)[^\s&;#"'<>]+/g;
-const FIRST_FORM_FIELD = /(?<![^\s"'<>])(([\w.~%[\]-]+)=)[^\s&;#"'<>]+(?=&[\w.~%[\]-]+=)/g;
+/** Only the third group shows a form. It is optional, so that no text is searched twice. */
+const FIRST_FORM_FIELD = /(?<![^\s"'<>(:])(([\w.~%[\]-]+)=)[^\s&;#"'<>]+(?=(&[\w.~%[\]-]+=|&$)|)/g;
 const JSON_SECRET = /("([\w.~-]+)"\s*:\s*)"(?:[^"\\]|\\.)*"/g;
 const JSON_PAIR = /((?:\[|\],)\["([\w.~-]+)",)"(?:[^"\\]|\\.)*"(?=\])/g;
 const COOKIES = /(\bcookie: *)[\w.-]+=[^\r\n]*/gi;
 /** Only a hyphen tells the name of a header from a word of a sentence, as in "invalid token: expired". */
-const HEADER = /(?<![\w-])(((?:x|api)-[\w-]+): *)[\w.~+/=-]+/gi;
+const HEADER = /(?<![\w-])((x-[\w-]+|api-(?:key|token|secret)): *["']?)[\w.~+/=-]+(?::[\w.~+/=-]+)*/gi;
 const CREDENTIALS = /\b(Bearer|Basic)\s+[\w.~+/=-]{8,}/gi;
 // Short credentials can look like normal text. They are recognized by `authorization` before them, by the capital
 // letter of the scheme, or by characters that normal words do not have. TOKEN and KEY are placeholders in advice.
@@ -48,7 +49,7 @@ const BEARER_PROSE = /(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}/;
 const BASIC_PROSE =
   /(?:[Bb]asic|BASIC)\s+(?:(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4}[A-Z]{0,2})\b[./+-]?){1,4}|\w{1,3}|\w{5,7})/;
 /** An error about a header, as in "x-api-key: Required". */
-const HEADER_PROSE = /[\w-]+: +[A-Z]?[a-z]{1,20}/;
+const HEADER_PROSE = /[\w-]+: +["']?[A-Z]?[a-z]{1,20}(?!:\w)/;
 const AFTER_NO_HEADER = /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)/;
 const PLAIN_WORD = new RegExp(
   `${AFTER_NO_HEADER.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source}|${HEADER_PROSE.source})\\.*(?![\\w.~+/=-])`,
@@ -60,7 +61,7 @@ const PRIVATE_KEY =
   /-----BEGIN [A-Z ]*PRIVATE KEY-----(?:[^-]|-(?!----))*(?:-----END [A-Z ]*PRIVATE KEY-----)?/g;
 /** Quick check: most texts contain none of these and need no further search. */
 const MAY_HOLD_SECRETS =
-  /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|"\s*:|\["|(?:x|api)-|cookie:|bearer|basic|authorization|PRIVATE KEY/i;
+  /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|&$|"\s*:|\["|(?:x|api)-|cookie:|bearer|basic|authorization|PRIVATE KEY/i;
 
 /** Replaces a secret. */
 export const REDACTED = "[redacted]";
@@ -113,7 +114,7 @@ function replaceSecrets(text: string, isProse: IsProse): string {
     .replaceAll(NATS_ADDRESS, (address) => address.replaceAll(NATS_TOKEN, `$1${REDACTED}`))
     .replaceAll(SPACED_PASSWORD, `$1${REDACTED}`)
     .replaceAll(QUERY_SECRET, bare)
-    .replaceAll(FIRST_FORM_FIELD, bare)
+    .replaceAll(FIRST_FORM_FIELD, (all, before, name, next) => next ? bare(all, before, name) : all)
     .replaceAll(JSON_SECRET, quoted)
     .replaceAll(JSON_PAIR, quoted)
     .replaceAll(COOKIES, `$1${REDACTED}`)
@@ -177,12 +178,10 @@ export function stringify(value: unknown): string | undefined {
   // Maps, sets and errors are copied, so JSON.stringify would not notice one that contains itself, such as an error
   // that is its own cause. It would continue until the stack overflows.
   const copied = new Set<unknown>();
-  const secretPairs = new Set<unknown>();
   try {
     return JSON.stringify(value, function (this: Record<string, unknown>, key, inner) {
       if (key !== "" && isSecret(key)) return REDACTED;
-      if (key === "1" && secretPairs.has(this)) return REDACTED;
-      if (Array.isArray(inner)) inner.filter(isSecretPair).forEach((pair) => secretPairs.add(pair));
+      if (isSecretPair(key, inner)) return [inner[0], REDACTED];
       if (typeof inner === "string") return redact(inner);
       if (typeof inner === "bigint") return inner.toString();
       const copy = inner instanceof Map || inner instanceof Set || isError(inner);
@@ -198,9 +197,10 @@ export function stringify(value: unknown): string | undefined {
   }
 }
 
-/** Whether an item of a list is an entry with a secret's name, as in `[...ctx.metadata]`. */
-function isSecretPair(item: unknown): boolean {
-  return Array.isArray(item) && item.length === 2 && typeof item[0] === "string" && isSecret(item[0]);
+/** Whether a value is an item of a list, and an entry with a secret's name, as in `[...ctx.metadata]`. */
+export function isSecretPair(key: string, value: unknown): value is readonly [string, unknown] {
+  return Array.isArray(value) && value.length === 2 && typeof value[0] === "string" && /^\d+$/.test(key) &&
+    isSecret(value[0]);
 }
 
 function hasHttpMember(value: unknown): boolean {
