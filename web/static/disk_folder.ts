@@ -74,7 +74,7 @@ export function mayComeLater(...parts: readonly string[]): boolean {
 export function checkFolder(folder: string): void {
   if (folder !== "" && statsOf(folder)?.isDirectory()) return;
   const hint = EMBEDDED.test(folder)
-    ? ". --asset keeps only the last name of a folder, so call staticFiles in a file right beside that folder"
+    ? ". Build the binary with --asset. That keeps only the last name of a folder, so call staticFiles in a file right beside that folder"
     : "";
   throw new TypeError(`Cannot serve the files of ${JSON.stringify(folder)}: there is no such folder${hint}`);
 }
