@@ -60,6 +60,12 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     reason: 'The test expects that hosts: ["*"] is refused, which now admits the domains of customers.',
   },
   {
+    file: "tests/manual/abilities_test.ts",
+    test: "jetstream declares its pinned abilities",
+    kind: "corrected wrong result",
+    reason: "The test expects that JetStream has no patterns, which it refused although the server has them.",
+  },
+  {
     file: "toolkit/store/restore_test.ts",
     test: "a backup or a copy says if the store has changed between its pages",
     kind: "corrected wrong result",
