@@ -39,6 +39,8 @@ function oddValues() {
   cycle.self = cycle;
   return [
     ...[undefined, null, 1n, Symbol("@"), Object.create(null), proxy, cycle, ["a@b"], fail],
+    [proxy],
+    [Object.defineProperty(["name", "value"], 0, { get: fail })],
     new URL("https://user:leak@a.example"),
     { toJSON: fail, toString: fail },
     { toJSON() {} },

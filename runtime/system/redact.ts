@@ -199,8 +199,13 @@ export function stringify(value: unknown): string | undefined {
 
 /** Whether a value is an item of a list, and an entry with a secret's name, as in `[...ctx.metadata]`. */
 export function isSecretPair(key: string, value: unknown): value is readonly [string, unknown] {
-  return Array.isArray(value) && value.length === 2 && typeof value[0] === "string" && /^\d+$/.test(key) &&
-    isSecret(value[0]);
+  try {
+    return Array.isArray(value) && value.length === 2 && typeof value[0] === "string" && /^\d+$/.test(key) &&
+      isSecret(value[0]);
+  } catch {
+    // A revoked proxy or a getter has thrown, and a log must take any value.
+    return false;
+  }
 }
 
 function hasHttpMember(value: unknown): boolean {
