@@ -19,7 +19,7 @@ import {
   type OwnLogger,
 } from "./logger.ts";
 import type { Platform, System } from "./platform.ts";
-import { flat, innerErrors, isSecret, isSecretPair, redact, REDACTED, stackOf, stringify } from "./redact.ts";
+import { flat, innerErrors, isSecret, redact, REDACTED, redactedPair, stackOf, stringify } from "./redact.ts";
 import { StartError } from "./start_error.ts";
 
 export { guardLogger, type LogLine } from "./log_guard.ts";
@@ -252,7 +252,7 @@ function textLine({ level, message, fields }: LogLine, options: LoggerOptions): 
   const time = now === undefined ? "" : `${now.slice(11)} `;
   let line = `${time}${level.padEnd(5)} ${messageText(message)}`;
   for (const [key, value] of Object.entries(fields)) {
-    const shown = isSecretPair(key, value) ? [value[0], REDACTED] : value;
+    const shown = redactedPair(key, value) ?? value;
     if (value !== undefined) line += ` ${key}=${isSecret(key) ? REDACTED : show(shown)}`;
   }
   return `${line.replaceAll(UNPRINTABLE, " ")}\n`;

@@ -443,7 +443,6 @@ test("a form's first field, a password with a slash, and headers in a text are r
   ];
   for (const [text, left] of found) {
     assert.equal(redact(text), left);
-    assert.equal(redactForCaller(text), left);
     assert.equal(redact(left), left, "once more");
   }
   const harmless = [
@@ -461,8 +460,28 @@ test("a form's first field, a password with a slash, and headers in a text are r
     '["token","user"]',
   ];
   for (const text of harmless) assert.equal(redact(text), text);
-  assert.equal(redactForCaller("x-api-key: Required"), "x-api-key: Required");
   assert.equal(redact("x-api-key: plainword"), "x-api-key: [redacted]");
+});
+
+test("a caller reads an error about a field, a header or a cookie whole", () => {
+  const texts = [
+    '[["password","is too short"],["email","is required"]]',
+    "bad cookie: theme=dark is not allowed, use light",
+    "x-ratelimit-remaining-tokens: 0",
+    "x-api-key: Required",
+    "X-Auth-Token: REQUIRED",
+    "try (pageToken=abc&size=5)",
+  ];
+  for (const text of texts) assert.equal(redactForCaller(text), text);
+  assert.equal(redactForCaller("postgres://shop:p1/p2@db/shop"), "postgres://shop:[redacted]@db/shop");
+});
+
+test("a pair whose name can be read only a few times is logged", () => {
+  for (let reads = 0; reads < 6; reads++) {
+    let left = reads;
+    const get = () => left-- > 0 ? "token" : assert.fail("cannot be read");
+    assert.match(line("said", [Object.defineProperty(["", "p1"], 0, { get })]), /^(?!.*p1).*said/);
+  }
 });
 
 test("the pairs of metadata are redacted by their names", () => {

@@ -48,11 +48,9 @@ const BEARER_PROSE = /(?:[Bb]earer|BEARER)\s+[A-Z]?[a-z]{1,20}/;
  */
 const BASIC_PROSE =
   /(?:[Bb]asic|BASIC)\s+(?:(?:(?:[A-Z]?[a-z]{1,24}|[A-Z]{1,15}|\d{1,4}[A-Z]{0,2})\b[./+-]?){1,4}|\w{1,3}|\w{5,7})/;
-/** An error about a header, as in "x-api-key: Required". */
-const HEADER_PROSE = /[\w-]+: +["']?[A-Z]?[a-z]{1,20}(?!:\w)/;
 const AFTER_NO_HEADER = /(?<!(?:uthorization|UTHORIZATION)\\?["']?\s*[:=]\s*\\?["']?)/;
 const PLAIN_WORD = new RegExp(
-  `${AFTER_NO_HEADER.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source}|${HEADER_PROSE.source})\\.*(?![\\w.~+/=-])`,
+  `${AFTER_NO_HEADER.source}(?:${BEARER_PROSE.source}|${BASIC_PROSE.source})\\.*(?![\\w.~+/=-])`,
   "y",
 );
 /** Any word can be a scheme, so only the header's name and the length tell its token from a sentence. */
@@ -76,56 +74,70 @@ export const REDACTED = "[redacted]";
  * ```
  */
 export function redact(text: string): string {
-  return withoutSecrets(text, () => false);
+  return withoutSecrets(text, () => replaceFields(replaceSecrets(text, () => false)));
 }
 
 /**
  * As {@link redact}, for the text of an error that a caller reads. A plain word after `Basic` or `Bearer` stays, unless it
- * is the value of the header `authorization`.
+ * is the value of the header `authorization`. What {@link replaceFields} finds stays, too.
  */
 export function redactForCaller(text: string): string {
-  return withoutSecrets(text, (whole, at) => {
-    PLAIN_WORD.lastIndex = at;
-    return PLAIN_WORD.test(whole);
-  });
+  return withoutSecrets(text, () => replaceSecrets(text, isPlainWord));
+}
+
+function isPlainWord(text: string, at: number): boolean {
+  PLAIN_WORD.lastIndex = at;
+  return PLAIN_WORD.test(text);
 }
 
 /** Whether the scheme at a position of a text is part of a sentence. */
 type IsProse = (text: string, at: number) => boolean;
 
-function withoutSecrets(text: string, isProse: IsProse): string {
+function withoutSecrets(text: string, replace: () => string): string {
   try {
-    return MAY_HOLD_SECRETS.test(text) ? replaceSecrets(text, isProse) : text;
+    return MAY_HOLD_SECRETS.test(text) ? replace() : text;
   } catch {
     // V8's stack for regular expressions overflows at a value of many megabytes.
     return REDACTED;
   }
 }
 
+function hideBare(all: string, before: string, name: string): string {
+  return isSecret(name) ? before + REDACTED : all;
+}
+
+function hideQuoted(all: string, before: string, name: string): string {
+  return isSecret(name) ? `${before}"${REDACTED}"` : all;
+}
+
 function replaceSecrets(text: string, isProse: IsProse): string {
-  const bare = (all: string, before: string, name: string): string =>
-    isSecret(name) ? before + REDACTED : all;
-  const quoted = (all: string, before: string, name: string): string =>
-    isSecret(name) ? `${before}"${REDACTED}"` : all;
   return text
     .replaceAll(PRIVATE_KEY, REDACTED)
     .replaceAll(URL_PASSWORD, `$1${REDACTED}`)
     .replaceAll(PASSWORD_WITH_SLASH, `$1${REDACTED}`)
     .replaceAll(NATS_ADDRESS, (address) => address.replaceAll(NATS_TOKEN, `$1${REDACTED}`))
     .replaceAll(SPACED_PASSWORD, `$1${REDACTED}`)
-    .replaceAll(QUERY_SECRET, bare)
-    .replaceAll(FIRST_FORM_FIELD, (all, before, name, next) => next ? bare(all, before, name) : all)
-    .replaceAll(JSON_SECRET, quoted)
-    .replaceAll(JSON_PAIR, quoted)
-    .replaceAll(COOKIES, `$1${REDACTED}`)
+    .replaceAll(QUERY_SECRET, hideBare)
+    .replaceAll(JSON_SECRET, hideQuoted)
     .replaceAll(CREDENTIALS, (all, scheme, at, whole) => isProse(whole, at) ? all : `${scheme} ${REDACTED}`)
     .replaceAll(OTHER_SCHEME, `$1${REDACTED}`)
     .replaceAll(
       SHORT_CREDENTIALS,
       (all, header, scheme, at, whole) => isProse(whole, at) ? all : (header ?? scheme) + REDACTED,
     )
-    .replaceAll(SHORT_BEARER, (all, scheme, at, whole) => isProse(whole, at) ? all : scheme + REDACTED)
-    .replaceAll(HEADER, (all, before, name, at, whole) => isProse(whole, at) ? all : bare(all, before, name));
+    .replaceAll(SHORT_BEARER, (all, scheme, at, whole) => isProse(whole, at) ? all : scheme + REDACTED);
+}
+
+/**
+ * Replaces the secrets of a form's first field, of pairs, of cookies and of headers. An error for a caller has the same
+ * forms without a secret, as in `x-api-key: Required` or `[["password","is too short"]]`.
+ */
+function replaceFields(text: string): string {
+  return text
+    .replaceAll(FIRST_FORM_FIELD, (all, before, name, next) => next ? hideBare(all, before, name) : all)
+    .replaceAll(JSON_PAIR, hideQuoted)
+    .replaceAll(COOKIES, `$1${REDACTED}`)
+    .replaceAll(HEADER, hideBare);
 }
 
 /** Removes the secrets of what is meant as an address, but may have any form. */
@@ -181,7 +193,8 @@ export function stringify(value: unknown): string | undefined {
   try {
     return JSON.stringify(value, function (this: Record<string, unknown>, key, inner) {
       if (key !== "" && isSecret(key)) return REDACTED;
-      if (isSecretPair(key, inner)) return [inner[0], REDACTED];
+      const pair = redactedPair(key, inner);
+      if (pair !== undefined) return pair;
       if (typeof inner === "string") return redact(inner);
       if (typeof inner === "bigint") return inner.toString();
       const copy = inner instanceof Map || inner instanceof Set || isError(inner);
@@ -197,14 +210,18 @@ export function stringify(value: unknown): string | undefined {
   }
 }
 
-/** Whether a value is an item of a list, and an entry with a secret's name, as in `[...ctx.metadata]`. */
-export function isSecretPair(key: string, value: unknown): value is readonly [string, unknown] {
+/**
+ * Hides the value of a list's item that is an entry with a secret's name, as in `[...ctx.metadata]`. Returns `undefined`
+ * for any other value.
+ */
+export function redactedPair(key: string, value: unknown): readonly [string, string] | undefined {
   try {
-    return Array.isArray(value) && value.length === 2 && typeof value[0] === "string" && /^\d+$/.test(key) &&
-      isSecret(value[0]);
+    if (!Array.isArray(value) || value.length !== 2 || !/^\d+$/.test(key)) return undefined;
+    const name: unknown = value[0];
+    return typeof name === "string" && isSecret(name) ? [name, REDACTED] : undefined;
   } catch {
     // A revoked proxy or a getter has thrown, and a log must take any value.
-    return false;
+    return undefined;
   }
 }
 
