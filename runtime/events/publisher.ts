@@ -131,8 +131,6 @@ export class Publisher {
   readonly #looked = new Map<string, number>();
   #warnedOfKey = false;
   #warnedOfRequired = false;
-  /** Learns of each event that the broker has taken. */
-  onPublished: (() => void) | undefined;
 
   constructor(options: PublisherOptions) {
     this.#options = options;
@@ -414,7 +412,6 @@ export class Publisher {
         ? { signal }
         : { signal, inSequence: vouched.inSequence },
     );
-    this.onPublished?.();
     // An outbox keeps such an event, and says so itself.
     if (receipt?.accepted === 0 && !vouched?.relayed && !isExternal) void this.#checkElsewhere(name);
     if (options.required && receipt.accepted === 0) {

@@ -323,16 +323,9 @@ export class MeshCore implements Mesh, Outgoing {
     };
   }
 
-  /** Calls other services that are stopping in this process directly, without the network, and tells them of its events. */
+  /** Calls other services that are stopping in this process directly, without the network. */
   preferNear(neighbour: Neighbour): void {
-    // A service that is called may reply with an event, so a call counts as a publication.
-    this.#client.preferNear((call) => {
-      neighbour.announceEvent();
-      return neighbour.pick(call);
-    });
-    const { published, calls } = this.traffic;
-    if (published.length > 0 || calls.length > 0) neighbour.announceEvent();
-    this.#publisher.onPublished = () => neighbour.announceEvent();
+    this.#client.preferNear((call) => neighbour.pick(call));
   }
 
   /** Waits until the work of `waitUntil` has ended, or the signal is aborted. */

@@ -15,11 +15,8 @@ import type { System } from "../system/platform.ts";
 import type { CallHandler, Connection, Listener, Transport } from "../transport/transport.ts";
 import { until } from "./phases.ts";
 
-/**
- * Work for other processes. When a process stops, it finishes calls first, then events. `calls` include the requests
- * of routes, and `methods` do not.
- */
-export type Work = "methods" | "calls" | "events";
+/** Work for other processes. When a process stops, it finishes calls first, then events. */
+export type Work = "calls" | "events";
 
 /** A handler may publish an event whose handler publishes the next. A stop waits for at most this many in a row. */
 const CHAIN = 3;
@@ -63,8 +60,6 @@ export interface NeighbourOptions {
   readonly filters: readonly Filter[];
   /** Event handlers in progress. */
   readonly handling: ReadonlySet<Promise<unknown>>;
-  /** Learns of an event that a stopping service of the process has published. */
-  readonly expectEvent: () => void;
 }
 
 /** The services of one `createService`, as the others in its process call them. Those may be of another copy of muon, so they read no private field. */
@@ -72,11 +67,8 @@ export class Neighbour implements AsyncDisposable {
   readonly #options: NeighbourOptions;
   /** Until the end of its start, only its own mesh may call it. */
   isStarting = true;
-  /** Whether its mesh has published an event. A route may wait for the effect of such an event. */
-  hasPublished = false;
   /** Resolves for each kind of work when that is finished. */
   readonly progress: Readonly<Record<Work, PromiseWithResolvers<void>>> = {
-    methods: Promise.withResolvers(),
     calls: Promise.withResolvers(),
     events: Promise.withResolvers(),
   };
@@ -96,23 +88,6 @@ export class Neighbour implements AsyncDisposable {
   /** Its event handlers in progress. */
   get handling(): NeighbourOptions["handling"] {
     return this.#options.handling;
-  }
-
-  /** Tells all stopping services of an event that its mesh has published. */
-  announceEvent(): void {
-    this.hasPublished = true;
-    // An older copy of muon lacks the method.
-    for (const neighbour of this.#options.neighbours.stopping) neighbour.expectEvent?.();
-  }
-
-  /** Learns of an event that a stopping service has published. */
-  expectEvent(): void {
-    this.#options.expectEvent();
-  }
-
-  /** Whether any stopping service has published an event. */
-  get mayAwaitEvents(): boolean {
-    return [...this.#options.neighbours.stopping].some(({ hasPublished }) => hasPublished);
   }
 
   /** Whether it has a service of this name. */
@@ -147,10 +122,7 @@ export class Neighbour implements AsyncDisposable {
   /** Reports finished work. Resolves when all stopping services have finished theirs, or the signal is aborted. */
   async finished(work: Work, signal: AbortSignal): Promise<void> {
     this.progress[work].resolve();
-    // An older copy of muon does not report `methods`.
-    const all = [...this.#options.neighbours.stopping].map(({ progress }) =>
-      (progress[work] ?? progress.calls).promise
-    );
+    const all = [...this.#options.neighbours.stopping].map((neighbour) => neighbour.progress[work].promise);
     await until(signal, Promise.all(all)).catch(() => {});
   }
 

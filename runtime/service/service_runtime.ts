@@ -317,7 +317,6 @@ export class ServiceRuntime implements ServiceParts {
       records: () => this.own.recordsWithin(this.id, this.server),
       filters: this.how.options.filters ?? [],
       handling: this.subscriptions.handling,
-      expectEvent: () => this.subscriptions.rejoinStoredQueues(),
     });
     this.#closing.push(neighbour);
     return neighbour;

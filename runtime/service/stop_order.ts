@@ -5,7 +5,6 @@
  */
 
 import { SERVICE_DEFAULTS } from "../config/options.ts";
-import type { Work } from "../mesh/neighbours.ts";
 import { deadlineIn, Phases, until } from "../mesh/phases.ts";
 import type { ServiceParts } from "./service_parts.ts";
 
@@ -51,10 +50,7 @@ export async function finishWork(parts: ServiceParts, signal: AbortSignal): Prom
       await mesh.waited(signal);
     });
     const routes = ports.drainPublic(signal);
-    // The events of a stored queue wait for another node, so a slow route is no reason to take more of them.
-    void untilHandlersDone(parts, { work: "methods", done: calls }, signal)
-      .then(() => parts.neighbour?.mayAwaitEvents || parts.subscriptions.leaveStoredQueues(signal));
-    await untilHandlersDone(parts, { work: "calls", done: Promise.all([calls, routes]) }, signal);
+    await untilHandlersDone(parts, Promise.all([calls, routes]), signal);
     await Promise.all([
       calls,
       phases.do("events handled", () => parts.subscriptions.drain(signal)),
@@ -86,13 +82,13 @@ async function handOver(parts: ServiceParts, signal: AbortSignal): Promise<void>
  */
 async function untilHandlersDone(
   parts: ServiceParts,
-  { work, done }: { readonly work: Work; readonly done: Promise<unknown> },
+  calls: Promise<unknown>,
   signal: AbortSignal,
 ): Promise<void> {
   using half = deadlineIn(parts.how.system.clock, stopTimeoutOf(parts) / 2);
   const either = AbortSignal.any([signal, half.signal]);
-  await until(either, done).catch(() => {});
-  await parts.neighbour?.finished(work, either);
+  await until(either, calls).catch(() => {});
+  await parts.neighbour?.finished("calls", either);
   await parts.neighbour?.handled(either);
 }
 

@@ -43,12 +43,6 @@ interface Open {
   readonly stats: SubscriptionStats;
   /** Its queue, if the broker stores the events of that queue. */
   readonly work: SharedWork | undefined;
-  /** Subscribes once more. */
-  readonly subscribe: () => Promise<Subscription>;
-  /** Whether another subscription has taken its place. */
-  isReplaced?: boolean;
-  /** Resolves when it has ended, if a stop has ended it before the others. */
-  drained?: Promise<void> | undefined;
   /** Why it has ended by itself. */
   ended?: Error | undefined;
   /** Whether the log says that it cannot receive events. */
@@ -214,7 +208,7 @@ export class Subscriptions {
           : subscribe();
         const made = await until(signal, subscribing, lateDrain);
         own(made);
-        return { made, stats, work, subscribe };
+        return { made, stats, work };
       };
     });
     const results = await Promise.allSettled(joins.map((join) => join()));
@@ -289,30 +283,7 @@ export class Subscriptions {
   /** Ends the subscriptions, and waits until all events that have arrived are handled, or for the signal. */
   async drain(signal: AbortSignal): Promise<void> {
     this.#timer?.cancel();
-    const all = this.#open.splice(0).map(({ made, drained }) => drained ? { drain: () => drained } : made);
-    await drainAll(all, signal);
-  }
-
-  /** Begins to end the subscriptions whose events the broker stores. {@link Subscriptions.drain} waits for them. */
-  leaveStoredQueues(signal: AbortSignal): void {
-    for (const open of this.#open) {
-      if (open.work === undefined) continue;
-      open.drained = drainAll([open.made], signal);
-      open.drained.catch(() => {});
-    }
-  }
-
-  /** Joins the stored queues again that a stop has left: a route may wait for the effect of an event that it has published. */
-  rejoinStoredQueues(): void {
-    for (const open of [...this.#open]) {
-      if (open.drained === undefined || open.isReplaced) continue;
-      const made = new PausableSubscription(open.subscribe);
-      this.#options.own(made);
-      this.#open.push({ ...open, made, drained: undefined });
-      open.isReplaced = true;
-      // The subscription reports a failure as its problem, and the event waits for another node.
-      made.resume().catch(() => {});
-    }
+    await drainAll(this.#open.splice(0).map(({ made }) => made), signal);
   }
 
   /** Whether there are subscriptions that were not drained. */

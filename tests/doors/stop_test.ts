@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Hono } from "hono";
 import { WebSocket } from "ws";
 import { z } from "zod";
-import { connect, createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
+import { createService, Method, Service, SILENT, Subscribe, system } from "../../mod.ts";
 import { VirtualClock } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
@@ -255,89 +255,10 @@ for (const server of HAS_NATIVE_SERVER ? [undefined, "native"] : [undefined]) {
   });
 }
 
-test("a stop leaves its stored queues while a route runs, but not while a neighbour's method runs", async () => {
-  const [route, method] = [Promise.withResolvers(), Promise.withResolvers()];
-  const seen = [];
-  const app = new Hono().get("/export", async (c) => (seen.push("route"), c.text(await route.promise)));
-  @Service("uploads")
-  class Uploads {
-    @Method()
-    async add() {
-      seen.push("method");
-      await method.promise;
-    }
-  }
-  const options = { log: SILENT, stopTimeout };
-  const web = defineWeb({ app });
-  await using videos = createService({ ...options, name: "videos", publicAddress: "127.0.0.1:0", web })
-    .subscribe("uploaded", (n) => void seen.push(`queue ${n}`), { queue: "encode" })
-    .subscribe("uploaded", (n) => void seen.push(`node ${n}`));
-  await using uploads = createService(options).handle(Uploads);
-  await Promise.all([videos.start(), uploads.start()]);
-  await using other = await connect({ log: SILENT });
-  using _ = { [Symbol.dispose]: () => (route.resolve("done"), method.resolve()) };
-  const exported = doorAt(videos.publicAddress).send("GET /export");
-  const added = other.client("uploads").add();
-  await until(() => seen.length === 2);
-
-  const stopped = Promise.all([videos.stop(), uploads.stop()]);
-  await untilClosed(doorAt(videos.publicAddress));
-  await other.publish("uploaded", 0);
-  await until(() => seen.includes("queue 0"));
-  method.resolve();
-  await added;
-  const last = await untilQueueIsLeft(other, seen);
-  route.resolve("done");
-  await stopped;
-  assert.equal((await exported).text, "done");
-  assert.ok(!seen.includes(`queue ${last}`));
-
-  await using next = createService({ ...options, name: "videos" })
-    .subscribe("uploaded", (n) => void seen.push(`next ${n}`), { queue: "encode" });
-  await next.start();
-  await until(() => seen.includes(`next ${last}`));
-});
-
-for (const publisher of ["videos", "site"]) {
-  test(`during a stop, a route of ${publisher} gets the effect of its event from a stored queue of videos`, async () => {
-    const [begun, left, encoded] = Array.from({ length: 3 }, () => Promise.withResolvers());
-    const app = new Hono().get("/encode", async (c) => {
-      begun.resolve();
-      await left.promise;
-      await services[publisher].publish("uploaded", "own");
-      return c.text(await encoded.promise);
-    });
-    const optionsOf = (name) => ({
-      name,
-      log: SILENT,
-      stopTimeout,
-      ...name === publisher && { publicAddress: "127.0.0.1:0", web: defineWeb({ app }) },
-    });
-    const seen = [];
-    await using videos = createService(optionsOf("videos"))
-      .subscribe("uploaded", (n) => void seen.push(`queue ${n}`), { queue: "encode" })
-      .subscribe("uploaded", (n) => void seen.push(`node ${n}`));
-    await using site = createService(optionsOf("site")).subscribe("other", () => {});
-    const services = { videos, site };
-    await Promise.all([videos.start(), site.start()]);
-    await using other = await connect({ log: SILENT });
-    using _ = { [Symbol.dispose]: () => (left.resolve(), encoded.resolve("lost")) };
-    const response = doorAt(services[publisher].publicAddress).send("GET /encode");
-    await begun.promise;
-
-    const stopped = Promise.all([videos.stop(), site.stop()]);
-    await untilQueueIsLeft(other, seen);
-    left.resolve();
-    await until(() => seen.includes("queue own"));
-    encoded.resolve("done");
-    assert.equal((await response).text, "done");
-    await stopped;
-  });
-}
-
 const ASKS = {
   published: (site) => site.publish("encode", 1),
   called: (site) => site.call("encoder", "Debug.Health", {}),
+  "only waited": () => {},
 };
 for (const [how, ask] of Object.entries(ASKS)) {
   test(`a stop keeps the stored queues of a process that has ${how}: a route may wait for a reply`, async () => {
@@ -374,19 +295,6 @@ for (const [how, ask] of Object.entries(ASKS)) {
     assert.equal((await response).text, "done");
     await stopped;
   });
-}
-
-/** Each round gives the queue the time in which the other subscription gets two events. Returns the last event. */
-async function untilQueueIsLeft(mesh, seen) {
-  let last = 0;
-  await until(async () => {
-    for (const n of [++last, ++last]) {
-      await mesh.publish("uploaded", n);
-      await until(() => seen.includes(`node ${n}`));
-    }
-    return !seen.includes(`queue ${last - 1}`);
-  });
-  return last;
 }
 
 function denoTest(name, body) {
