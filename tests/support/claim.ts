@@ -36,8 +36,11 @@ export function lockFile(path: string): Disposable {
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code !== "EEXIST") throw error;
     }
-    if (hasHolderEnded(path)) rmSync(path, { force: true });
-    else Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
+    if (hasHolderEnded(path)) {
+      // Two processes may both see the ended holder. The slower process must not remove the new holder's file.
+      using _ = lockFile(`${path}.clearing`);
+      if (hasHolderEnded(path)) rmSync(path, { force: true });
+    } else Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100);
   }
 }
 
