@@ -137,6 +137,8 @@ describe("behind PgBouncer", { skip }, () => {
   test("a user's trigger finds the tables of the role's own search path", async () => {
     const database = await newDatabase();
     await using shop = await startProcess(database.pooled, "shop");
+    // An open store may not have created its table yet, but a read waits for that.
+    await shop.kv.get("a");
     await psql(
       database,
       "CREATE TABLE audit (key text)",
