@@ -13,7 +13,7 @@
  */
 
 import { rmSync } from "node:fs";
-import { mkdir, mkdtemp, readFile, realpath, symlink, writeFile } from "node:fs/promises";
+import { copyFile, mkdir, mkdtemp, readFile, realpath, symlink, writeFile } from "node:fs/promises";
 import { availableParallelism, tmpdir } from "node:os";
 import { join } from "node:path";
 import process from "node:process";
@@ -24,13 +24,13 @@ import { ROOT } from "../../../tools/runtimes.ts";
 import { FRUGAL } from "../../../tools/test/frugal.ts";
 import { SHARING } from "../../../tools/test/jobs.ts";
 import { Output } from "../../../tools/test/output.ts";
+import { SIZES_FILE } from "../sizes.ts";
 import { ACCEPTED, ACCEPTED_LINES } from "./accepted.ts";
 import { addCurrentGolden, expectGolden } from "./golden.ts";
 import { REWORDED_HELP } from "./reworded_help.ts";
 import { MOVED } from "./moved.ts";
 import { type ReleasedRunner, runnerIn } from "./runner.ts";
 import { type PublicTest, publicTestsIn } from "./selection.ts";
-import { writeSizeLimits } from "./size_limits.ts";
 import { entriesIn, replaceSource } from "./tree.ts";
 import { unacceptedFailures, withFailingTests } from "./verdict.ts";
 
@@ -133,7 +133,8 @@ async function prepare(): Promise<{ runner: ReleasedRunner; tests: PublicTest[] 
   if (unknown !== undefined) {
     throw new Error(`${LAST_RELEASE} has no test file of public behaviour at ${unknown.file}.`);
   }
-  await writeSizeLimits(root);
+  // The release's own file has the sizes of the release before it.
+  await copyFile(join(ROOT, SIZES_FILE), join(root, SIZES_FILE));
   const harmful = ACCEPTED.filter(({ endsProcess }) => endsProcess);
   for (const [file, entries] of Map.groupBy(harmful, ({ file }) => file)) {
     const source = await readFile(join(root, file), "utf8");

@@ -16,7 +16,4 @@
 import type { Moves } from "./places.ts";
 
 /** The new path for each path of the release, sorted by the old path. */
-export const MOVED: Moves = {
-  "adapters/bun/async_context.ts": null,
-  "os/kv/date_defaults.ts": null,
-};
+export const MOVED: Moves = {};
