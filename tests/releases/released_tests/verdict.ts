@@ -6,8 +6,11 @@
 
 /** Why a change breaks no correct program. */
 export interface Excuse {
-  /** There are no other kinds. A step in the upgrade guide does not excuse a break. */
-  readonly kind: "corrected wrong result" | "private detail" | "text of a message";
+  /**
+   * There are no other kinds. A step in the upgrade guide does not excuse a break. A result is wrong only if the release has
+   * broken its own promise. If it was right, and muon now accepts or offers more, the change is an addition.
+   */
+  readonly kind: "addition" | "corrected wrong result" | "private detail" | "text of a message";
   /** What the test expects, and what happens now. */
   readonly reason: string;
 }
