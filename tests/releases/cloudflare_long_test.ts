@@ -16,6 +16,7 @@ import { recentReleases } from "../support/releases.ts";
 import {
   assertEachLoss,
   entriesIn,
+  entriesOf,
   NO_SNAPSHOT,
   openAccounts,
   put,
@@ -288,5 +289,38 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
       assert.equal(repeated.code, 0, repeated.output);
       assert.deepEqual(await call(second, "Tagged", "maps"), ["codex 2", "atlas 0"]);
     });
+
+    if (!releasesSince("fca51196").includes(old.commit)) continue;
+    test(
+      `${old.commit}: the ${to} command reads the record of the ${from} one's restore, whose file has changed`,
+      {
+        skip,
+      },
+      async () => {
+        const file = join(newState(), "backup.jsonl");
+        const writeFile = (...keys) => {
+          const entries = keys.map((key) => ({ key, value: new Uint8Array([49]), revision: 1 }));
+          return writeBackup(file, { entries: () => entries, revision: () => 1 }, {
+            store: "",
+            time: 0,
+            progress() {},
+          });
+        };
+        const state = newState();
+        await writeFile("notes/kept", "notes/lost");
+        {
+          await using first = await start(from, state, { INTERRUPTS: "true" });
+          const { output } = await runStore(checkouts[from], first, ["restore", file]);
+          assert.match(output, /until a restore has ended/);
+        }
+        // With other keys, only the entry muon.probe/restore shows that this is the same restore, and what it has written.
+        await writeFile("notes/added", "notes/kept");
+        await using second = await start(to, state);
+        const repeated = await runStore(checkouts[to], second, ["restore", file]);
+        assert.equal(repeated.code, 0, repeated.output);
+        using owner = await ownerOf(second.url);
+        assert.deepEqual(await entriesOf(owner, "main"), [["notes/added", "1"], ["notes/kept", "1"]]);
+      },
+    );
   }
 }

@@ -1,6 +1,8 @@
 /** A release and the current code on NATS. */
 // test: once
+import { operatorOf } from "../../engines/nats/test_support/operator.ts";
 import { DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./stored/broker_parts.ts";
+import { testExternalLetter } from "./stored/external_letter.ts";
 import { testLive } from "./stored/live.ts";
 import { broker, STORE } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
@@ -14,6 +16,15 @@ for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrS
     sample: broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, FOR_LATER]),
     url,
     skip,
+  });
+  testExternalLetter("jetstream", {
+    old,
+    skip,
+    async createTopic(topic) {
+      await using operator = await operatorOf(address);
+      await operator.manager.streams.add({ name: "COMPANY", subjects: [topic] });
+      return `jetstream://${address}`;
+    },
   });
   const variables = {
     MUON_KV: url,

@@ -1,6 +1,8 @@
 /** A release and the current code on RabbitMQ. */
 // test: once
+import { foreignClient } from "../../engines/rabbitmq/test_support/brokers.ts";
 import { DEAD_LETTER, QUEUE, RETRY } from "./stored/broker_parts.ts";
+import { testExternalLetter } from "./stored/external_letter.ts";
 import { testLive } from "./stored/live.ts";
 import { broker } from "./stored/samples.ts";
 import { recentReleasesOn } from "../support/releases.ts";
@@ -10,6 +12,15 @@ import { testPartners } from "./partners.ts";
 
 for (const { old, skip, url, address } of await recentReleasesOn(() => serverOrSkip("rabbitmq"))) {
   testLive("broker rabbitmq", { old, sample: broker([QUEUE, DEAD_LETTER, RETRY]), url, skip });
+  testExternalLetter("rabbitmq", {
+    old,
+    skip,
+    async createTopic() {
+      await using client = await foreignClient(url);
+      await client.assertExchange("company", "topic");
+      return `${url}?exchange=company`;
+    },
+  });
   const rabbitmq = `rabbitmq://${address}`;
   testPartners("rabbitmq", { old, variables: { MUON_BROKER: rabbitmq, MUON_TRANSPORT: rabbitmq }, skip });
   // In a shorter run, the server is killed just after it has created the retry queue: see "Known failures" in docs/tested.md.

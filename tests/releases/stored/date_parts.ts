@@ -79,3 +79,18 @@ export const DATES_IN_ROWS: Part = {
     ]);
   },
 };
+
+/** The default of a date, which is stored. So a reader whose default gives another time gets the time of the write. */
+export const DEFAULT_DATES: Part = {
+  since: "fca51196",
+  async write(muon, options) {
+    await using mesh = await connectAsTool(muon, options);
+    await mesh.use(muon.kv("visitors", Reader)).set("ada", { name: "Ada" } as z.infer<typeof Reader>);
+    return {};
+  },
+  async check(muon, options) {
+    await using mesh = await muon.connect(options);
+    const visitors = mesh.use(muon.kv("visitors", Reader.extend({ since: z.date().default(day(2)) })));
+    assert.deepEqual(await visitors.get("ada"), { name: "Ada", since: day(1) });
+  },
+};

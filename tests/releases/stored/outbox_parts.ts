@@ -12,6 +12,7 @@ import type { Context, Mesh, MeshOptions, Resource } from "../../../mod.ts";
 import type { DatabaseOutbox, OutboxPublishOptions } from "../../../os/mod.ts";
 import type { Broker } from "../../../runtime/broker/broker.ts";
 import type { OutboxState } from "../../../runtime/model/event.ts";
+import { text, utf8 } from "../../../runtime/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { transaction } from "../../fixtures/mysql_orders.ts";
 import { LONG, Order, order, type Part } from "./part.ts";
@@ -162,6 +163,8 @@ async function isFirstIn(muon: Release, options: MeshOptions, topic: string): Pr
 /** What both kinds of outbox do. */
 interface OpenOutbox {
   add(topic: string, event: Order, options: OutboxPublishOptions): Promise<unknown>;
+  /** Adds an event without a schema, such as bytes. */
+  addAny(topic: string, event: unknown, options: OutboxPublishOptions): Promise<unknown>;
   cancel(topic: string, id: string): Promise<boolean>;
 }
 
@@ -171,6 +174,8 @@ async function openOutbox(muon: Release, mesh: Pick<Mesh, "use">, url?: string):
     return {
       add: (topic, event, options) =>
         transact((events, sql) => events.publish(sql, muon.topic(topic, Order), event, options)),
+      addAny: (topic, event, options) =>
+        transact((events, sql) => events.publish(sql, topic, event, options)),
       cancel: (topic, id) => transact((events, sql) => events.cancelEvent(sql, topic, id)),
     };
   }
@@ -179,6 +184,7 @@ async function openOutbox(muon: Release, mesh: Pick<Mesh, "use">, url?: string):
   return {
     add: (topic, event, options) =>
       orders.set("last", event.cents, { publish: muon.event(muon.topic(topic, Order), event, options) }),
+    addAny: (topic, event, options) => orders.set("last", 0, { publish: muon.event(topic, event, options) }),
     cancel: (topic, id) => orders.cancelEvent(topic, id),
   };
 }
@@ -304,6 +310,56 @@ export const TRANSACTION_EVENTS: Part = {
     await until(() => published.length >= TRANSFER.length, { what: "the events of the transaction" });
     assert.equal(await ledger.cancelEvent("audited", "far"), true);
     assert.deepEqual(published, [...TRANSFER.entries()]);
+  },
+};
+
+/**
+ * Returns the options of a process with the external topic `invoices`. In a sandbox, the process's own broker carries that
+ * topic. With another address, the processes of other parts leave its events alone.
+ */
+function withExternalTopic(options: MeshOptions, broker: Broker): MeshOptions {
+  return {
+    ...options,
+    broker: { ...broker, address: "redis://Events.invalid/5" },
+    externalTopics: { invoices: "kafka://company.invalid" },
+    sandbox: (system) => system,
+  };
+}
+
+/** Events of format 2: one for an external topic, bytes with headers, and a tombstone. */
+export const RECORDS: Part = {
+  since: "fca51196",
+  async write(muon, options) {
+    await using mesh = await muon.connect(withExternalTopic(options, failingBroker(muon, options)));
+    const outbox = await openOutbox(muon, mesh, options.settings!.sql);
+    const headers = { "Content-Type": "text/xml", Team: "Größe" };
+    await outbox.add("invoices", order(1), { id: "external" });
+    await outbox.addAny("scans", utf8("<a/>"), { id: "raw", raw: true, headers });
+    await outbox.addAny("scans", null, { id: "tombstone", key: "ada", tombstone: true });
+    return {};
+  },
+  async check(muon, options) {
+    const published: Record<string, unknown> = {};
+    const working = namedBroker(muon, options);
+    const publish: Broker["publish"] = (topic, message, how) => {
+      const own = Object.entries(message.header).filter(([name]) =>
+        !/^(traceparent|Micro-(Id|Topic|Time))$/.test(name)
+      );
+      published[message.id] = [topic, message.key, text(message.body), Object.fromEntries(own)];
+      return working.publish(topic, message, how);
+    };
+    await using service = muon.createService({
+      ...withExternalTopic(options, { ...working, publish }),
+      name: "billing",
+    });
+    await service.start();
+    await openOutbox(muon, service, options.settings!.sql);
+    await until(() => Object.keys(published).length >= 3, { what: "the events of format 2" });
+    assert.deepEqual(published, {
+      external: ["invoices", undefined, JSON.stringify(order(1)), { "Content-Type": "application/json" }],
+      raw: ["scans", undefined, "<a/>", { "Content-Type": "text/xml", Team: "Größe" }],
+      tombstone: ["scans", "ada", "", { "Micro-Tombstone": "true" }],
+    });
   },
 };
 

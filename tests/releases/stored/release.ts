@@ -20,6 +20,7 @@ export const RELEASES = [
   "dc387ef8",
   "e686ddfc",
   "1fa12b9b",
+  "fca51196",
 ] as const;
 
 /** The commit of a release. */

@@ -6,7 +6,7 @@
 
 import type { MeshOptions } from "../../../mod.ts";
 import { BLOCKED_KEY, DEAD_LETTER, FOR_LATER, HISTORY, QUEUE, RETRY } from "./broker_parts.ts";
-import { DATES, DATES_IN_ROWS } from "./date_parts.ts";
+import { DATES, DATES_IN_ROWS, DEFAULT_DATES } from "./date_parts.ts";
 import { CHANGE_LOG, LEFT_TICKET } from "./deno_parts.ts";
 import type { ENGINES } from "./engines.ts";
 import { SHARED_RATES } from "./limit_parts.ts";
@@ -19,13 +19,14 @@ import {
   HANDLED_FOR_ALL,
   HANDLED_IN_TOPIC,
   LANES,
+  RECORDS,
   REFUSED,
   TRANSACTION_EVENTS,
 } from "./outbox_parts.ts";
 import { LONG, type Part } from "./part.ts";
 import type { ReleaseName } from "./release.ts";
 import { CALLER_OF_KEY, ENTRIES, EXPIRY, IDEMPOTENCY_KEYS, LOCK, SCOPED, SESSIONS } from "./store_parts.ts";
-import { CURSOR, indexedRows, PARSED_UNIQUE_FIELDS, UNIQUE_FIELD } from "./table_parts.ts";
+import { COMPOUND_INDEX, CURSOR, indexedRows, PARSED_UNIQUE_FIELDS, UNIQUE_FIELD } from "./table_parts.ts";
 import { CHILDREN, RESTARTED, RUNS_OF_ACCOUNTS } from "./workflow_format_2_parts.ts";
 import { RUNS_OF_THE_EDITION } from "./workflow_format_3_parts.ts";
 import { RUNS } from "./workflow_parts.ts";
@@ -77,6 +78,8 @@ export const STORE: Sample = store([
   MESSAGES,
   TRANSACTION_EVENTS,
   DATES,
+  DEFAULT_DATES,
+  RECORDS,
 ]);
 
 /** The parts that are in the bucket `muon.flow`. */
@@ -100,6 +103,7 @@ export const STORE_WITH_TABLES: Sample = store([
   UNIQUE_FIELD,
   PARSED_UNIQUE_FIELDS,
   DATES_IN_ROWS,
+  COMPOUND_INDEX,
 ]);
 
 /** The sample of a backup, which leaves out locks. */
@@ -111,7 +115,16 @@ export const BROKER: Sample = broker([HISTORY, QUEUE, DEAD_LETTER, RETRY, BLOCKE
 /** The sample of an outbox in a program's own database. */
 export const OUTBOX: Sample = {
   options: (url) => ({ settings: { sql: url } }),
-  parts: [REFUSED, HANDLED, HANDLED_FOR_ALL, FOR_ONE_BROKER, HANDLED_IN_TOPIC, HANDLED_BY_SERVICE, LANES],
+  parts: [
+    REFUSED,
+    HANDLED,
+    HANDLED_FOR_ALL,
+    FOR_ONE_BROKER,
+    HANDLED_IN_TOPIC,
+    HANDLED_BY_SERVICE,
+    LANES,
+    RECORDS,
+  ],
 };
 
 /** The samples, by the names of their fixtures. */

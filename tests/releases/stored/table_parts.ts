@@ -185,3 +185,29 @@ export const PARSED_UNIQUE_FIELDS: Part = {
     await staff.set("bob", bob);
   },
 };
+
+const Visit = z.object({ guest: z.string(), at: z.number() });
+
+/** An index of two fields, and a cursor into it. */
+export const COMPOUND_INDEX: Part = {
+  since: "fca51196",
+  async write(muon, options) {
+    await using mesh = await connectAsTool(muon, options);
+    const visits = mesh.use(muon.table("visits", Visit, { index: [["guest", "at"]] }));
+    for (const at of [-1.5, 2, 10, 30]) await visits.set(`visit${at}`, { guest: "Jürgen", at });
+    await visits.set("other", { guest: "Jürgen Jr.", at: 5 });
+    const [latest] = await Array.fromAsync(visits.find({ where: { guest: "Jürgen" }, order: "-at" }));
+    return { compoundCursor: latest!.cursor };
+  },
+  async check(muon, options, { compoundCursor }) {
+    await using mesh = await muon.connect(options);
+    // A declaration would build the index again. Without it, only the stored index can follow these writes.
+    const undeclared = mesh.use(muon.table("visits", Visit));
+    await undeclared.set("added", { guest: "Jürgen", at: 7 });
+    await undeclared.delete("visit2");
+
+    const visits = mesh.use(muon.table("visits", Visit, { index: [["guest", "at"]] }));
+    const found = visits.find({ where: { guest: "Jürgen" }, order: "-at", after: compoundCursor });
+    assert.deepEqual(await Array.fromAsync(found, ({ key }) => key), ["visit10", "added", "visit-1.5"]);
+  },
+};
