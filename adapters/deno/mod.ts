@@ -20,14 +20,16 @@ import {
 } from "../machine/machine.ts";
 import { outputWriter } from "../machine/output_writer.ts";
 import { inodeOf } from "../machine/paths.ts";
-import { endOfTurn } from "../machine/event_loop.ts";
 import { fitsOwnServer } from "../web/own_server.ts";
+import { createEndOfTurn } from "./event_loop.ts";
 import { dropIdleConnections, fetchWithDeno } from "./fetch.ts";
 import { denoFiles } from "./files.ts";
 import { serveDeno } from "./host.ts";
 import { prepareWs } from "./ws_package.ts";
 
 export type { SystemOptions } from "../machine/machine.ts";
+
+const endOfTurn = createEndOfTurn(machineClock);
 
 /**
  * Creates the system of this process on Deno: clock, random numbers and platform.
