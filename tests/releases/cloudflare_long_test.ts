@@ -228,28 +228,30 @@ for (const { old } of bundled.filter(({ old }) => releasesSince("1fa12b9b").incl
     },
   );
 
-  test(`${old.commit}: the new Worker takes the runs of a removed workflow, also from the old command`, {
-    skip: skip || old.commit !== "1fa12b9b",
-  }, async () => {
-    const [state, file] = [newState(), join(newState(), "backup.jsonl")];
-    const due = { key: "muon.flow/due/shop/gone/0000000000000001/a", value: new Uint8Array(), revision: 1 };
-    await writeBackup(file, { entries: () => [due], revision: () => 1 }, {
-      store: "",
-      time: 0,
-      progress() {},
+  if (old.commit === "1fa12b9b") {
+    test(`${old.commit}: the new Worker takes the runs of a removed workflow, also from the old command`, {
+      skip,
+    }, async () => {
+      const [state, file] = [newState(), join(newState(), "backup.jsonl")];
+      const due = { key: "muon.flow/due/shop/gone/0000000000000001/a", value: new Uint8Array(), revision: 1 };
+      await writeBackup(file, { entries: () => [due], revision: () => 1 }, {
+        store: "",
+        time: 0,
+        progress() {},
+      });
+      {
+        await using first = await start("old", state);
+        const { output } = await runStore(ROOT, first, ["restore", file]);
+        assert.match(output, /lacks the workflow shop\/gone.*deploy the Worker with this version/);
+      }
+      await using second = await start("new", state);
+      for (const args of [["restore", file], ["backup", file]]) {
+        const { code, output } = await runStore(old.folder, second, args);
+        assert.equal(code, 0, output);
+      }
+      await second.printed(/a restore has ended[^]*a backup or a copy reads/);
     });
-    {
-      await using first = await start("old", state);
-      const { output } = await runStore(ROOT, first, ["restore", file]);
-      assert.match(output, /lacks the workflow shop\/gone.*deploy the Worker with this version/);
-    }
-    await using second = await start("new", state);
-    for (const args of [["restore", file], ["backup", file]]) {
-      const { code, output } = await runStore(old.folder, second, args);
-      assert.equal(code, 0, output);
-    }
-    await second.printed(/a restore has ended[^]*a backup or a copy reads/);
-  });
+  }
 
   for (const [from, to] of [["old", "new"], ["new", "old"]] as const) {
     test(`${old.commit}: the ${to} Worker goes on with the dates and the list index of the ${from} one`, {
