@@ -11,7 +11,7 @@ import type { EdgeEnvironment } from "../../runtime/edge/options.ts";
 import { messageOf } from "../../runtime/model/errors.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import { redact } from "../../runtime/system/redact.ts";
+import { redactError } from "../../runtime/system/redact.ts";
 import { bindingsOf, missingQueue, OWN_QUEUE, type QueueBinding } from "./bindings.ts";
 import { addLetter, eventsLink } from "./kept_events.ts";
 import { leaveInQueue, type QueueMessage } from "./mailbox.ts";
@@ -52,7 +52,7 @@ async function postpone(
   const parcel = parcelOf(carrier.body);
   const { namespace, topic, message: { id }, to: queue, attempt = 1 } = parcel;
   if (await waitForDeployment(carrier, environment, system.clock.wall())) return;
-  const reason = `the Worker cannot start: ${redact(messageOf(error))}`;
+  const reason = `the Worker cannot start: ${redactError(messageOf(error))}`;
   const kv = new ObjectStore(eventsLink(environment, namespace, log), system.clock);
   await addLetter(kv, { parcel, queue, attempts: attempt - 1, reason }, system);
   log.error("event became a dead letter", { topic, queue, id, reason });

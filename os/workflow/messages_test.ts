@@ -117,6 +117,16 @@ describe("the error of a step", () => {
     assert.match(line.hint, /throw a declared error/);
   });
 
+  test("has no value of a query or a statement in its reason and in the log, but keeps them for the method", async () => {
+    for (const text of ["request to https://a.example/?key=X", "Failed query: select $1\nparams: X"]) {
+      const message = text.replace("X", "hunter2");
+      const { fact, lines } = await failureWith(new Error(message));
+      assert.match(fact.reason, /(key=|params )\[redacted\]$/);
+      assert.doesNotMatch(lines.join(), /hunter2/);
+      assert.equal(decodeError(fact.value).detail, message);
+    }
+  });
+
   test("keeps its plain words for the caller", async () => {
     const { fact } = await failureWith(new MuonError("aborted", "no Basic subscription for Bearer k3Jd9xQ2"));
     assert.equal(decodeError(fact.value).detail, "no Basic subscription for Bearer [redacted]");

@@ -33,7 +33,7 @@
  * @module
  */
 
-import { redact } from "../system/redact.ts";
+import { redactError } from "../system/redact.ts";
 import { isError, messageOf, MuonError } from "../model/errors.ts";
 import { type RetryPolicy, retryPolicyOf } from "../model/policy.ts";
 import { traceOfEvent } from "../model/trace.ts";
@@ -385,7 +385,7 @@ export class Consumer implements Subscription {
     const { reserved } = held;
     const { message, attempt } = reserved;
     const attempts = Math.min(attempt, this.#retry.attempts);
-    const reason = redact(why).slice(0, MAX_REASON).toWellFormed();
+    const reason = redactError(why).slice(0, MAX_REASON).toWellFormed();
     const about = { ...this.#about, id: message.id, attempts, reason, trace: traceOfEvent(message) };
     return this.#store(held, "dead letter", async () => {
       try {

@@ -14,7 +14,7 @@ import type { SpanEnd } from "../model/span.ts";
 import { type Outgoing, ServerCall, type ServerCallHost } from "../server/server_call.ts";
 import { memberOf } from "../server/table.ts";
 import type { RunInContext, System } from "../system/platform.ts";
-import { redact } from "../system/redact.ts";
+import { redactError } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
 import { byStatus, counter, gauge } from "../util/metrics_text.ts";
 import type { MeshCore } from "./mesh_core.ts";
@@ -191,7 +191,11 @@ function runner(
     }
     stats.last = { time: clock.wall(), status: end.status ?? "ok" };
     span?.end(end, thrown);
-    ended?.({ status: end.status ?? "ok", detail: end.detail && redact(end.detail), trace: call.traceId });
+    ended?.({
+      status: end.status ?? "ok",
+      detail: end.detail && redactError(end.detail),
+      trace: call.traceId,
+    });
     return end.status ?? "ok";
   };
 }

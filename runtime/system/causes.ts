@@ -5,7 +5,7 @@
  */
 
 import { isError, messageOf, MuonError } from "../model/errors.ts";
-import { redact } from "./redact.ts";
+import { redactError } from "./redact.ts";
 
 /** Most causes that are followed. An error may be its own cause. */
 const MOST_CAUSES = 8;
@@ -31,7 +31,7 @@ export function withCauses(text: string, error: unknown): string {
   if (messages.length === 1) return text;
   const shown = messages.length > 3 ? [...messages.slice(0, 2), messages.at(-1)!] : messages;
   // A secret that is cut first may no longer be recognized.
-  return shown.map((message) => shortened(redact(message))).join("; caused by: ");
+  return shown.map((message) => shortened(redactError(message))).join("; caused by: ");
 }
 
 function causeOf(error: unknown): unknown {

@@ -19,7 +19,19 @@ import {
   type OwnLogger,
 } from "./logger.ts";
 import type { Platform, System } from "./platform.ts";
-import { flat, innerErrors, isSecret, redact, REDACTED, redactedPair, stackOf, stringify } from "./redact.ts";
+import {
+  flat,
+  innerErrors,
+  isSecret,
+  isSecretField,
+  redact,
+  REDACTED,
+  redactedPair,
+  redactError,
+  redactField,
+  stackOf,
+  stringify,
+} from "./redact.ts";
 import { StartError } from "./start_error.ts";
 
 export { guardLogger, type LogLine } from "./log_guard.ts";
@@ -253,7 +265,7 @@ function textLine({ level, message, fields }: LogLine, options: LoggerOptions): 
   let line = `${time}${level.padEnd(5)} ${messageText(message)}`;
   for (const [key, value] of Object.entries(fields)) {
     const shown = redactedPair(key, value) ?? value;
-    if (value !== undefined) line += ` ${key}=${isSecret(key) ? REDACTED : show(shown)}`;
+    if (value !== undefined) line += ` ${key}=${isSecretField(key, value) ? REDACTED : show(shown, key)}`;
   }
   return `${line.replaceAll(UNPRINTABLE, " ")}\n`;
 }
@@ -284,7 +296,7 @@ export function jsonLine({ level, message, fields }: LogLine, options: LoggerOpt
   for (const [key, value] of Object.entries(fields)) {
     // The result of this function would replace the whole line.
     if (key === "toJSON" && typeof value === "function") continue;
-    line[Object.hasOwn(head, key) ? `${key}_` : key] = isSecret(key) ? REDACTED : value;
+    line[Object.hasOwn(head, key) ? `${key}_` : key] = isSecretField(key, value) ? REDACTED : value;
   }
   return `${stringify(line) ?? stringify(flat(line))}\n`;
 }
@@ -303,15 +315,15 @@ export function messageText(message: unknown): string {
 
 function stacksOf(error: Error): string {
   const texts = [error, ...innerErrors(error) ?? []].map((one) => isError(one) ? stackOf(one) : show(one));
-  return redact(texts.join("\nincludes: "));
+  return texts.map(redactError).join("\nincludes: ");
 }
 
-function show(value: unknown): string {
+function show(value: unknown, key = ""): string {
   if (isError(value)) return JSON.stringify(stacksOf(value));
   if (typeof value === "string") {
-    const shown = redact(value);
+    const shown = redactField(key, value);
     return BARE.test(shown) ? shown : JSON.stringify(shown);
   }
   if (typeof value === "bigint") return value.toString();
-  return stringify(value) ?? redact(textOf(value));
+  return stringify(value) ?? redactField(key, textOf(value));
 }

@@ -6,6 +6,7 @@
  */
 
 import { isError, messageOf } from "../model/errors.ts";
+import { hideQueryValues, REDACTED } from "./error_texts.ts";
 import type { LogFields, LogLevel } from "./logger.ts";
 
 /** A log line, as a logger receives it. */
@@ -34,7 +35,7 @@ export function lineOf(level: LogLevel, base: LogFields | undefined, given: LogA
   if (typeof message === "string" && given.length <= 2) return { level, message, fields };
   return {
     level,
-    message: isError(message) ? messageOf(message) : given[0],
+    message: isError(message) ? hideQueryValues(messageOf(message)) : given[0],
     fields: [message, ...given.slice(2)].filter(isError).reduce(withError, fields),
   };
 }
@@ -62,14 +63,18 @@ export function withoutHttpMembers(data: object): LogFields {
   );
 }
 
-/** Returns the members of an error that is passed as the fields, without its request. got and ky keep that in `options`. */
+/**
+ * Returns the members of an error that is passed as the fields, without its request. got and ky keep that in `options`.
+ * Drizzle keeps the parameters of a statement in `params`.
+ */
 function ownFieldsOf(error: LogFields): LogFields {
   const hidden = [...HTTP_MEMBERS, "options", "toJSON"];
-  return Object.fromEntries(
-    Object.entries(readable(error)).filter(([key, value]) =>
-      Object(value) !== value || !hidden.includes(key)
-    ),
+  const fields = Object.fromEntries(
+    Object.entries(readable(error))
+      .filter(([key, value]) => Object(value) !== value || !hidden.includes(key))
+      .map(([key, value]) => [key, typeof value === "string" ? hideQueryValues(value) : value]),
   );
+  return "query" in fields && "params" in fields ? { ...fields, params: REDACTED } : fields;
 }
 
 function withError(fields: LogFields, error: Error): LogFields {

@@ -499,3 +499,29 @@ test("the pairs of metadata are redacted by their names", () => {
     assert.match(logged, /\["x-api-key","\[redacted\]"\].*acme/);
   }
 });
+
+test("a number of tokens and a pair with a path are written, but no other value under a secret's name", () => {
+  const visible = {
+    inputTokens: 12,
+    usage: { max_tokens: 0, tokens: 1.5 },
+    counts: [["outputTokens", 3]],
+    routes: [["/auth", "POST"], ["/reset-password", "PUT"]],
+  };
+  const hidden = { refreshTokens: "a", tokens: [1], token: 1, pin: 1234, tokensSecret: 1 };
+  const lines: string[] = [];
+  const log = jsonLogger((line) => lines.push(line), { time: false });
+  log.info("used", { ...visible, ...hidden, inner: hidden, pairs: [["otp", 1], ["db/password", "a"]] });
+  const redacted = Object.fromEntries(Object.keys(hidden).map((key) => [key, "[redacted]"]));
+  assert.deepEqual(JSON.parse(lines[0]!), {
+    level: "info",
+    message: "used",
+    ...visible,
+    ...redacted,
+    inner: redacted,
+    pairs: [["otp", "[redacted]"], ["db/password", "[redacted]"]],
+  });
+  assert.equal(
+    line("used", { inputTokens: 12, tokens: "a", pin: 1, routes: [["/auth", "POST"]] }),
+    'info  used inputTokens=12 tokens=[redacted] pin=[redacted] routes=[["/auth","POST"]]\n',
+  );
+});

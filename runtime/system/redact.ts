@@ -5,6 +5,7 @@
  */
 
 import { isError, messageOf, textOf } from "../model/errors.ts";
+import { hideQueryValues, hideStatementParameters, REDACTED } from "./error_texts.ts";
 import { HTTP_MEMBERS, mergeFields, withoutHttpMembers } from "./log_fields.ts";
 import type { LogFields } from "./logger.ts";
 
@@ -61,12 +62,14 @@ const PRIVATE_KEY =
 const MAY_HOLD_SECRETS =
   /:\/\/|@| password=|[?&;][\w.~%[\]-]+=|&$|"\s*:|\["|(?:x|api)-|cookie:|bearer|basic|authorization|PRIVATE KEY/i;
 
-/** Replaces a secret. */
-export const REDACTED = "[redacted]";
+/** The text in a field with one of these names counts as the text of an error. */
+const ERROR_FIELDS: ReadonlySet<string> = new Set(["error", "err", "cause", "detail", "reason", "stack"]);
+
+export { REDACTED };
 
 /**
  * Removes secrets from a text: passwords and tokens in addresses, query parameters, headers and JSON strings whose names look like secrets,
- * cookies, `Bearer` and `Basic` credentials, and private keys in PEM.
+ * cookies, `Bearer` and `Basic` credentials, private keys in PEM, and the parameters of a statement in Drizzle's errors.
  *
  * @example
  * ```ts
@@ -74,7 +77,18 @@ export const REDACTED = "[redacted]";
  * ```
  */
 export function redact(text: string): string {
-  return withoutSecrets(text, () => replaceFields(replaceSecrets(text, () => false)));
+  const rest = hideStatementParameters(text);
+  return withoutSecrets(rest, () => replaceFields(replaceSecrets(rest, () => false)));
+}
+
+/** As {@link redact}, for the text of an error that is logged or stored. It also hides all values in the queries of URLs. */
+export function redactError(text: string): string {
+  return hideQueryValues(redact(text));
+}
+
+/** Removes the secrets of a field's text. The name of the field tells whether this is the text of an error. */
+export function redactField(key: string, text: string): string {
+  return ERROR_FIELDS.has(key) ? redactError(text) : redact(text);
 }
 
 /**
@@ -161,6 +175,11 @@ export function isSecret(key: string): boolean {
   return known;
 }
 
+/** Whether a value is a secret by its key. A number of tokens, such as a model's `inputTokens`, is none. */
+export function isSecretField(key: string, value: unknown): boolean {
+  return isSecret(key) && !(typeof value === "number" && /tokens$/i.test(key));
+}
+
 /**
  * Returns log fields as JSON data, with the secrets redacted as by {@link jsonLogger}. Use it in your own loggers.
  *
@@ -173,13 +192,18 @@ export function redactFields(fields: LogFields): Record<string, unknown> {
   return JSON.parse(stringify(fields) ?? stringify(flat({ ...mergeFields({}, fields), toJSON: undefined }))!);
 }
 
-/** Returns an error's stack, or its message if the stack is missing or cannot be read. */
+/** Returns an error's stack, or its message if the stack is missing or cannot be read. Pass it to {@link redactError}. */
 export function stackOf(error: Error): string {
   try {
-    return textOf(error.stack ?? error.message);
+    return withHiddenParameters(textOf(error.stack ?? error.message), error.message);
   } catch {
     return messageOf(error);
   }
+}
+
+/** Only the message shows where a statement's parameters end. {@link redact} alone would hide the frames after them, too. */
+function withHiddenParameters(stack: string, message: unknown): string {
+  return typeof message === "string" ? stack.replace(message, hideStatementParameters) : stack;
 }
 
 /**
@@ -190,20 +214,26 @@ export function stringify(value: unknown): string | undefined {
   // Maps, sets and errors are copied, so JSON.stringify would not notice one that contains itself, such as an error
   // that is its own cause. It would continue until the stack overflows.
   const copied = new Set<unknown>();
+  /** The objects that stand for errors, and the objects in them. Each of their texts is the text of an error. */
+  const ofErrors = new Set<unknown>();
+  const ofError = (data: unknown): unknown => (ofErrors.add(data), data);
   try {
     return JSON.stringify(value, function (this: Record<string, unknown>, key, inner) {
-      if (key !== "" && isSecret(key)) return REDACTED;
+      if (key !== "" && isSecretField(key, inner)) return REDACTED;
       const pair = redactedPair(key, inner);
       if (pair !== undefined) return pair;
-      if (typeof inner === "string") return redact(inner);
+      if (typeof inner === "string") return ofErrors.has(this) ? redactError(inner) : redactField(key, inner);
       if (typeof inner === "bigint") return inner.toString();
-      const copy = inner instanceof Map || inner instanceof Set || isError(inner);
-      // `toJSON` has run already, so only the parent still has the error.
-      if (!copy) return hasHttpMember(inner) && isError(this[key]) ? withoutHttpMembers(inner) : inner;
-      if (copied.has(inner)) return messageOf(inner);
+      if (typeof inner !== "object" || inner === null) return inner;
+      if (!(inner instanceof Map || inner instanceof Set || isError(inner))) {
+        // `toJSON` has run already, so only the parent still has the error.
+        if (hasErrorMember(inner) && isError(this[key])) return ofError(withoutHttpMembers(inner));
+        return ofErrors.has(this) ? ofError(inner) : inner;
+      }
+      if (copied.has(inner)) return redactError(messageOf(inner));
       copied.add(inner);
       if (inner instanceof Map) return Object.fromEntries(inner);
-      return inner instanceof Set ? [...inner] : errorFields(inner as Error);
+      return inner instanceof Set ? [...inner] : ofError(errorFields(inner as Error));
     });
   } catch {
     return undefined;
@@ -212,21 +242,22 @@ export function stringify(value: unknown): string | undefined {
 
 /**
  * Hides the value of a list's item that is an entry with a secret's name, as in `[...ctx.metadata]`. Returns `undefined`
- * for any other value.
+ * for any other value. A path, as in `["/auth", "POST"]`, is no name.
  */
 export function redactedPair(key: string, value: unknown): readonly [string, string] | undefined {
   try {
     if (!Array.isArray(value) || value.length !== 2 || !/^\d+$/.test(key)) return undefined;
     const name: unknown = value[0];
-    return typeof name === "string" && isSecret(name) ? [name, REDACTED] : undefined;
+    const isName = typeof name === "string" && !name.startsWith("/");
+    return isName && isSecretField(name, value[1]) ? [name, REDACTED] : undefined;
   } catch {
     // A revoked proxy or a getter has thrown, and a log must take any value.
     return undefined;
   }
 }
 
-function hasHttpMember(value: unknown): boolean {
-  return typeof value === "object" && value !== null && HTTP_MEMBERS.some((name) => name in value);
+function hasErrorMember(value: object): boolean {
+  return "message" in value || HTTP_MEMBERS.some((name) => name in value);
 }
 
 /** `Promise.any` may collect thousands of errors, each with a stack. */
@@ -235,7 +266,15 @@ const MOST_INNER_ERRORS = 10;
 function errorFields(error: Error): Record<string, unknown> {
   const { name, message, stack, cause } = error;
   const { status, code } = error as { status?: unknown; code?: unknown };
-  return { name, message, status, code, stack, cause, errors: innerErrors(error) };
+  return {
+    name,
+    message,
+    status,
+    code,
+    stack: typeof stack === "string" ? withHiddenParameters(stack, message) : stack,
+    cause,
+    errors: innerErrors(error),
+  };
 }
 
 /** Returns the first errors in an `AggregateError`, and the number of the others; `undefined` for other errors. */

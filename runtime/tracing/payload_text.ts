@@ -4,7 +4,7 @@
  * @module
  */
 
-import { isSecret, redact, REDACTED } from "../system/redact.ts";
+import { isSecret, isSecretField, redact, REDACTED } from "../system/redact.ts";
 
 const MAX_DEPTH = 32;
 const JWT = /\beyJ[\w-]{8,}\.[\w.-]*/g;
@@ -85,7 +85,8 @@ export class PayloadText {
       this.#append(separator);
       this.#string(key);
       this.#append(":");
-      const isHidden = isSecret(key) || key === "value" && NAMING.some((name) => namesSecret(members[name]));
+      const isHidden = isSecretField(key, member) ||
+        key === "value" && NAMING.some((name) => namesSecret(members[name]));
       this.#write(isHidden ? REDACTED : member, depth + 1);
       separator = ",";
     }

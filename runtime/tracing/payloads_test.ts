@@ -41,6 +41,7 @@ test("credentials are redacted wherever they are", () => {
     assert.ok(text.includes("[redacted]") && !text.includes("hunter2"), text);
   }
   assert.equal(written(["redis://a:hunter2@db"], 15).text, '"redis://a:[red');
+  assert.equal(written([{ inputTokens: 12, pin: 12 }]).text, '{"inputTokens":12,"pin":"[redacted]"}');
 });
 
 test("what is too long, endless, bytes or unreadable is cut", () => {

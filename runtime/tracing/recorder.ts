@@ -20,10 +20,10 @@ import type {
 import { isSampled, traceIdOf } from "../model/trace.ts";
 import { importApart } from "../system/async_context.ts";
 import { sleep } from "../system/clock.ts";
-import { jsonLine, type Logger, type LogLine, messageText, redact } from "../system/log.ts";
+import { jsonLine, type Logger, type LogLine, messageText } from "../system/log.ts";
 import { hasTelemetry } from "../system/packages.ts";
 import type { System } from "../system/platform.ts";
-import { stackOf } from "../system/redact.ts";
+import { redactError, stackOf } from "../system/redact.ts";
 import { untilAborted } from "../util/async.ts";
 import { toHex } from "../util/bytes.ts";
 import { Ring } from "../util/ring.ts";
@@ -339,7 +339,7 @@ function complete(span: Span | EndedSpan): Span {
 
 function clean<T extends SpanEnd>(how: T): T {
   const { detail } = how;
-  return detail === undefined ? how : { ...how, detail: redact(detail).slice(0, LONGEST.detail) };
+  return detail === undefined ? how : { ...how, detail: redactError(detail).slice(0, LONGEST.detail) };
 }
 
 function shortened(text: string): string {
@@ -370,7 +370,7 @@ function shortenedStack(stack: string): string {
 /** Returns the stack of a thrown error as a recorded log line has it. */
 function cleanStack(thrown: unknown): string | undefined {
   if (!isError(thrown)) return undefined;
-  const stack = redact(stackOf(thrown));
+  const stack = redactError(stackOf(thrown));
   return stack.length > LONGEST.line ? shortenedStack(stack) : stack;
 }
 

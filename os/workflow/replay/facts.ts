@@ -16,7 +16,7 @@ import {
 } from "../../../runtime/model/errors.ts";
 import { isObject } from "../../../runtime/model/record/record.ts";
 import { withCauses } from "../../../runtime/system/causes.ts";
-import { redact, redactForCaller, stringify } from "../../../runtime/system/redact.ts";
+import { redactError, redactForCaller, stringify } from "../../../runtime/system/redact.ts";
 import type { ChildRun, TaskType } from "../flow.ts";
 import type { Explanation } from "./explanation.ts";
 
@@ -167,7 +167,7 @@ export function decodeError(bytes: Uint8Array): MuonError {
 
 /** Describes an error and its causes for people, without secrets. */
 export function reasonOf(error: unknown): string {
-  return shortText(redact(describe(error)));
+  return shortText(redactError(describe(error)));
 }
 
 /** Returns an error for the log, or only its beginning if it is very long. */
