@@ -106,16 +106,21 @@ async function gossipLog(first, second, fault = () => {}) {
   return text;
 }
 
-/** Runs a file with Node, in a folder without a `package.json`, and returns what it has printed on stderr. */
-async function nodeError(name, code, flags = []) {
+/** Runs a file in a folder without a `package.json`, and returns what it has printed on stderr. */
+async function programError(name, code, [runtime, ...flags] = ["node"]) {
   const folder = await mkdtemp(join(tmpdir(), "muon-troubleshooting-"));
   try {
     await writeFile(join(folder, name), code);
-    const run = promisify(execFile)(binaryOf("node"), [...flags, join(folder, name)], { cwd: ROOT });
+    const run = promisify(execFile)(binaryOf(runtime), [...flags, join(folder, name)], { cwd: ROOT });
     return await run.then(() => "no error", ({ stderr }) => stderr);
   } finally {
     await rm(folder, { recursive: true });
   }
+}
+
+/** As {@link programError}, on Deno, for code that uses the decorator `Note`. */
+function denoError(code) {
+  return programError("main.ts", `const Note = () => () => {};\n${code}`, ["deno", "run", "--no-config"]);
 }
 
 function trialsWith(method) {
@@ -143,10 +148,14 @@ function workflowLog(...methods) {
 
 /** For each heading, a function that makes the mistake and returns the resulting text. */
 const MISTAKES = {
-  "Cannot find package '@muon/muon'": () => nodeError("main.mts", 'import "@muon/muon";'),
-  "SyntaxError: Invalid or unexpected token": () => nodeError("main.mts", '@Service("a")\nclass A {}'),
+  "Cannot find package '@muon/muon'": () => programError("main.mts", 'import "@muon/muon";'),
+  "SyntaxError: Invalid or unexpected token": () => programError("main.mts", '@Service("a")\nclass A {}'),
   'Top-level await is currently not supported with the "cjs" output format': () =>
-    nodeError("main.ts", "await 1; export {};", ["--import", "tsx"]),
+    programError("main.ts", "await 1; export {};", ["node", "--import", "tsx"]),
+  "ReferenceError: … is not defined": () =>
+    denoError("((guards) => class { @Note(guards) report() {} })([]);"),
+  "Cannot read properties of undefined (reading 'value')": () =>
+    denoError("@Note() class Books { static NotFound = class extends Error {}; @Note() report() {} }"),
   "… needs the package …": () => {
     const ioredis = Promise.reject(new Error("Cannot find package 'ioredis'"));
     ioredis.catch(() => {});
@@ -169,7 +178,7 @@ const MISTAKES = {
   "Dynamic require of … is not supported": async () => {
     const stdin = { contents: 'import "ws";', resolveDir: ROOT };
     const bundle = await build({ stdin, bundle: true, platform: "node", format: "esm", write: false });
-    return await nodeError("bundle.mjs", bundle.outputFiles[0].text);
+    return await programError("bundle.mjs", bundle.outputFiles[0].text);
   },
   "No node of service … is known": async () => {
     await using mesh = await connect(memory());
