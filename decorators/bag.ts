@@ -6,6 +6,7 @@
  */
 
 import type { HasEdition } from "../runtime/model/edition.ts";
+import { valueText } from "../runtime/model/errors.ts";
 import type { RecordOptions } from "../runtime/model/event.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../runtime/model/definition.ts";
 import type { Interceptor } from "../runtime/model/interceptor.ts";
@@ -279,4 +280,10 @@ function notesIn(bag: object): Notes {
     Object.defineProperty(bag, NOTES, { value });
   }
   return (bag as Record<symbol, Notes>)[NOTES]!;
+}
+
+/** Says what is wrong if a decorator's options are no object. `example` is a correct use of that decorator. */
+export function optionsProblem(options: unknown, example: string): string | undefined {
+  if (Object(options) === options) return undefined;
+  return `the options must be an object: current value is ${valueText(options)}; write ${example}`;
 }

@@ -8,7 +8,7 @@ import type { ErrorDeclarations } from "../runtime/model/declared_errors.ts";
 import type { Kind } from "../runtime/model/endpoint.ts";
 import { errorsProblem } from "../runtime/model/error_options.ts";
 import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
-import { given, type MethodNote, noteMember } from "./bag.ts";
+import { given, type MethodNote, noteMember, optionsProblem } from "./bag.ts";
 import type { MethodOptions } from "./options.ts";
 import type { RouteFit } from "./route_types.ts";
 import type { MaybeSchema, MethodDecoratorOf } from "./types.ts";
@@ -67,6 +67,8 @@ export function Method(options: MethodOptions = {}, ...rest: unknown[]): unknown
       note: "@Method lacks its parentheses: write @Method()",
     });
   }
+  const problem = optionsProblem(options, '@Method({ name: "Hello" })');
+  if (problem !== undefined) return (...args: unknown[]) => noteMember(args, { decorator, note: problem });
   // This mistake also fails the start without an edition.
   if (errorsProblem({ errors: (options as { readonly error?: unknown }).error }) === undefined) {
     return (...args: unknown[]) =>

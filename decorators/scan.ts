@@ -151,6 +151,14 @@ function read(cls: Class, target: object): ServiceDefinition {
     }
   }
   if (service === undefined) throw noService(cls, members);
+  if (Object(service.name) === service.name) {
+    throw new TypeError(
+      `@Service at class "${
+        nameOf(cls)
+      }" must begin with the service's name or a contract, not with options: ` +
+        `write @Service("name", { … })`,
+    );
+  }
 
   const head = readService(service, problems);
   const endpoints: EndpointDefinition[] = [];

@@ -6,8 +6,9 @@
 
 import type { ImplementedBy, ServiceDefinition } from "../runtime/model/definition.ts";
 import { namesEdition } from "../runtime/model/edition.ts";
+import { valueText } from "../runtime/model/errors.ts";
 import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
-import { given, isStandard, notesOfClass, notesOfContext } from "./bag.ts";
+import { given, isStandard, notesOfClass, notesOfContext, optionsProblem } from "./bag.ts";
 import type { ServiceOptions } from "./options.ts";
 import type { ServiceDecorator } from "./types.ts";
 
@@ -73,6 +74,8 @@ export function Service(service: string | ServiceDefinition, options: ServiceOpt
         `write @Service("name")`,
     );
   }
+  const problem = optionsProblem(options, '@Service("name", { version: "1.0.0" })');
+  if (problem !== undefined) throw new TypeError(`@Service(${valueText(name)}): ${problem}`);
   const { edition, version, metadata, handler, forward } = options;
   const unknown = unknownOptionsOf(options, Object.keys(OPTIONS));
   const hasEdition = namesEdition(options);

@@ -8,7 +8,7 @@ import type { Topic } from "../runtime/model/context.ts";
 import type { OrTombstone, RecordOptions, UntypedEvent } from "../runtime/model/event.ts";
 import type { AnySchema, StandardSchemaV1 } from "../runtime/model/schema/schema.ts";
 import { unknownOptionsOf } from "../runtime/util/unknown_options.ts";
-import { given, isStandard, noteMember, type SubscribeNote } from "./bag.ts";
+import { given, isStandard, noteMember, optionsProblem, type SubscribeNote } from "./bag.ts";
 import type { SubscribeNameOptions, SubscribeTopicOptions } from "./options.ts";
 import type { Parsed, SubscribeDecoratorOf } from "./types.ts";
 
@@ -73,6 +73,8 @@ function noteOf(
   topic: string | Topic | undefined,
   options: Partial<SubscribeNameOptions<AnySchema>> & RecordOptions,
 ): SubscribeNote | string {
+  const problem = optionsProblem(options, '@Subscribe("topic", { queue: "name" })');
+  if (problem !== undefined) return problem;
   const { queue, everyNode, durable, concurrency, timeout } = options;
   const said = {
     unknown: unknownOptionsOf(options, Object.keys(OPTIONS)),

@@ -273,6 +273,14 @@ const told: Record<string, RegExp | readonly RegExp[]> = {
   "@Method at a class": /^@Method stands at class "Greeter": it belongs at a method/,
   "@Service at a method": /^@Service\("greeter"\) stands at member "hello": it belongs at the class/,
   "@Subscribe without parentheses": /^Class Greeter .*member "hello": @Subscribe lacks its topic: write @Sub/,
+  "@Method with a text":
+    /^Class Greeter .*member "hello": the options must be an object: .* "Hi"; write @Method\({ name/,
+  "@Subscribe with a text for its options":
+    /^Class Greeter .*member "hello": the options must .* "q"; write @Subscribe\(/,
+  "@Service with a text for its options":
+    /^@Service\("greeter"\): the options must be an object: .* "1.0"; write @Service\(/,
+  "@Service with options for its name":
+    /^@Service at class "Greeter" must begin with the service's name .*: write @Service\("name"/,
   "@Subscribe without a topic":
     /^Class Greeter .*member "hello": @Subscribe must say its topic: current value is undefined; write @Subscribe\("n/,
   "@Subscribe with two schemas":
