@@ -55,7 +55,9 @@ test("kafka in the bundles of the guide, and in a binary that lacks its setting"
   await rm(join(project.folder, "tsconfig.json"));
   await project.write("package.json", `{ "type": "module", "dependencies": { "@muon/muon": "*" } }`);
   await project.sh(`
-    ${esbuild} --alias:@platformatic/wasm-utils=@platformatic/wasm-utils/bundled --external:snappystream --outfile=../one.mjs
+    ${
+    esbuild.replace("start.ts", "main.ts")
+  } --alias:@platformatic/wasm-utils=@platformatic/wasm-utils/bundled --external:snappystream --outfile=../one.mjs
     deno bundle --external @platformatic/kafka --external snappystream -o one.js main.ts
     bun build --compile main.ts --outfile ../lacking`);
   assert.equal(await project.sh("node one.mjs", { cwd, env }), "Ann\n");

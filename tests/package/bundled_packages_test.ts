@@ -21,7 +21,7 @@ const BUNDLERS = {
     outside: ["@deno/kv"],
   },
   esbuild: {
-    build: `${esbuild} --external:snappystream --outfile=../one.mjs`,
+    build: `${esbuild.replace("start.ts", "main.ts")} --external:snappystream --outfile=../one.mjs`,
     run: "node one.mjs",
     outside: ["@deno/kv"],
   },
@@ -48,6 +48,38 @@ for (const [bundler, { build, run, outside }] of Object.entries(BUNDLERS)) {
       }
     });
   }
+}
+
+for (
+  const [bundler, entry, condition] of [["bun", "main.ts", "if (import.meta.main) "], [
+    "esbuild",
+    "start.ts",
+    "",
+  ]]
+) {
+  test(`the guide's bundle by ${bundler} starts the services of its entry file, and no imported service alone`, async () => {
+    await using project = await projectWith([]);
+    for (const name of ["One", "Two"]) {
+      await project.write(
+        `${name}.ts`,
+        `import { Method, run, Service } from "@muon/muon";
+        @Service("${name.toLowerCase()}") export class ${name} { @Method() ping() {} }
+        if (import.meta.main) await run(${name});`,
+      );
+    }
+    await project.write(
+      entry,
+      `import { run } from "@muon/muon";
+      import { One } from "./One.ts";
+      import { Two } from "./Two.ts";
+      ${condition}await run([One, Two]);`,
+    );
+    const recipe = await blockWith("docs/guides/node.md", `npx ${bundler} `);
+    await project.sh(recipe.replace("npx ", "").replace(/^node .*/m, ""));
+    await using program = project.start("node greeter.mjs --log_format json");
+    const [, services] = await program.ready(/"services":(\[.*?\])/);
+    assert.deepEqual(JSON.parse(services), ["one latest", "two latest"]);
+  });
 }
 
 test("a program without top-level await runs as Bun's bytecode, which is CommonJS", async () => {

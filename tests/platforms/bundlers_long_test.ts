@@ -29,7 +29,11 @@ const BUNDLERS = {
     out: "../out/vite",
   },
   "esbuild": {
-    build: esbuild.replace("main.ts", "NAME.ts").replace(/--outfile[^]*/, "--outdir=OUT"),
+    // These entry files import no other program. bundled_packages_test.ts has the entry file of the guide.
+    build: esbuild.replace("start.ts", "NAME.ts").replace("main=false", "main=true").replace(
+      /--outfile[^]*/,
+      "--outdir=OUT",
+    ),
     out: "../out/esbuild",
   },
   "bun build": { build: "bun build --target=node --minify NAME.ts --outdir OUT", out: "../out/bun" },
