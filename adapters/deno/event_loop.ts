@@ -51,7 +51,7 @@ export function createEndOfTurn(clock: Pick<Clock, "now">): Platform["endOfTurn"
       nextSearch = now + SEARCH_INTERVAL;
     } else if (now < pauseAt) {
       setImmediate(followChain, pauseAt);
-    } else if (countImmediates() > scheduled) {
+    } else if (countImmediates() !== scheduled) {
       beginChain();
     } else {
       held = [];
@@ -94,7 +94,10 @@ export function createEndOfTurn(clock: Pick<Clock, "now">): Platform["endOfTurn"
 
 type Callback = (...args: readonly unknown[]) => void;
 
-/** Counts the callbacks of `setImmediate` that have not begun. This takes time for each timer and socket of the process. */
+/**
+ * Counts the callbacks of `setImmediate` that have not begun. This takes time for each timer and socket of the process. Before
+ * Deno 2.9.2, the result is 0, so no pause begins. Deno 2.5 lacks the function, and polls in each turn.
+ */
 function countImmediates(): number {
-  return process.getActiveResourcesInfo().filter((type) => type === "Immediate").length;
+  return process.getActiveResourcesInfo?.().filter((type) => type === "Immediate").length ?? 0;
 }

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
+import process from "node:process";
 import { test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { ownSystem, runtime } from "../../tests/support/own_adapter.ts";
@@ -96,6 +97,20 @@ if (runtime === "deno") {
     for (let expected = 1; expected <= 10; expected++) {
       await setImmediate();
       assert.equal(turns, expected);
+    }
+  });
+
+  test("a Deno that cannot list its immediates gets no pause", async () => {
+    const { getActiveResourcesInfo } = process;
+    using _ = { [Symbol.dispose]: () => Object.assign(process, { getActiveResourcesInfo }) };
+    for (const older of [undefined, () => []]) {
+      process.getActiveResourcesInfo = older;
+      const { clock, work } = playedLoop();
+      await work(30);
+      let looks = 0;
+      clock.now = () => (looks++, clock.time);
+      await work(30);
+      assert.ok(looks < 10, `${looks} turns`);
     }
   });
 
