@@ -28,7 +28,7 @@ import {
 import { CONCURRENCY, Consumer } from "./consumer.ts";
 import { MemoryDeadLetters } from "./dead_letters.ts";
 import { checkSubscribe, type DeliveryPolicy, deliveryPolicyOf, STORED_RETRY } from "./delivery_policy.ts";
-import type { BrokerDriver, JoinOptions, ListenDriver, QueueDriver } from "./driver.ts";
+import type { BrokerDriver, JoinOptions, ListenDriver, OwnJoinOptions, QueueDriver } from "./driver.ts";
 import { Inbox } from "./inbox.ts";
 import { fitHeaders } from "./native.ts";
 import { onlyLooks } from "./routes.ts";
@@ -246,7 +246,13 @@ class DriverBroker implements Broker {
     checkSubscribe(this, { ...options, topic });
     this.#check("subscribe", topic);
     const { queue, from = "new", concurrency = CONCURRENCY } = options;
-    const joining = { topic, handle, subscribe: options, join: { queue, from, concurrency } };
+    const join: OwnJoinOptions = {
+      queue,
+      from,
+      concurrency,
+      ...options.from === "new" && { asksForNew: true },
+    };
+    const joining = { topic, handle, subscribe: options, join };
     const driver = this.#driver;
     const subscription =
       await ("listen" in driver ? this.#listen(driver, joining) : this.#join(driver, joining));

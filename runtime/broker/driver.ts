@@ -19,6 +19,12 @@ export interface JoinOptions {
   readonly concurrency: number;
 }
 
+/** What muon's own drivers learn beyond {@link JoinOptions}. */
+export interface OwnJoinOptions extends JoinOptions {
+  /** Whether the subscriber has asked for `from: "new"`. @default {`"new"` is only the default} */
+  readonly asksForNew?: boolean;
+}
+
 /** A subscription on a server without acknowledgements. */
 export interface Listener {
   /** Why it cannot receive messages now. @default {it can} */

@@ -59,6 +59,48 @@ describe("external topics on Kafka", { skip: skip || without("python") }, () => 
     );
   });
 
+  for (
+    const [name, { hasCommit, from, expected, named }] of Object.entries({
+      "in a group with a commit, a partition without a commit begins at its first record": {
+        hasCommit: true,
+        expected: ["later 0", "later 1", "later 2", "waiting 0", "waiting 1", "waiting 2"],
+        named: ["1, 2"],
+      },
+      'with from: "new", a partition without a commit begins at its end': {
+        hasCommit: true,
+        from: "new",
+        expected: ["later 0", "later 1", "later 2", "waiting 0"],
+        named: [],
+      },
+      "a group without any commit begins at the end": {
+        expected: ["later 0", "later 1", "later 2"],
+        named: [],
+      },
+    })
+  ) {
+    test(name, async () => {
+      const { topic, queue } = await create(3);
+      const send = (word, partitions) =>
+        python({
+          ...order,
+          send: partitions.map((partition) => ({ topic, partition, body: `"${word} ${partition}"` })),
+        });
+      await send("handled", [0]);
+      if (hasCommit) await python({ ...order, topic, queue, receive: 1 });
+      await send("waiting", [0, 1, 2]);
+      const { service, lines } = shopOptions({ [topic]: url });
+      const got = [];
+      await using shop = createService(service)
+        .subscribe(topic, (event) => void got.push(event), { queue, from, concurrency: 1 });
+      await shop.start();
+      await send("later", [0, 1, 2]);
+      await until(() => got.filter((event) => event.startsWith("later")).length === 3);
+      assert.deepEqual(got.sort(), expected);
+      const warnings = lines.filter((line) => line.includes("begin at their first record"));
+      assert.deepEqual(warnings.map((line) => /partitions="(.*?)"/.exec(line)[1]), named);
+    });
+  }
+
   test("a compressed backlog arrives whole and in order, in a subscription and in a read", async () => {
     const { topic, queue } = await create(2);
     const send = Array.from(

@@ -12,7 +12,7 @@ import {
   TOMBSTONE_HEADER,
 } from "../../../runtime/broker/broker.ts";
 import { createBroker } from "../../../runtime/broker/create_broker.ts";
-import type { JoinOptions, QueueDriver } from "../../../runtime/broker/driver.ts";
+import type { OwnJoinOptions, QueueDriver } from "../../../runtime/broker/driver.ts";
 import { checkLease, LEASE_FLAG } from "../../../runtime/broker/member.ts";
 import { writeNative } from "../../../runtime/broker/native.ts";
 import { pipeline } from "../../../runtime/broker/pipeline.ts";
@@ -200,10 +200,12 @@ function kafkaDriver(cluster: Cluster, names: Names, options: KafkaBrokerOptions
     return second === undefined ? [first] : [first, second];
   }
 
-  async function join(topic: string, { queue, from }: JoinOptions): Promise<KafkaMember> {
+  async function join(topic: string, { queue, from, asksForNew }: OwnJoinOptions): Promise<KafkaMember> {
     const topics = await cluster.patiently(() => topicsOf(topic, queue));
     const first = topics[0]!;
-    const opened = queue === undefined ? undefined : await queues.open({ topic, queue }, first, from);
+    const opened = queue === undefined
+      ? undefined
+      : await queues.open({ topic, queue }, first, from === "new" && !asksForNew ? undefined : from);
     const start = opened?.start ?? await startOf(cluster, first, from);
     const redrive = queue === undefined ? undefined : names.redrive({ topic, queue });
     const reader = queue ?? uuid(entropy);

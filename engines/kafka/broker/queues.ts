@@ -37,8 +37,12 @@ export class Queues {
     return (await this.#commitsOf(place)).length > 0;
   }
 
-  /** Creates a queue unless it exists. A group of another client becomes a queue, and keeps its commits. */
-  async open(place: Place, topic: Topic, from: ReadFrom): Promise<OpenQueue> {
+  /**
+   * Creates a queue unless it exists. A group of another client becomes a queue, and keeps its commits.
+   *
+   * @param from `undefined`: the subscriber has not chosen where a new queue begins.
+   */
+  async open(place: Place, topic: Topic, from: ReadFrom | undefined): Promise<OpenQueue> {
     const cluster = this.#cluster;
     const deletedIds = await this.#births.deletedIds(place.queue, topic);
     // The first member notes the birth after its commit, so they are read in the opposite order.
@@ -46,8 +50,19 @@ export class Queues {
     const commits = await this.#commitsOf(place);
     const hasRun = commits.some(({ metadata }) => isProgress(metadata));
     const isNew = birth === undefined && !hasRun && commits.length < topic.leaders.length;
-    const start = (await startOf(cluster, topic, isNew ? from : "first"))
+    // Other clients commit only the partitions that they have read from, so events may wait in the other partitions.
+    const isTakeover = isNew && from === undefined && this.#names.isExternal && commits.length > 0;
+    const start = (await startOf(cluster, topic, isNew && !isTakeover ? from ?? "new" : "first"))
       .map((offset, index) => Math.max(offset, birth?.offsets[index] ?? 0));
+    if (isTakeover) {
+      const partitions = [...start.keys()].filter((index) =>
+        !commits.some((commit) => commit.index === index)
+      );
+      cluster.log.warn("the group has no commit for some partitions, which begin at their first record", {
+        ...place,
+        partitions: partitions.join(", "),
+      });
+    }
     if (commits.length === 0 && birth?.pending === false) {
       cluster.log.error(
         "the offsets of this queue are gone, because its group was deleted or had no members for too long: it begins " +
