@@ -87,9 +87,9 @@ export class Directory {
     return states;
   }
 
-  /** Deletes a queue, and its retries. A queue that other topics share only loses its binding. */
+  /** Deletes a queue, and its retries. A queue that other topics share only loses its binding, if muon binds it. */
   async delete(topic: string, queue: string): Promise<void> {
-    const { rabbit, names } = this.#site;
+    const { rabbit, names, leavesBindings } = this.#site;
     const isMeant = (entry: Entry): boolean =>
       "topic" in entry && entry.topic === topic && entry.queue === queue;
     const meant = new Set<string>();
@@ -98,7 +98,7 @@ export class Directory {
       (isMeant(entry) ? meant : others).add(entry.name);
       return true;
     });
-    for (const name of meant.intersection(others)) {
+    for (const name of leavesBindings ? [] : meant.intersection(others)) {
       await rabbit.use((channel) => channel.unbindQueue(name, names.exchange, bindingKey(topic)));
     }
     const deleted = [...meant.difference(others)].flatMap((

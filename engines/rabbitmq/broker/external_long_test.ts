@@ -135,6 +135,43 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
     });
   }
 
+  test("with bind=false, a queue keeps the bindings of its operator, also when a topic is deleted", async () => {
+    const [exchange, queue] = [unusedName(), unusedName()];
+    await using client = await foreignClient(url);
+    await client.assertExchange(exchange, "topic");
+    await client.assertQueue(queue);
+    for (const key of ["order.paid", "invoice"]) await client.bindQueue(queue, exchange, key);
+    const at = `${url}?exchange=${exchange}&bind=false`;
+    const { service, mesh } = shopOptions({ "order.*": at, invoice: at });
+    const send = (...keys) => {
+      for (const key of keys) client.publish(exchange, key, Buffer.from(`"${key}"`));
+      return client.waitForConfirms();
+    };
+    const [ofQueue, ofNode] = [[], []];
+    await using shop = createService(service)
+      .subscribe("order.*", (event) => void ofQueue.push(event), { queue, concurrency: 1 })
+      .subscribe("invoice", () => {}, { queue })
+      .subscribe("order.*", (event) => void ofNode.push(event), { everyNode: true });
+    await shop.start();
+    await send("order.sent", "order.paid");
+    await until(() => ofQueue.includes("order.paid") && ofNode.length === 2);
+    assert.deepEqual(ofQueue, ["order.paid"]);
+    await shop.stop();
+    await using tool = await connect(mesh);
+    assert.equal(await tool.broker.deleteQueue("invoice", queue), true);
+    await send("order.sent", "order.paid", "invoice");
+    assert.equal((await client.checkQueue(queue)).messageCount, 2);
+  });
+
+  test("with bind=false, a missing queue fails the start, and is not created", async () => {
+    const { topic, url } = await create();
+    const queue = unusedName();
+    for (const _ of [1, 2]) {
+      await using shop = createService(shopOptions({ [topic]: `${url}&bind=false` }).service);
+      await assert.rejects(shop.subscribe(topic, () => {}, { queue }).start(), /does not exist.*bind=false/);
+    }
+  });
+
   test("a URL without an exchange is refused", async () => {
     await using mesh = await connect(shopOptions({ orders: url }).mesh);
     await assert.rejects(mesh.publish("orders", 1), /must name its exchange: add \?exchange=NAME/);

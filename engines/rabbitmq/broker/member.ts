@@ -16,6 +16,7 @@ import type { Dispatcher, Recipient } from "./dispatcher.ts";
 import { Feed } from "./feed.ts";
 import { bindingKey } from "./names.ts";
 import { UNSAFE_KINDS, unsafeKindOf } from "./queue_kinds.ts";
+import type { QueueCounts } from "./queue_writer.ts";
 import { RetryQueues } from "./retries.ts";
 import { ensureExchange, exclusive, isDenied, isDirectExchange, quorum, type Site } from "./topology.ts";
 import type { CommonQueues, Kept, Upkeep } from "./upkeep.ts";
@@ -92,29 +93,16 @@ export class RabbitMember implements Member, Recipient {
   }
 
   async #open(): Promise<void> {
-    const { rabbit, writer, names, entropy, log } = this.#site;
-    const { topic, queue, letters } = this.#options;
+    const { rabbit, names, entropy, log } = this.#site;
+    const { topic, queue } = this.#options;
     const name = queue === undefined ? names.own(`subscriber.${uuid(entropy)}`) : names.queue(topic, queue);
     const entry = queue === undefined ? undefined : { topic, queue, name };
     const before = this.#origin;
     try {
       await ensureExchange(this.#site);
-      if (before === undefined && isPattern(topic)) await this.#checkPattern(name);
-      // A queue that muon creates rejects into this queue.
-      if (
-        this.#site.rejects && queue !== undefined && !await rabbit.find((channel) => channel.checkQueue(name))
-      ) {
-        await letters.ensure();
-      }
-      const found = await writer.ensure({
-        queue: name,
-        options: (queue === undefined ? exclusive : quorum)(letters.queue),
-      });
-      await this.#bind(name).catch((error) => {
-        // An operator who has created the queue may keep the right to bind it.
-        if (found === undefined || !isDenied(error)) throw error;
-        this.#bindBy = Infinity;
-      });
+      const found = queue !== undefined && this.#site.leavesBindings
+        ? await this.#findBound(name)
+        : await this.#createAndBind(name);
       if (entry !== undefined && (!found?.consumerCount || names.sharesQueues)) await this.#announce(entry);
       await this.#consume(this.#keep(name, entry));
       // muon's own names do not occur by chance. The queue cannot vanish meanwhile, as it has a consumer now.
@@ -129,6 +117,41 @@ export class RabbitMember implements Member, Recipient {
       if (queue === undefined) rabbit.use((channel) => channel.deleteQueue(name)).catch(() => {});
       throw rabbit.error(`subscribe to "${topic}"`, error);
     }
+  }
+
+  /** Returns what the queue has, or `undefined` if it is new. */
+  async #createAndBind(name: string): Promise<QueueCounts | undefined> {
+    const { rabbit, writer } = this.#site;
+    const { topic, queue, letters } = this.#options;
+    if (this.#origin === undefined && isPattern(topic)) await this.#checkPattern(name);
+    // A queue that muon creates rejects into this queue.
+    if (
+      this.#site.rejects && queue !== undefined && !await rabbit.find((channel) => channel.checkQueue(name))
+    ) {
+      await letters.ensure();
+    }
+    const found = await writer.ensure({
+      queue: name,
+      options: (queue === undefined ? exclusive : quorum)(letters.queue),
+    });
+    await this.#bind(name).catch((error) => {
+      // An operator who has created the queue may keep the right to bind it.
+      if (found === undefined || !isDenied(error)) throw error;
+      this.#bindBy = Infinity;
+    });
+    return found;
+  }
+
+  /** Finds a queue that an operator has bound. muon must not create it: without a binding, it would silently get nothing. */
+  async #findBound(name: string): Promise<QueueCounts> {
+    const { rabbit } = this.#site;
+    const found = await rabbit.find((channel) => channel.checkQueue(name));
+    if (found !== undefined) return found;
+    throw rabbit.error(
+      `subscribe to "${this.topic}"`,
+      `the queue "${name}" does not exist. Ask its operator to create and bind it, or remove bind=false from the address`,
+      "refused",
+    );
   }
 
   #warnOfKind(name: string, kind: string | undefined): void {

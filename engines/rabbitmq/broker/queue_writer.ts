@@ -17,7 +17,7 @@ import type { Sender } from "./sender.ts";
 const REFUSAL_HOLDS = 2_000;
 
 /** How many messages and consumers a queue has. */
-type QueueCounts = Replies.AssertQueue;
+export type QueueCounts = Replies.AssertQueue;
 
 /** A queue, and the options with which it is created if it is missing. */
 export interface Target {

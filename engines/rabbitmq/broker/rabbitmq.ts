@@ -48,13 +48,15 @@ const OPTIONS = {
   envelope: ENVELOPE_RULE,
   management: TEXT,
   dead_letters: /^(keep|reject)$/,
+  bind: /^(true|false)$/,
 };
 
 /** Options of {@link createRabbitMqBroker}. */
 export interface RabbitMqBrokerOptions {
   /**
    * The servers: `host:port`, or `amqp://user:password@host:port,host:port/vhost`; `amqps://` for TLS. Options after `?`:
-   * `exchange`, `queue`, `format`, `envelope`, `management`, `dead_letters`, `heartbeat`, `connection_timeout`.
+   * `exchange`, `queue`, `format`, `envelope`, `management`, `dead_letters`, `bind`, `heartbeat`,
+   * `connection_timeout`.
    *
    * @default {"127.0.0.1:5672"}
    */
@@ -130,6 +132,7 @@ export async function createRabbitMqBroker(options: RabbitMqBrokerOptions): Prom
     maxMessage: maxMessage ?? LIMITS.maxMessage,
     envelope: external === undefined ? envelopeRuleOf(address.options) : "external",
     rejects: address.options.get("dead_letters") === "reject",
+    leavesBindings: address.options.get("bind") === "false",
     names,
     clock,
     entropy,

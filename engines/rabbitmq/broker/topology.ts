@@ -31,6 +31,8 @@ export interface Site extends QueueWriterOptions {
   readonly envelope?: EnvelopeRule | undefined;
   /** Whether a queue's dead letters are rejected, so that the server passes them to the queue's own exchange. @default {false} */
   readonly rejects?: boolean;
+  /** Whether an operator creates and binds the queues that have a name. @default {false} */
+  readonly leavesBindings?: boolean;
   /** The names on the server. */
   readonly names: Names;
   /** The end of the turn. */
