@@ -19,6 +19,7 @@ import {
   deathsOf,
   decodeEvent,
   dueOf,
+  formerKeysOf,
   NOTES,
   type Outgoing,
   topicOf,
@@ -57,12 +58,14 @@ export interface Origin {
 
 /** A message that a channel has delivered. After the channel has ended, the server delivers it again, whatever is done. */
 export class Delivered implements Reserved {
-  topic: string;
-  message: Message;
+  topic!: string;
+  message!: Message;
   unreadable: string | undefined;
   attempt: number;
   begin: (() => Promise<void>) | undefined;
-  readonly #raw: AmqpMessage;
+  readonly #received: AmqpMessage;
+  /** The message without what its producer has copied from another message. */
+  #raw!: AmqpMessage;
   readonly #origin: Origin;
   /** Whether it was delivered before without a result, and `attempt` does not count that yet. */
   #interrupted: boolean;
@@ -70,14 +73,19 @@ export class Delivered implements Reserved {
   #tally: Tally | undefined;
 
   constructor(received: AmqpMessage, origin: Origin) {
-    const raw = origin.site.envelope === "external" ? withoutCopied(received) : received;
-    this.topic = topicOf(raw);
-    this.message = decodeEvent(this.topic, raw, origin.site.envelope);
-    this.#interrupted = raw.fields.redelivered;
-    this.#compression = compressionOf(raw.properties.contentEncoding);
-    this.attempt = countIn(raw, NOTES.attempt) ?? 1;
-    this.#raw = raw;
+    this.#received = received;
     this.#origin = origin;
+    this.#read(received);
+    this.#interrupted = received.fields.redelivered;
+    this.attempt = countIn(this.#raw, NOTES.attempt) ?? 1;
+  }
+
+  #read(received: AmqpMessage): void {
+    const { envelope } = this.#origin.site;
+    const raw = this.#raw = envelope === "external" ? withoutCopied(received) : received;
+    this.topic = topicOf(raw);
+    this.message = decodeEvent(this.topic, raw, envelope);
+    this.#compression = compressionOf(raw.properties.contentEncoding);
   }
 
   /** Whether its channel has ended, so that the server delivers it again. */
@@ -100,7 +108,11 @@ export class Delivered implements Reserved {
 
   /** Whether its routing key is a topic. It is none if it is empty, or if the message was sent straight to the queue. */
   get hasTopic(): boolean {
-    return this.topic !== "" && this.topic !== this.#origin.feed.queue;
+    return this.#isTopic(this.topic);
+  }
+
+  #isTopic(key: string): boolean {
+    return key !== "" && key !== this.#origin.feed.queue;
   }
 
   /** Whether it is for a subscription. If only a further routing key or `Micro-Topic` matches, that becomes its topic. */
@@ -111,6 +123,23 @@ export class Delivered implements Reserved {
       typeof key === "string" && matches(key)
     );
     this.topic = topic ?? this.topic;
+    return topic !== undefined;
+  }
+
+  /**
+   * Gives it back a routing key that an exchange for dead letters has replaced: the oldest that `matches`. Returns whether
+   * one does. A message that has left this queue without a topic has none again.
+   */
+  restoreTopic(matches: (topic: string) => boolean): boolean {
+    const received = this.#received;
+    const topic = formerKeysOf(received).find(matches);
+    const [keyInQueue] = formerKeysOf(received, this.#origin.feed.queue);
+    const hadNoTopic = keyInQueue !== undefined && !this.#isTopic(keyInQueue);
+    const routingKey = topic ?? (hadNoTopic && this.hasTopic ? keyInQueue : undefined);
+    if (routingKey === undefined) return false;
+    // It is read again, because its id counts only under the routing key of its topic.
+    this.#read({ ...received, fields: { ...received.fields, routingKey } });
+    this.topic = routingKey;
     return topic !== undefined;
   }
 

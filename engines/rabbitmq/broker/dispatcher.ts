@@ -96,7 +96,10 @@ export class Dispatcher {
     const recipient = receiver.stopped || isFor(receiver) ? receiver : this.#recipients.values().find(isFor);
     if (recipient !== undefined) return recipient.accept(delivered);
     if (this.#clock.now() < this.#settledAt) return delivered.dispatchAfter(LOOK);
-    if (this.#topics.values().some((matches) => delivered.claim(matches))) return delivered.defer(ABSENT);
+    const isKnown = (topic: string): boolean => this.#topics.values().some((matches) => matches(topic));
+    if (delivered.claim(isKnown)) return delivered.defer(ABSENT);
+    // Only now, so that the routing key that it has wins over those that it had.
+    if (delivered.restoreTopic(isKnown)) return this.dispatch(delivered, receiver);
     // A message that names no topic goes to the queue's only topic, if there is just one.
     if (delivered.hasTopic || this.#topics.size > 1) delivered.markAsStray();
     receiver.accept(delivered);

@@ -172,6 +172,34 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
     }
   });
 
+  test("an event comes back through the company's queue for delays, with its topic and its id", async () => {
+    await using client = await foreignClient(url);
+    const [delay, back] = [unusedName(), unusedName()];
+    const { topic, queue, exchange, url: at } = await create({
+      deadLetterExchange: "",
+      deadLetterRoutingKey: delay,
+    });
+    await client.assertQueue(delay, {
+      messageTtl: 10,
+      deadLetterExchange: exchange,
+      deadLetterRoutingKey: back,
+    });
+    await client.bindQueue(queue, exchange, back);
+    const other = unusedName();
+    const rejecting = `${at}&dead_letters=reject`;
+    const seen = [];
+    await using shop = createService(shopOptions({ [topic]: rejecting, [other]: rejecting }).service)
+      .subscribe(other, () => void seen.push("the other method"), { queue })
+      .subscribe(topic, (event, { eventId, uniqueEventId }) => {
+        seen.push([event, eventId, uniqueEventId]);
+        return seen.length < 3 ? { deadLetter: "not yet" } : undefined;
+      }, { queue });
+    await shop.start();
+    await shop.publish(topic, 5, { id: "e1" });
+    await until(() => seen.length === 3);
+    assert.deepEqual(seen, Array(3).fill([5, "e1", seen[0][2]]));
+  });
+
   test("a URL without an exchange is refused", async () => {
     await using mesh = await connect(shopOptions({ orders: url }).mesh);
     await assert.rejects(mesh.publish("orders", 1), /must name its exchange: add \?exchange=NAME/);

@@ -229,6 +229,20 @@ export function deathsOf({ properties: { headers } }: AmqpMessage): readonly Par
   return Array.isArray(deaths) ? deaths.map(Object) : [];
 }
 
+/**
+ * Returns the routing keys that a message had in the queues that have passed it to a dead letter exchange, the oldest first.
+ *
+ * @param queue Only the keys that it had in this queue.
+ */
+export function formerKeysOf(message: AmqpMessage, queue?: string): readonly string[] {
+  const deaths = deathsOf(message).filter((death) => queue === undefined || death.queue === queue);
+  // One of muon's copies has a queue as its routing key, and its topic in a note.
+  const noted: unknown = deaths.length > 0 ? message.properties.headers?.[NOTES.topic] : undefined;
+  // For the default exchange, a routing key is the name of a queue, and no topic.
+  const keys = deaths.reverse().flatMap((death) => death.exchange === "" ? "" : death["routing-keys"]);
+  return [noted, ...keys].filter((key) => typeof key === "string");
+}
+
 /** Whether a text fits into a short string of AMQP. */
 export function isShort(text: string, max: number = SHORT): boolean {
   return text.length * 3 <= max || utf8(text).length <= max;
