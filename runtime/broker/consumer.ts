@@ -52,7 +52,7 @@ import {
   verdictOf,
 } from "./broker.ts";
 import { retryDelay, STORED_RETRY } from "./delivery_policy.ts";
-import { HELD_BACK, LEASE, type Member, type Reserved } from "./member.ts";
+import { HELD_BACK, LEASE, type Member, type OwnReserved, type Reserved } from "./member.ts";
 import { Pacer } from "./pacer.ts";
 import { ImpossibleLetter, isOutage, type Outcome, Refusals } from "./refusals.ts";
 import { Renewals } from "./renewals.ts";
@@ -382,7 +382,7 @@ export class Consumer implements Subscription {
 
   #giveUp(held: Held, why: string): Promise<void> {
     const { log, buried } = this.#options;
-    const { reserved } = held;
+    const reserved: OwnReserved = held.reserved;
     const { message, attempt } = reserved;
     const attempts = Math.min(attempt, this.#retry.attempts);
     const reason = redactError(why).slice(0, MAX_REASON).toWellFormed();
@@ -399,7 +399,11 @@ export class Consumer implements Subscription {
       }
       this.#refusals.buried(held);
       buried?.();
-      log.error("event became a dead letter", about);
+      if (!reserved.wasRejected) return log.error("event became a dead letter", about);
+      log.error(
+        "event was rejected to the server, which keeps it only if its queue has a dead letter exchange",
+        about,
+      );
     });
   }
 

@@ -73,6 +73,12 @@ export interface Reserved {
   release(how: { readonly begun: boolean }): Promise<void> | void;
 }
 
+/** What muon's own drivers tell beyond {@link Reserved}. */
+export interface OwnReserved extends Reserved {
+  /** Whether `giveUp` has stored no letter, and has left the message to the server's own rules. @default {false} */
+  readonly wasRejected?: boolean;
+}
+
 /** A subscription on the server of a broker with acknowledgements. `R`: its messages. */
 export interface Member<R extends Reserved = Reserved> {
   /**

@@ -8,7 +8,7 @@
 import type { Message as AmqpMessage } from "amqplib";
 import { type Message, RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { uniqueIdOf } from "../../../runtime/broker/event_identity.ts";
-import type { Reserved } from "../../../runtime/broker/member.ts";
+import type { OwnReserved } from "../../../runtime/broker/member.ts";
 import type { Timer } from "../../../runtime/system/clock.ts";
 import { compressionOf, decompressed } from "./content_encoding.ts";
 import type { Feed } from "./feed.ts";
@@ -57,12 +57,13 @@ export interface Origin {
 }
 
 /** A message that a channel has delivered. After the channel has ended, the server delivers it again, whatever is done. */
-export class Delivered implements Reserved {
+export class Delivered implements OwnReserved {
   topic!: string;
   message!: Message;
   unreadable: string | undefined;
   attempt: number;
   begin: (() => Promise<void>) | undefined;
+  wasRejected = false;
   readonly #received: AmqpMessage;
   /** The message without what its producer has copied from another message. */
   #raw!: AmqpMessage;
@@ -249,7 +250,7 @@ export class Delivered implements Reserved {
 
   async giveUp(reason: string, attempts: number = this.attempt): Promise<void> {
     if (this.#isRejected) {
-      this.#origin.feed.reject(this.#raw, { requeue: false });
+      this.#reject();
       return void (this.isLost || this.#tally?.delete());
     }
     try {
@@ -313,7 +314,12 @@ export class Delivered implements Reserved {
         id: this.message.id,
         error,
       });
-      feed.reject(this.#raw, { requeue: false });
+      this.#reject();
     }
+  }
+
+  #reject(): void {
+    this.wasRejected = true;
+    this.#origin.feed.reject(this.#raw, { requeue: false });
   }
 }

@@ -200,6 +200,32 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
     assert.deepEqual(seen, Array(3).fill([5, "e1", seen[0][2]]));
   });
 
+  for (
+    const [options, warning] of [
+      [{}, /has no dead letter exchange that muon can see/],
+      [{ deadLetterExchange: "gone" }, /exchange "gone", which does not exist/],
+      [{ deadLetterExchange: "amq.fanout" }, /^$/],
+      [{ deadLetterExchange: "", deadLetterRoutingKey: "failed" }, /^$/],
+      [undefined, /^$/],
+    ]
+  ) {
+    const kind = options === undefined ? "that muon creates" : `with ${JSON.stringify(options)}`;
+    test(`with dead_letters=reject, the log tells what a queue ${kind} does with a letter`, async () => {
+      const { topic, queue, url } = await create(options);
+      const { service, lines } = shopOptions({ [topic]: `${url}&dead_letters=reject` });
+      await using shop = createService({ ...service, namespace: unusedName().slice(5).replace(/^/, "n") })
+        .subscribe(topic, () => ({ deadLetter: "a bug" }), { queue: options ? queue : unusedName() });
+      await shop.start();
+      assert.match(lines.filter((line) => line.includes("dead_letters=reject")).join("\n"), warning);
+      await shop.publish(topic, 1);
+      assert.match(
+        await until(() => lines.find((line) => line.includes("a bug"))),
+        /was rejected to the server/,
+      );
+      assert.doesNotMatch(lines.join(), /became a dead letter/);
+    });
+  }
+
   test("a URL without an exchange is refused", async () => {
     await using mesh = await connect(shopOptions({ orders: url }).mesh);
     await assert.rejects(mesh.publish("orders", 1), /must name its exchange: add \?exchange=NAME/);

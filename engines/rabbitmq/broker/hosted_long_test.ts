@@ -9,7 +9,7 @@ import { testTransport } from "../../../testing/conformance/transport.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { CA_CERT } from "../../../tests/fixtures/tls.ts";
 import { allRights, DOCUMENTED, startHostedRabbitMq } from "../test_support/hosted.ts";
-import { foreignClient, open, rabbitHarness } from "../test_support/brokers.ts";
+import { foreignClient, open, rabbitHarness, recordedLog } from "../test_support/brokers.ts";
 import { without } from "../../../tools/programs.ts";
 import { currentRabbitMq } from "../../../tools/servers/clusters.ts";
 import transport from "../transport/rabbitmq.ts";
@@ -42,6 +42,29 @@ async function subscribe(broker, { delay = 10, concurrency = 64 } = {}) {
 
 for (const [version, server] of [[3, three], [4, four]]) {
   describe(`policies of RabbitMQ ${version}`, { skip, concurrency: true }, () => {
+    test("with dead_letters=reject, the start warns unless it can see an exchange for dead letters", async () => {
+      const policy = { "dead-letter-exchange": "amq.fanout" };
+      const [plain, ruled] = [await server.tenant(), await server.tenant({ policy })];
+      const warns = async ({ url }, queue, options = "") => {
+        const { log, lines } = recordedLog();
+        await using broker = await open(`${url}?queue={queue}&dead_letters=reject${options}`, { log });
+        await collect(broker, "t", queue);
+        return lines.some((line) => line.includes("dead letters may be lost"));
+      };
+      for (const { adminUrl } of [plain, ruled]) {
+        await using admin = await foreignClient(adminUrl);
+        await admin.assertQueue("mail.bare");
+        await admin.assertQueue("mail.declared", { deadLetterExchange: "amq.fanout" });
+      }
+      const management = `&management=${server.management}`;
+      assert.equal(await warns(plain, "mail.declared"), false);
+      assert.equal(await warns(plain, "mail.declared", management), false);
+      assert.equal(await warns(plain, "mail.bare", management), true);
+      assert.equal(await warns(ruled, "mail.bare"), true);
+      // RabbitMQ 3.10 shows a queue's policy only after some seconds.
+      await until(async () => !await warns(ruled, "mail.bare", management));
+    });
+
     test("expires deletes no retry and no letter, also after their member has ended", async () => {
       const { url } = await server.tenant({
         policy: { expires: 12_000 },

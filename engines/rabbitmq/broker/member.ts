@@ -15,7 +15,7 @@ import type { QueueEntry } from "./directory.ts";
 import type { Dispatcher, Recipient } from "./dispatcher.ts";
 import { Feed } from "./feed.ts";
 import { bindingKey } from "./names.ts";
-import { UNSAFE_KINDS, unsafeKindOf } from "./queue_kinds.ts";
+import { factsOf, rejectionRiskOf, UNSAFE_KINDS } from "./queue_kinds.ts";
 import type { QueueCounts } from "./queue_writer.ts";
 import { RetryQueues } from "./retries.ts";
 import { ensureExchange, exclusive, isDenied, isDirectExchange, quorum, type Site } from "./topology.ts";
@@ -105,10 +105,8 @@ export class RabbitMember implements Member, Recipient {
         : await this.#createAndBind(name);
       if (entry !== undefined && (!found?.consumerCount || names.sharesQueues)) await this.#announce(entry);
       await this.#consume(this.#keep(name, entry));
-      // muon's own names do not occur by chance. The queue cannot vanish meanwhile, as it has a consumer now.
-      if (before === undefined && found !== undefined && names.sharesQueues) {
-        this.#warnOfKind(name, await unsafeKindOf(this.#site, name));
-      }
+      // The queue cannot vanish meanwhile, as it has a consumer now.
+      if (before === undefined && found !== undefined) await this.#warnOfLosses(name);
       if (before !== undefined && found === undefined) {
         log.error("the queue was lost with its events, and is created again", { topic, queue });
         if (queue === undefined) void this.#delete(before);
@@ -152,6 +150,20 @@ export class RabbitMember implements Member, Recipient {
       `the queue "${name}" does not exist. Ask its operator to create and bind it, or remove bind=false from the address`,
       "refused",
     );
+  }
+
+  /** Warns if a queue that existed before can lose events or dead letters. */
+  async #warnOfLosses(name: string): Promise<void> {
+    const { names, rejects, log } = this.#site;
+    // muon's own names do not occur by chance.
+    if (!names.sharesQueues && !rejects) return;
+    const facts = await factsOf(this.#site, name);
+    this.#warnOfKind(name, facts.unsafeKind);
+    const risk = rejects ? await rejectionRiskOf(this.#site, facts) : undefined;
+    if (risk === undefined) return;
+    log.warn(`with dead_letters=reject, dead letters may be lost, as the queue "${name}" ${risk}`, {
+      topic: this.topic,
+    });
   }
 
   #warnOfKind(name: string, kind: string | undefined): void {

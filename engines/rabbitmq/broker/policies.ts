@@ -41,6 +41,13 @@ export function policyWarning({ name, holds }: WatchedQueue, settings: QueueSett
   return `RabbitMQ can delete the ${holds} in the queue "${name}", as ${policies} sets ${keys}: exempt the queue`;
 }
 
+/** Returns the name of a queue's exchange for dead letters, or `undefined` if it has none. */
+export function deadLetterExchangeIn(settings: QueueSettings): string | undefined {
+  const name = settings.arguments?.["x-dead-letter-exchange"] ??
+    settings.effective_policy_definition?.["dead-letter-exchange"];
+  return name === undefined ? undefined : String(name);
+}
+
 function harmfulKeys(settings: QueueSettings, holds: WatchedQueue["holds"]): readonly string[] {
   const policy = settings.effective_policy_definition ?? {};
   const declared = settings.arguments ?? {};
@@ -50,8 +57,7 @@ function harmfulKeys(settings: QueueSettings, holds: WatchedQueue["holds"]): rea
     ? policy.overflow ?? declared["x-overflow"]
     : declared["x-overflow"] ?? policy.overflow;
   const dropsHead = (overflow ?? "drop-head") === "drop-head";
-  const passesOn = holds !== "dead letters" &&
-    (declared["x-dead-letter-exchange"] ?? policy["dead-letter-exchange"]) !== undefined;
+  const passesOn = holds !== "dead letters" && deadLetterExchangeIn(settings) !== undefined;
   const harms: Readonly<Record<string, boolean>> = {
     "expires": true,
     "message-ttl": !passesOn,
