@@ -146,10 +146,13 @@ export class Delivered implements OwnReserved {
 
   /** Makes it a dead letter as soon as it is taken, because no subscription has its topic. */
   markAsStray(): void {
-    const { queue } = this.#origin.feed;
+    const { feed: { queue }, site: { names } } = this.#origin;
+    // As an external topic, ">" would send the service's own events to this exchange, too.
+    const advice = names.isExternal
+      ? "list that key, or a pattern for it, as an external topic, and subscribe to it"
+      : 'for all routing keys, as of a fanout exchange, subscribe to ">"';
     this.unreadable = this.hasTopic
-      ? `the queue "${queue}" is also bound to "${this.topic}", which this subscription does not handle; ` +
-        'for all routing keys, as of a fanout exchange, subscribe to ">"'
+      ? `the queue "${queue}" is also bound to "${this.topic}", which this subscription does not handle; ${advice}`
       : `its routing key names none of the topics that share the queue "${queue}"`;
   }
 

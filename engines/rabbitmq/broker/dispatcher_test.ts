@@ -71,3 +71,9 @@ test("a message that comes back keeps the id of its own topic, and no copied id"
   assert.equal(idFor("invoice"), "e1");
   assert.notEqual(idFor("another"), "e1");
 });
+
+test("the letter of an unknown routing key advises no external topic that covers all topics", () => {
+  const { unreadable } = queueWith(["invoice"])("refund", {}).delivered;
+  assert.match(unreadable, /bound to "refund".*list that key, or a pattern for it, as an external topic/);
+  assert.doesNotMatch(unreadable, />/);
+});
