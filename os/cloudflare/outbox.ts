@@ -12,7 +12,7 @@ import { Relay } from "../outbox/relay/relay.ts";
 import type { Kv, KvStep } from "../store/kv.ts";
 import { KvOutbox } from "../outbox/kv_outbox.ts";
 import { OUTBOX } from "../outbox/outbox_entries.ts";
-import type { OutboxEntry, Relayed } from "../outbox/outbox_store.ts";
+import type { OutboxEntry, PageOptions, Relayed } from "../outbox/outbox_store.ts";
 import type { ObjectSql } from "./object_sql.ts";
 import { pauseAfter } from "./pauses.ts";
 
@@ -113,8 +113,14 @@ class AbandonedEvents extends KvOutbox {
     return this.#hasPublished ? undefined : this.#oldestTime;
   }
 
-  override async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
-    const entries = (await super.oldest(lane, skip)).filter(({ position }) => !this.#reserved.has(position));
+  override async oldest(
+    lane: string,
+    skip: ReadonlySet<string>,
+    page?: PageOptions,
+  ): Promise<readonly OutboxEntry[]> {
+    const entries = (await super.oldest(lane, skip, page)).filter(({ position }) =>
+      !this.#reserved.has(position)
+    );
     this.#oldestTime ??= entries[0]?.event?.time;
     return entries;
   }

@@ -21,6 +21,7 @@ import {
   LEASE,
   type OutboxEntry,
   type OutboxStore,
+  type PageOptions,
   type Refusal,
   type Relayed,
   Tally,
@@ -56,7 +57,7 @@ interface Listed extends Pick<KvEntry, "key" | "revision"> {
 
 /** The events that a read leaves out. */
 interface Unwanted {
-  readonly topics: ReadonlySet<string>;
+  readonly hasTopic: (topic: string) => boolean;
   readonly keys: ReadonlySet<string | undefined>;
 }
 
@@ -266,16 +267,18 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
     }
   }
 
-  async oldest(lane: string, skip: ReadonlySet<string>): Promise<readonly OutboxEntry[]> {
+  async oldest(lane: string, skip: ReadonlySet<string>, page?: PageOptions): Promise<readonly OutboxEntry[]> {
     const kv = await this.#open();
+    const isSkipped = (topic: string): boolean =>
+      skip.has(topic) || page?.skippedBrokers?.has(topic) === true;
     const known = this.#lanes.get(lane);
-    const left = known === undefined ? [] : await read(kv, known, this.#unwanted(skip));
+    const left = known === undefined ? [] : await read(kv, known, this.#unwanted(isSkipped));
     if (left.length > 0 || (known?.entries.size && this.#clock.now() < known.stale)) return left;
-    return await read(kv, await this.#list(kv, lane, known), this.#unwanted(skip));
+    return await read(kv, await this.#list(kv, lane, known), this.#unwanted(isSkipped));
   }
 
-  #unwanted(topics: ReadonlySet<string>): Unwanted {
-    return { topics, keys: new Set(Array.from(this.#left.values(), ({ eventKey }) => eventKey)) };
+  #unwanted(hasTopic: Unwanted["hasTopic"]): Unwanted {
+    return { hasTopic, keys: new Set(Array.from(this.#left.values(), ({ eventKey }) => eventKey)) };
   }
 
   async settle({ published, refused, postponed }: Relayed): Promise<void> {
@@ -402,9 +405,9 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
 }
 
 /** Reads the oldest entries of a lane, without those of some topics and keys. Forgets those that are gone. */
-async function read(kv: Kv, { entries }: Lane, { topics, keys }: Unwanted): Promise<readonly Read[]> {
+async function read(kv: Kv, { entries }: Lane, { hasTopic, keys }: Unwanted): Promise<readonly Read[]> {
   const isWanted = ({ topic, eventKey }: Listed) =>
-    topic === undefined || !(topics.has(topic) || keys.has(eventKey));
+    topic === undefined || !(hasTopic(topic) || keys.has(eventKey));
   const result: Read[] = [];
   for (const rest = entries.values(); result.length === 0;) {
     const batch: Listed[] = [];

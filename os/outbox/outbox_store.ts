@@ -82,6 +82,24 @@ export interface Found {
   readonly isQuiet?: boolean;
 }
 
+/** The topics of some brokers. They are too many to name if a topic has an id in it. */
+export interface SkippedBrokers {
+  /** Whether a topic is one of them. */
+  has(topic: string): boolean;
+  /** For a database: the external topics and patterns of these brokers. No pattern covers `muon.>`. */
+  readonly patterns: readonly string[];
+  /** Whether `patterns` has those of all other brokers instead, because the process's own broker is skipped. */
+  readonly isInverted: boolean;
+}
+
+/** Entries of one broker that no longer wait for the events of other brokers. */
+export interface Overdue {
+  /** The entries. */
+  readonly entries: readonly OutboxEntry[];
+  /** The other brokers. */
+  readonly skippedBrokers: SkippedBrokers;
+}
+
 /** Options of {@link RelaySource.oldest}. */
 export interface PageOptions {
   /** Most entries. */
@@ -93,6 +111,15 @@ export interface PageOptions {
    * @default {none}
    */
   readonly except?: readonly OutboxEntry[] | undefined;
+  /** The brokers whose events are left out. @default {none} */
+  readonly skippedBrokers?: SkippedBrokers | undefined;
+  /**
+   * Gets the entries that wait for earlier events of their keys in other lanes. Returns those that have waited long enough,
+   * with the brokers whose events they may pass.
+   *
+   * @default {they wait for the events of all brokers}
+   */
+  readonly findOverdue?: ((waiting: readonly OutboxEntry[]) => readonly Overdue[]) | undefined;
 }
 
 /** What a relay reads its events from. */

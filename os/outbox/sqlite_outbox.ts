@@ -61,6 +61,7 @@ const EXPRESSIONS: Expressions = {
   body: "body",
   inserted: "NULL",
   handledKey: "event",
+  indexOf: "instr",
   handledTime: "$1",
   notes: notesInHandled(String(NOTE_TIME)),
   limit: String,
@@ -231,19 +232,22 @@ export class SqliteOutbox extends SqlOutbox implements Writer {
 
   /** Passes the events of skipped topics only once, and a page at a time. */
   protected override async page(query: PageQuery): Promise<readonly OutboxEntry[]> {
-    const { broker, lane, skip } = query;
+    const { broker, lane, skip, skippedBrokers } = query;
+    const skips = skip.size > 0 || skippedBrokers !== undefined;
     // An event that is left to its service comes back at its old position, which must not have been passed.
     const anyLeft = `SELECT 1 FROM muon_outbox WHERE ${isLeft("refused")} LIMIT 1`;
-    if (skip.size > 0 && (await this.read([anyLeft])).length > 0) return await super.page(query);
-    const topics = [...skip].join(" ");
+    if (skips && (await this.read([anyLeft])).length > 0) return await super.page(query);
+    const topics = JSON.stringify([[...skip], skippedBrokers]);
     if (this.#skipped.get(lane)?.topics !== topics) this.#skipped.set(lane, { topics, position: 0 });
     const skipped = this.#skipped.get(lane)!;
-    for (let passing = skip.size > 0; passing; await this.pause()) {
+    for (let passing = skips; passing; await this.pause()) {
       const rows = await this.read([
         `SELECT position, topic FROM muon_outbox WHERE refused = $1 AND position > $2 ORDER BY position LIMIT ${PAGE}`,
         ...[markOf(lane === ANY_BROKER ? lane : broker), skipped.position],
       ]);
-      const wanted = rows.findIndex(({ topic }) => !skip.has(String(topic)));
+      const wanted = rows.findIndex(({ topic }) =>
+        !skip.has(String(topic)) && !skippedBrokers?.has(String(topic))
+      );
       skipped.position = Number(rows[(wanted < 0 ? rows.length : wanted) - 1]?.position ?? skipped.position);
       passing = wanted < 0 && rows.length === PAGE;
     }

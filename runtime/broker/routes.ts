@@ -23,6 +23,8 @@ export interface Routes {
   readonly external: readonly Broker[];
   /** Returns the broker of an external topic, or of a pattern that has only such topics. */
   find(topic: string): Broker | undefined;
+  /** Returns the topics and patterns that are listed for an external broker. No pattern covers `muon.>`. */
+  topicsOf(broker: Broker): readonly string[];
   /** Returns the dead letters of some of these brokers as one list. */
   lettersOf(brokers: readonly Broker[]): DeadLetters;
 }
@@ -74,6 +76,7 @@ export function lettersOf(broker: Broker, some: readonly Broker[]): DeadLetters 
   return routesOf(broker)?.lettersOf(some) ?? some[0]?.deadLetters;
 }
 
-function routesOf(broker: Broker | undefined): Routes | undefined {
+/** Returns the routes of a process's broker; `undefined` if the process has no external topic. */
+export function routesOf(broker: Broker | undefined): Routes | undefined {
   return (broker as { readonly [ROUTES]?: Routes } | undefined)?.[ROUTES];
 }

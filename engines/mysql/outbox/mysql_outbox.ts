@@ -70,6 +70,7 @@ const EXPRESSIONS: Expressions = {
       ...[noteNameOf(broker), id],
     ]],
   },
+  indexOf: "instr",
   limit: String,
   // The server cannot keep the results of a subquery that are blobs.
   keyIn: (table) => `SHA2(${table}.key, 256)`,

@@ -48,6 +48,7 @@ const EXPRESSIONS: Expressions = {
   body: "replace(encode(body, 'base64'), chr(10), '')",
   inserted: "floor(extract(epoch FROM time) * 1000)",
   handledKey: "event",
+  indexOf: "strpos",
   handledTime: "to_timestamp($1::float8 / 1000)",
   notes: notesInHandled(`to_timestamp(${NOTE_TIME / 1_000})`),
   // The statistics of a queue are always outdated. If a known limit exceeded them, the plan would sort the whole backlog.

@@ -12,6 +12,8 @@ import type { Clock } from "../../../runtime/system/clock.ts";
 
 /** How long a failing topic holds up the others, in ms. */
 export const GRACE = 3_000;
+/** The pause after a failure for which all topics wait, in ms. It doubles up to the longest. */
+export const PAUSE = { first: 100, longest: 5_000 } as const;
 /** How often a topic is tried while others are published, in ms. */
 const RETRY = 5_000;
 

@@ -22,6 +22,19 @@ const ABSENCE = 10_000;
 /** What a relay uses of its process. */
 export type RelayContext = Pick<ResourceContext, "caller" | "brokerName" | "system" | "log">;
 
+/** What a {@link PagePublisher} needs. */
+export interface PublisherParts {
+  /** Decode the events. */
+  readonly codecs: Codecs;
+  /** The process. */
+  readonly context: RelayContext;
+  /** Gets the failures of events. */
+  readonly stall: Stall;
+}
+
+/** Waits until an entry may begin. */
+type WaitForTurn = (entry: OutboxEntry) => Promise<void> | undefined;
+
 /** What became of a page. */
 export interface PageResult {
   /** The entries that leave their lanes. */
@@ -54,7 +67,7 @@ export class PagePublisher {
   /** Until when each service counts as absent, on the steady clock. */
   readonly #absent = new Map<string, number>();
 
-  constructor(parts: { readonly codecs: Codecs; readonly context: RelayContext; readonly stall: Stall }) {
+  constructor(parts: PublisherParts) {
     this.#codecs = parts.codecs;
     this.#context = parts.context;
     this.#stall = parts.stall;
@@ -62,13 +75,17 @@ export class PagePublisher {
   }
 
   /** Publishes entries in their order. `mayGoOn` is asked before each entry but the first. */
-  async publish(entries: readonly OutboxEntry[], mayGoOn: () => boolean): Promise<PageResult> {
+  async publish(
+    entries: readonly OutboxEntry[],
+    mayGoOn: () => boolean,
+    waitForTurn?: WaitForTurn,
+  ): Promise<PageResult> {
     const relayed: Relayed = { published: [], refused: new Map(), postponed: [] };
     /** The keys of the events that are left to their services. */
     const held = new Set<string | undefined>();
     let next = 0;
     do {
-      const begun = await this.#begin(entries, { from: next, mayGoOn, held });
+      const begun = await this.#begin(entries, { from: next, mayGoOn, held, waitForTurn });
       for (const { entry, publication } of begun) {
         next++;
         const failure = await publication?.failure;
@@ -93,7 +110,8 @@ export class PagePublisher {
   /** Begins as many entries as the broker queues. */
   async #begin(
     entries: readonly OutboxEntry[],
-    { from, mayGoOn, held }: {
+    { from, mayGoOn, held, waitForTurn }: {
+      readonly waitForTurn: WaitForTurn | undefined;
       readonly from: number;
       readonly mayGoOn: () => boolean;
       readonly held: ReadonlySet<string | undefined>;
@@ -111,6 +129,7 @@ export class PagePublisher {
         begun.push({ entry });
         continue;
       }
+      if (waitForTurn !== undefined) await waitForTurn(entry);
       // An event that will probably fail again takes no others with it.
       const publication = await publications.begin(event, { alone: this.failing.has(event.topic) });
       begun.push({ entry, publication });

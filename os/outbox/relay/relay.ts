@@ -4,11 +4,15 @@
  * @module
  */
 
+import { routesOf } from "../../../runtime/broker/routes.ts";
 import type { Codecs } from "../../../runtime/codec/codecs.ts";
+import { partsOf } from "../../../runtime/mesh/own_parts.ts";
 import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleepUntilPoll } from "../../../runtime/system/clock.ts";
 import { BATCH, type OutboxEntry, type Relayed, type RelaySource } from "../outbox_store.ts";
+import { BrokerPublishers } from "./broker_publishers.ts";
 import { CleanUp } from "./clean_up.ts";
+import { PAUSE } from "./failing_topics.ts";
 import { Leases } from "./leases.ts";
 import { PagePublisher, type RelayContext } from "./page_publisher.ts";
 import { Stall } from "./stall.ts";
@@ -19,8 +23,6 @@ const POLL = 1_000;
 const QUIET_POLL = 2_000;
 /** Delay while events are due that another process publishes, in ms. It doubles up to {@link POLL}. */
 const BUSY = 20;
-/** Delay after a failure in ms. It doubles up to the longest. */
-const RETRY = { first: 100, longest: 5_000 };
 /**
  * How long the publication of a page should take, in ms, besides the time that a statement takes. Larger pages need fewer
  * statements, but a crash repeats the whole page.
@@ -47,6 +49,8 @@ export class Relay implements AsyncDisposable {
   readonly #leases: Leases;
   readonly #stall: Stall;
   readonly #publisher: PagePublisher;
+  /** With external topics, these publish instead of `#publisher`, and only a failure of the store fails a round. */
+  readonly #brokers: BrokerPublishers | undefined;
   readonly #cleanUp: CleanUp;
   readonly #ending = new AbortController();
   readonly #caughtUp = Promise.withResolvers<void>();
@@ -68,10 +72,13 @@ export class Relay implements AsyncDisposable {
     this.#context = context;
     this.#leases = new Leases(store, clock);
     this.#stall = new Stall(clock);
-    this.#publisher = new PagePublisher({ codecs, context, stall: this.#stall });
+    const parts = { codecs, context, stall: this.#stall };
+    const routes = routesOf(partsOf(context).broker);
+    this.#publisher = new PagePublisher(parts);
+    this.#brokers = routes && new BrokerPublishers(routes, parts, () => this.wake());
     this.#cleanUp = new CleanUp(store, { clock, log: context.log, signal: this.#ending.signal });
     store.watch(() => this.wake());
-    this.#running = this.#run().finally(() => this.#leases.hold([])).then(() => {});
+    this.#running = this.#run().finally(() => this.#release());
   }
 
   /** Why the relay has made no progress for a while; `undefined` if it makes progress, or has nothing to do. */
@@ -94,6 +101,7 @@ export class Relay implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#end = Math.min(this.#end, this.#context.system.clock.now() + LAST_EVENTS);
     this.#ending.abort();
+    this.#brokers?.endPauses();
     this.wake();
     await this.#running;
     await this.#cleanUp.finished;
@@ -103,7 +111,7 @@ export class Relay implements AsyncDisposable {
     const { system: { clock }, log } = this.#context;
     const { signal } = this.#ending;
     const { failing } = this.#publisher;
-    let retry = RETRY.first;
+    let retry: number = PAUSE.first;
     let busy = BUSY;
     while (clock.now() <= this.#end) {
       const closing = signal.aborted;
@@ -115,7 +123,9 @@ export class Relay implements AsyncDisposable {
         });
         return;
       }
-      if (round.state !== "more") {
+      if (round.state !== "more" && this.#brokers?.isPublishing) {
+        if (signal.aborted) await this.#brokers.anyEnded();
+      } else if (round.state !== "more") {
         this.#caughtUp.resolve();
         // Another process may reach the broker, or have written an event just now.
         const releasing = this.#leases.hold([]);
@@ -124,22 +134,26 @@ export class Relay implements AsyncDisposable {
         if (closing) return;
       }
       if (round.state === "failed") {
-        if (retry === RETRY.first) {
+        if (retry === PAUSE.first) {
           log.warn("events wait in the outbox until they can be published", { error: round.error });
         }
         await this.#pause({ poll: Infinity, due: retry }, { unlessWoken: false });
-        retry = Math.min(2 * retry, RETRY.longest);
+        retry = Math.min(2 * retry, PAUSE.longest);
         failing.retry({ now: true });
         continue;
       }
-      if (retry > RETRY.first && !failing.brokerIsAway) {
+      if (retry > PAUSE.first && !failing.brokerIsAway) {
         log.info("the events of the outbox are published again");
-        retry = RETRY.first;
+        retry = PAUSE.first;
       }
       if (round.state !== "more") {
         const untilNext = Math.ceil(round.next - clock.wall());
         const isBusy = round.state === "busy" || untilNext <= 0;
-        const due = Math.min(isBusy ? busy : Infinity, untilNext > 0 ? untilNext : Infinity);
+        const due = Math.min(
+          isBusy ? busy : Infinity,
+          untilNext > 0 ? untilNext : Infinity,
+          this.#brokers?.longestSleep ?? Infinity,
+        );
         const quietPoll = savesStatements(clock) ? untilBeat(clock, SLOW_BEAT) : QUIET_POLL;
         await this.#pause({ poll: round.isQuiet ? quietPoll : POLL, due }, { unlessWoken: true });
         busy = isBusy ? Math.min(POLL, 2 * busy) : BUSY;
@@ -149,6 +163,19 @@ export class Relay implements AsyncDisposable {
     // Otherwise the next process repeats the page.
     await this.#settle().catch(() => {});
     log.info("the outbox has no more time to close; events that are left wait for the next process");
+  }
+
+  /** Waits for the brokers that are late, and releases the leases. */
+  async #release(): Promise<void> {
+    try {
+      while (this.#brokers?.isPublishing) {
+        await this.#brokers.anyEnded();
+        await this.#brokers.update((relayed) => this.#store.settle(relayed));
+      }
+    } catch {
+      // The next process repeats their events.
+    }
+    await this.#leases.hold([]);
   }
 
   async #tryRound(): Promise<Round> {
@@ -174,6 +201,7 @@ export class Relay implements AsyncDisposable {
     this.#ahead = undefined;
     await store.prepare();
     this.#cleanUp.startIfDue();
+    if (this.#brokers !== undefined) await this.#brokers.update((relayed) => store.settle(relayed));
     const settles = this.#unsettled !== undefined;
     const looking = store.look(brokerName());
     // In a busy pool, statements that are sent together wait only once.
@@ -186,6 +214,8 @@ export class Relay implements AsyncDisposable {
     const entries = ahead !== undefined && isUninterrupted ? ahead.entries : await this.#read(held);
     if (entries.length > 0) return await this.#publish(entries, held);
     failing.prune();
+    // Without the leases, nothing was read, and the events of a broker that is away may still wait.
+    if (held.length === lanes.length) this.#brokers?.prune();
     if (lanes.length === 0) this.#stall.emptied();
     if (failing.brokerIsAway) return { state: "failed", error: this.#publisher.failure };
     if (hasMoreDue) return { state: "more" };
@@ -195,9 +225,22 @@ export class Relay implements AsyncDisposable {
   }
 
   async #read(lanes: readonly string[], except?: readonly OutboxEntry[]): Promise<readonly OutboxEntry[]> {
-    const [limit, { skip }] = [this.#pageSize(), this.#publisher.failing];
-    const found = await Promise.all(lanes.map((lane) => this.#store.oldest(lane, skip, { limit, except })));
-    return inOrder(found.flat(), limit);
+    const brokers = this.#brokers;
+    const page = { limit: this.#pageSize(), except, skippedBrokers: brokers?.skipped };
+    const skip = this.#skip;
+    const found = await Promise.all(
+      lanes.map((lane) =>
+        this.#store.oldest(lane, skip, {
+          ...page,
+          findOverdue: brokers && ((waiting) => brokers.findOverdue(lane, waiting)),
+        })
+      ),
+    );
+    return inOrder(found.flat(), page.limit);
+  }
+
+  get #skip(): ReadonlySet<string> {
+    return (this.#brokers ?? this.#publisher.failing).skip;
   }
 
   async #publish(entries: readonly OutboxEntry[], lanes: readonly string[]): Promise<Round> {
@@ -208,10 +251,10 @@ export class Relay implements AsyncDisposable {
     const mayGoOn = (): boolean =>
       clock.now() <= this.#end && lanes.every((lane) => this.#leases.holds(lane));
     // During a backlog, the server reads the next page meanwhile. After a failure, the next round reads it.
-    const readsAhead = store.wait !== undefined && entries.length >= BATCH &&
-      this.#publisher.failing.skip.size === 0;
+    const readsAhead = store.wait !== undefined && entries.length >= BATCH && this.#skip.size === 0 &&
+      this.#brokers?.skipped === undefined;
     const reading = readsAhead ? this.#read(lanes, entries).catch((): never[] => []) : undefined;
-    const { relayed, mustWait } = await this.#publisher.publish(entries, mayGoOn);
+    const { relayed, mustWait } = await (this.#brokers ?? this.#publisher).publish(entries, mayGoOn);
     const events = relayed.published.length;
     this.#lastPage = { events, eventTime: Math.max(clock.now() - began, 1) / Math.max(events, 1) };
     const next = await reading;

@@ -20,6 +20,7 @@ import {
   type Row,
   type Statement,
 } from "./rows.ts";
+import { withoutBrokers } from "./skipped_brokers.ts";
 import type { SqlTable } from "./sql_table.ts";
 
 /** Most events in a page. */
@@ -58,8 +59,13 @@ export async function oldestIn(table: SqlTable, query: PageQuery): Promise<reado
   }
   const page = await readPage(table, query, { ofAllLanes: isWhole });
   const entries = unskipped(page, query);
-  const firstOfKey = await firstInOtherLanes(table, { ...query, entries });
-  const waits = ({ event, order }: OutboxEntry): boolean => (firstOfKey.get(event?.key) ?? Infinity) < order;
+  const waiting = new Set(await waitingAmong(table, { ...query, entries }));
+  for (const overdue of query.findOverdue?.([...waiting]) ?? []) {
+    const stillWaiting = await waitingAmong(table, { ...query, ...overdue });
+    for (const entry of overdue.entries) waiting.delete(entry);
+    for (const entry of stillWaiting) waiting.add(entry);
+  }
+  const waits = (entry: OutboxEntry): boolean => waiting.has(entry);
   if (!entries.some(waits)) return entries;
   if (lane === COMMON_LANE || isWhole) {
     // These lanes keep the order of all their events, also between each other.
@@ -117,6 +123,7 @@ async function readPage(
   if (!ofAllLanes) conditions.push(isInLane(`$${values.push(lane)}`));
   if (except !== undefined) conditions.push(`position NOT IN (${except.map(({ order }) => order).join()})`);
   if (after === undefined) { for (const topic of skip) conditions.push(`topic <> $${values.push(topic)}`); }
+  conditions.push(...withoutBrokers(query.skippedBrokers, table.sql, values));
   const { rows, isCut } = await readEvents(
     table,
     [`WHERE ${conditions.join(" AND ")} ORDER BY ${mark}, position`, ...values],
@@ -139,8 +146,22 @@ function isLeftFor({ sql: { mark } }: SqlTable, { broker, aliases }: PageQuery, 
   })`;
 }
 
-function unskipped(entries: readonly OutboxEntry[], { skip }: PageQuery): readonly OutboxEntry[] {
-  return entries.filter(({ event }) => event === undefined || !skip.has(event.topic));
+function unskipped(
+  entries: readonly OutboxEntry[],
+  { skip, skippedBrokers }: PageQuery,
+): readonly OutboxEntry[] {
+  return entries.filter(({ event }) =>
+    event === undefined || !(skip.has(event.topic) || skippedBrokers?.has(event.topic))
+  );
+}
+
+/** Returns the entries whose key has an earlier event in another lane, or aside. */
+async function waitingAmong(
+  table: SqlTable,
+  query: PageQuery & { readonly entries: readonly OutboxEntry[] },
+): Promise<readonly OutboxEntry[]> {
+  const firstOfKey = await firstInOtherLanes(table, query);
+  return query.entries.filter(({ event, order }) => (firstOfKey.get(event?.key) ?? Infinity) < order);
 }
 
 /**
@@ -168,6 +189,7 @@ async function firstInOtherLanes(
     "position > CAST($1 AS bigint) AND position < CAST($2 AS bigint)",
     hasKey,
     ...Array.from(skip, (topic) => `topic <> $${values.push(topic)}`),
+    ...withoutBrokers(query.skippedBrokers, table.sql, values),
     `(${others.join(" OR ")})`,
   ];
   // As one more alternative of the other query, this would make SQLite read past all timers.

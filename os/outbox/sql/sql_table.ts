@@ -42,6 +42,8 @@ export interface Expressions {
   readonly handledKey: string;
   /** The time $1, given in ms since the epoch, in the form of the column `time` of `muon_handled`. */
   readonly handledTime: string;
+  /** The name of the function that finds its second argument in its first. It counts from 1, and returns 0 for none. */
+  readonly indexOf: string;
   /** The statements for the ids of brokers. */
   readonly notes: NoteStatements;
   /** Returns a column `key` in a form for which `IN` runs its subquery only once. */

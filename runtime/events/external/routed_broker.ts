@@ -57,6 +57,8 @@ export function routeTopics(own: Broker, { urls, connect, clock }: RouteOptions)
     own: rest,
     external: all.slice(1),
     find,
+    topicsOf: (broker) =>
+      Object.keys(urls).filter((topic) => urls[topic] !== undefined && find(topic) === broker),
     lettersOf: (brokers) => new JoinedLetters(brokers, brokerOf),
   };
   return {

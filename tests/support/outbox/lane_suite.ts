@@ -17,6 +17,7 @@ interface ServiceOptions {
   readonly lane?: "service" | "common";
   readonly fails?: Fails;
   readonly clock?: SteppedClock;
+  readonly externalTopics?: Readonly<Record<string, string>>;
   /** The address and the id of its broker. */
   readonly address?: string;
   readonly storedId?: () => Promise<string>;
@@ -89,6 +90,23 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
 
 /** Adds the tests for one database. */
 export function laneTests(create: CreateStorage<SqlStorage>): void {
+  test("an event waits only briefly for another service's event of its key on another broker", async () => {
+    await using world = await startWorld(create);
+    const externalTopics = { orders: "kafka://company.invalid", bills: "kafka://company.invalid" };
+    let isAway = true;
+    const fails: Fails = (topic) => isAway && topic === "orders" ? down() : undefined;
+    for (const name of ["orders", "bills", "mail"]) {
+      await (await world.service(name, { externalTopics, fails })).write([`k:${name}`]);
+    }
+    const written = world.clock.now();
+    await world.until(() => world.heard.length > 0, 10);
+    assert.deepEqual(world.heard, ["k:mail"]);
+    assert.ok(world.clock.now() - written >= 250);
+    isAway = false;
+    await world.until(() => world.heard.length === 3);
+    assert.deepEqual(world.heard, ["k:mail", "k:orders", "k:bills"]);
+  });
+
   for (
     const [lane, other] of [["service", "service"], ["service", "common"], ["common", "service"]] as const
   ) {

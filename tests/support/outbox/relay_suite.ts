@@ -6,7 +6,7 @@ import { RefusedMessage } from "../../../runtime/broker/broker.ts";
 import { DURABLE_ON } from "../../../runtime/events/other_brokers.ts";
 import { outboxes } from "../../../runtime/events/outboxes.ts";
 import { VirtualClock } from "../../../testing.ts";
-import { type CreateStorage, DAY, down, start, UNHEARD } from "./world.ts";
+import { type CreateStorage, DAY, down, numbers, start, UNHEARD } from "./world.ts";
 
 /** Adds the tests for one kind of storage. */
 export function relayTests(create: CreateStorage): void {
@@ -23,6 +23,44 @@ export function relayTests(create: CreateStorage): void {
     assert.deepEqual(shop.heard, ["1", "2"]);
     assert.match(world.lines.join(), /refuses an event of the outbox.*too large/);
   });
+
+  for (const away of ["company", "partner", "own"] as const) {
+    test(`while the ${away} broker is away, only its events wait, however many topics they have`, async () => {
+      const [company, partner] = ["kafka://company.invalid", "nats://partner.invalid"];
+      const externalTopics = {
+        "größe.>": company,
+        "shop.*.paid.>": company,
+        "*.x_%": company,
+        bills: company,
+        "stock.*.*": partner,
+      };
+      const topics = {
+        company: ["größe.1", "größe.1.2", "shop.ä.paid.1", "a.x_%", "bills"],
+        partner: ["stock.1.2"],
+        own: [
+          ...["größe", "Größe.1", "shop.1.2.paid.3", "shop.1.paid", "a.b.x_%", "a.xy%", "a.x_%y", "x_%"],
+          ...["muon.x_%", "Bills", "bills.1", "stock.1", "stock.1.2.3"],
+        ],
+      };
+      const prefix = { company: "größe.", partner: "stock.1.", own: "mail." }[away];
+      const waiting = [...numbers(110).map((n) => prefix + n), ...topics[away]];
+      const others = Object.values(topics).flat().filter((name) => !waiting.includes(name));
+      await using world = await start(create);
+      let isAway = true;
+      const shop = await world.process(
+        "a",
+        (name) => isAway && waiting.includes(name) ? down() : undefined,
+        { externalTopics },
+      );
+      for (const name of [...waiting, ...others]) await shop.write(name, name, { key: "k" });
+      // To find 110 failing topics one by one would take far longer than these small steps reach.
+      await world.until(() => shop.heard.length === others.length, 10);
+      assert.deepEqual(shop.heard, others);
+      isAway = false;
+      await world.until(() => shop.heard.length >= others.length + waiting.length);
+      assert.deepEqual(shop.heard.slice(others.length).sort(), waiting.sort());
+    });
+  }
 
   test("a topic that keeps failing waits in order, while the others go on", async () => {
     await using world = await start(create);

@@ -1,0 +1,211 @@
+/**
+ * Publishes the pages of a process that has external topics, so that no broker waits for the outage of another broker.
+ *
+ * Each broker has a {@link PagePublisher}, which gets that broker's part of a page. If a broker is late, its part goes on in
+ * the background. If it fails, it pauses. In both cases, the relay reads the next pages without that broker's events.
+ *
+ * @module
+ */
+
+import type { Broker } from "../../../runtime/broker/broker.ts";
+import type { Routes } from "../../../runtime/broker/routes.ts";
+import { placeName } from "../../../runtime/events/broker_name.ts";
+import type { OutboxEntry, Overdue, Relayed, SkippedBrokers } from "../outbox_store.ts";
+import { PAUSE } from "./failing_topics.ts";
+import { PagePublisher, type PageResult, type PublisherParts } from "./page_publisher.ts";
+import { TURN_TIMEOUT, Turns } from "./turns.ts";
+
+/** What a relay knows of one broker. */
+interface BrokerState {
+  /** `undefined` stands for the entries that are no events, and so have no broker. */
+  readonly broker: Broker | undefined;
+  readonly publisher: PagePublisher;
+  /** Its part of a page, until the relay has taken the result. */
+  part?: { readonly ended: Promise<void>; result?: PageResult } | undefined;
+  /** Its last pause, in ms; 0 if it takes events. */
+  pause: number;
+  /** When its pause ends, on the steady clock. */
+  retryAt?: number | undefined;
+  /** For each lane, its first entry that waits for an event in another lane, and since when on the steady clock. */
+  readonly blocked: Map<string, { readonly position: string; readonly since: number }>;
+}
+
+/** The publishers of all brokers of a process. */
+export class BrokerPublishers {
+  readonly #routes: Routes;
+  readonly #parts: PublisherParts;
+  readonly #states: ReadonlyMap<Broker | undefined, BrokerState>;
+  readonly #wake: () => void;
+
+  /** @param wake Is called when a part has ended. */
+  constructor(routes: Routes, parts: PublisherParts, wake: () => void) {
+    this.#routes = routes;
+    this.#parts = parts;
+    this.#wake = wake;
+    this.#states = new Map([undefined, routes.own, ...routes.external].map((broker) => [
+      broker,
+      { broker, publisher: new PagePublisher(parts), pause: 0, blocked: new Map() },
+    ]));
+  }
+
+  /** The topics that wait, while their broker takes other topics. */
+  get skip(): ReadonlySet<string> {
+    return new Set(this.#ready.flatMap(({ publisher }) => [...publisher.failing.skip]));
+  }
+
+  /** The brokers whose events the next page must leave out; `undefined` if there is none. */
+  get skipped(): SkippedBrokers | undefined {
+    const ready = this.#ready;
+    return ready.length === this.#states.size ? undefined : this.#allBut(ready);
+  }
+
+  /** Whether a part is not settled yet. The relay must keep its leases, or another process would repeat that part. */
+  get isPublishing(): boolean {
+    return this.#states.values().some(({ part }) => part !== undefined);
+  }
+
+  /** How long the relay may sleep, in ms. While it keeps its leases, no other process can publish new events. */
+  get longestSleep(): number {
+    const next = Math.min(...this.#states.values().map(({ retryAt = Infinity }) => retryAt));
+    const untilRetry = Math.max(0, Math.ceil(next - this.#parts.context.system.clock.now()));
+    return Math.min(untilRetry, this.isPublishing ? TURN_TIMEOUT : Infinity);
+  }
+
+  get #ready(): readonly BrokerState[] {
+    return [...this.#states.values()].filter(({ part, retryAt }) => (part ?? retryAt) === undefined);
+  }
+
+  /** Publishes entries. The result lacks those of the brokers that are late, or that have failed before. */
+  async publish(entries: readonly OutboxEntry[], mayGoOn: () => boolean): Promise<PageResult> {
+    const { clock } = this.#parts.context.system;
+    const indexes = new Map(entries.map((entry, index) => [entry, index]));
+    const byBroker = this.#byBroker(entries);
+    const working = [...byBroker].filter(([{ pause }]) => pause === 0);
+    const turns = new Turns(clock, working.map(([state, [first]]) => [state, indexes.get(first!)!]));
+    for (const [state, some] of byBroker) {
+      const publishing = state.publisher.publish(
+        some,
+        mayGoOn,
+        (entry) => turns.wait(state, indexes.get(entry)!),
+      );
+      const ended = publishing.then((result) => {
+        state.part!.result = result;
+        turns.leave(state);
+        this.#wake();
+      });
+      state.part = { ended };
+      clock.track?.(ended);
+    }
+    await turns.over;
+    const results = [...byBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
+    const relayed = {
+      published: results.flatMap(({ published }) => published),
+      refused: new Map(results.flatMap(({ refused }) => [...refused])),
+      postponed: results.flatMap(({ postponed }) => postponed),
+    };
+    return { relayed, mustWait: false };
+  }
+
+  /**
+   * As `findOverdue` of a read. The relay of another lane publishes the earlier events, so only time tells that their broker
+   * may be away. All entries of a broker pass together, and so keep their order.
+   */
+  findOverdue(lane: string, waiting: readonly OutboxEntry[]): readonly Overdue[] {
+    const now = this.#parts.context.system.clock.now();
+    return [...this.#byBroker(waiting)].flatMap(([state, entries]) => {
+      const { position } = entries[0]!;
+      if (state.blocked.get(lane)?.position !== position) state.blocked.set(lane, { position, since: now });
+      const isOverdue = now - state.blocked.get(lane)!.since >= TURN_TIMEOUT;
+      return isOverdue ? { entries, skippedBrokers: this.#allBut([state]) } : [];
+    });
+  }
+
+  /** Settles the parts that have ended in the background, and ends the pauses that are over. Call it before a read. */
+  async update(settle: (relayed: Relayed) => Promise<void>): Promise<void> {
+    for (const state of this.#states.values()) {
+      const { part, retryAt = Infinity, publisher: { failing } } = state;
+      if (part?.result !== undefined) {
+        await settle(part.result.relayed);
+        this.#takeResult(state);
+      } else if (retryAt <= this.#parts.context.system.clock.now()) {
+        state.retryAt = undefined;
+        failing.retry({ now: true });
+      }
+    }
+    for (const { publisher } of this.#ready) publisher.failing.retry();
+  }
+
+  /** Call it if no event waits but skipped ones. A broker pauses if all its topics are skipped. */
+  prune(): void {
+    for (const state of this.#ready) {
+      state.publisher.failing.prune();
+      if (state.publisher.failing.brokerIsAway) this.#pause(state);
+      else this.#worked(state);
+    }
+  }
+
+  /** Ends all pauses, for a last try before the outbox closes. */
+  endPauses(): void {
+    for (const state of this.#states.values()) if (state.retryAt !== undefined) state.retryAt = -Infinity;
+  }
+
+  /** Resolves when a part has ended. Call it only while {@link BrokerPublishers.isPublishing}. */
+  anyEnded(): Promise<void> {
+    return Promise.race([...this.#states.values()].flatMap(({ part }) => part?.ended ?? []));
+  }
+
+  #byBroker(entries: readonly OutboxEntry[]): ReadonlyMap<BrokerState, readonly OutboxEntry[]> {
+    const { own, find } = this.#routes;
+    return Map.groupBy(entries, ({ event }) => this.#states.get(event && (find(event.topic) ?? own))!);
+  }
+
+  #allBut(states: readonly BrokerState[]): SkippedBrokers {
+    const { own, external, find, topicsOf } = this.#routes;
+    const kept = new Set(states.map(({ broker }) => broker));
+    const isInverted = !kept.has(own);
+    return {
+      has: (topic) => !kept.has(find(topic) ?? own),
+      patterns: external.filter((broker) => kept.has(broker) === isInverted).flatMap(topicsOf),
+      isInverted,
+    };
+  }
+
+  #takeResult(state: BrokerState): Relayed | undefined {
+    const result = state.part?.result;
+    if (result === undefined) return undefined;
+    state.part = undefined;
+    if (result.mustWait) this.#pause(state);
+    else if (!state.publisher.failing.brokerIsAway) this.#worked(state);
+    return result.relayed;
+  }
+
+  #pause(state: BrokerState): void {
+    const { log, system: { clock } } = this.#parts.context;
+    if (state.pause === 0) {
+      log.warn("events wait in the outbox until they can be published", {
+        broker: this.#nameOf(state),
+        error: state.publisher.failure,
+      });
+    }
+    state.pause = Math.min(2 * state.pause || PAUSE.first, PAUSE.longest);
+    state.retryAt = clock.now() + state.pause;
+    if (state.pause < PAUSE.longest) return;
+    // Brokers that stay away are tried together. Taking turns, they could keep the leases from a process that reaches them.
+    for (const other of this.#states.values()) {
+      if (other.pause === PAUSE.longest && other.retryAt !== undefined) other.retryAt = state.retryAt;
+    }
+  }
+
+  #worked(state: BrokerState): void {
+    if (state.pause === 0) return;
+    state.pause = 0;
+    this.#parts.context.log.info("the events of the outbox are published again", {
+      broker: this.#nameOf(state),
+    });
+  }
+
+  #nameOf({ broker }: BrokerState): string {
+    const isOwn = broker === undefined || broker === this.#routes.own;
+    return isOwn ? this.#parts.context.brokerName() : placeName(broker.name, broker.address);
+  }
+}
