@@ -17,7 +17,8 @@ import {
 import { UNSHARED_WARNINGS } from "../../runtime/system/unshared_files.ts";
 import { type Backlog, brokerNameOf, readBacklog } from "../inspect/backlog.ts";
 import type { Health } from "../../runtime/server/debug.ts";
-import { readDeadLetters } from "../inspect/dead_letters.ts";
+import { eachOnce } from "../inspect/brokers.ts";
+import { type Missing, readDeadLetters } from "../inspect/dead_letters.ts";
 import { failureOf } from "./errors.ts";
 import type { Finding, Subject, Survey } from "./findings.ts";
 import type { NodeAnswer } from "./nodes.ts";
@@ -96,14 +97,20 @@ export function checkRelays(answers: readonly NodeAnswer<Health>[]): readonly Fi
 export async function checkKeptEvents(survey: Survey): Promise<readonly Finding[]> {
   const { line, records, signal, timeout, watching } = survey;
   try {
+    const reading: Promise<LetterList & Partial<Missing>> = watching?.letters ??
+      readDeadLetters(line, { records, signal, timeout, most: 1, connectTimeout: timeout });
     const [letters, backlog] = await Promise.all([
-      checkDeadLetters(watching?.letters ?? readDeadLetters(line, { records, signal, timeout, most: 1 })),
+      checkDeadLetters(reading),
       watching?.backlog ?? readBacklog(line, { records, signal, timeout, patience: timeout }),
     ]);
     const now = line.system.clock.wall();
     const broker = backlog.outboxes.length === 0 ? "" : await brokerNameOf(line);
     const waiting = [...inQueues(backlog, { now, survey }), ...inOutboxes(backlog, { now, own: broker })];
-    return [...letters, ...waiting].map((finding) => ({
+    const { unreadBrokers = [] } = await reading.catch((): Partial<Missing> => ({}));
+    const failures = eachOnce(unreadBrokers, backlog.unreadBrokers ?? []).map(({ name, error }) =>
+      brokerFailure(`the broker ${name}`, error, "its address")
+    );
+    return [...failures, ...letters, ...waiting].map((finding) => ({
       ok: "warn",
       isUrgent: true,
       about: EVENTS,
@@ -116,13 +123,13 @@ export async function checkKeptEvents(survey: Survey): Promise<readonly Finding[
 }
 
 /** Returns the finding that the broker, or a part of it, cannot be read. */
-function brokerFailure(part: string, error: unknown): Finding {
+function brokerFailure(part: string, error: unknown, address = "--broker_address"): Finding {
   return {
     ok: false,
     what: `${part} cannot be read: ${failureOf(error)?.detail ?? String(error)}`,
     next: engineFailureOf(error) === "denied"
       ? "ask the operator of the broker's server for this right, or use another account"
-      : "check --broker_address and that its server runs",
+      : `check ${address} and that its server runs`,
   };
 }
 

@@ -4,12 +4,16 @@
  * @module
  */
 
+import { brokersFor } from "../../runtime/broker/routes.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterQuery } from "../../runtime/model/event.ts";
 import { brokerNameOf, reassignEvents } from "../inspect/backlog.ts";
+import type { UnreadBroker } from "../inspect/brokers.ts";
 import type { CommandLine } from "../process/command_line.ts";
 import {
   type Asking,
   discardDeadLetters,
+  type Missing,
   readDeadLetters,
   redriveDeadLetters,
 } from "../inspect/dead_letters.ts";
@@ -26,8 +30,11 @@ type Chosen = LetterQuery & { readonly id: string };
 
 /** Delivers dead letters again. Returns the exit code. */
 export const again: Action<Chosen> = async (io, line, how) => {
-  const { again, skipped = 0, letters = [], notRemoved = [], unread } = await redriveDeadLetters(line, how);
-  reportUnread(io, unread, { all: false });
+  const { again, skipped = 0, letters = [], notRemoved = [], ...missing } = await redriveDeadLetters(
+    line,
+    how,
+  );
+  const isPartial = reportMissing(io, missing);
   if (again + skipped === 0 && how.id !== "all") throw noLetter(how.id);
   for (const { id, letterId = id, topic, reason } of letters) {
     writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${letterId}`);
@@ -41,17 +48,17 @@ export const again: Action<Chosen> = async (io, line, how) => {
     ...skipped > 0 && { skipped },
     ...notRemoved.length > 0 && { notRemoved: notRemoved.length },
   }, `Delivering ${eventCount(again)} again${rest}`);
-  return skipped > 0 || notRemoved.length > 0 || (how.id === "all" && unread.length > 0) ? 1 : 0;
+  return skipped > 0 || notRemoved.length > 0 || (how.id === "all" && isPartial) ? 1 : 0;
 };
 
 /** Deletes dead letters. Returns the exit code. */
 export const discard: Action<Chosen> = async (io, line, how) => {
   if (how.id !== "all") await checkOneTopic(line, how);
-  const { removed, unread } = await discardDeadLetters(line, how);
-  reportUnread(io, unread, { all: false });
+  const { removed, ...missing } = await discardDeadLetters(line, how);
+  const isPartial = reportMissing(io, missing);
   if (removed === 0 && how.id !== "all") throw noLetter(how.id);
   print(io, { discarded: removed }, `Deleted ${removed} dead ${removed === 1 ? "letter" : "letters"}`);
-  return how.id === "all" && unread.length > 0 ? 1 : 0;
+  return how.id === "all" && isPartial ? 1 : 0;
 };
 
 /** Deletes a queue that has no members. Returns the exit code. */
@@ -61,7 +68,9 @@ export const deleteQueue: Action<{ readonly queue: string; readonly topic: strin
   { queue, topic },
 ) => {
   const broker = await line.broker();
-  const all = await broker.queues?.() ?? [];
+  // A broker that is away may have a queue of this name, too. So only --topic leaves out brokers.
+  const all = (await Promise.all(brokersFor(broker, topic).map(async (one) => await one.queues?.() ?? [])))
+    .flat();
   const [found, ...others] = all.filter((one) => one.queue === queue && one.topic === (topic ?? one.topic));
   if (found !== undefined && others.length > 0) {
     throw wrongUse(
@@ -99,6 +108,20 @@ export const reassign: Action<{ readonly from: string; readonly to: string | und
   print(io, { reassigned: moved, to }, `Reassigned ${eventCount(moved)} to ${to}`);
   return unread.length > 0 ? 1 : 0;
 };
+
+/** Names the brokers that could not be asked. */
+export function reportUnreadBrokers(io: Io, brokers: readonly UnreadBroker[]): void {
+  for (const { name, error } of brokers) {
+    writeNote(io, `Cannot read from the broker ${name}: ${MuonError.from(error).detail}`, "muon doctor");
+  }
+}
+
+/** Names the nodes and brokers whose letters are missing. Returns whether there are any. */
+function reportMissing(io: Io, { unread, unreadBrokers }: Missing): boolean {
+  reportUnread(io, unread, { all: false });
+  reportUnreadBrokers(io, unreadBrokers);
+  return unread.length + unreadBrokers.length > 0;
+}
 
 /** Events of different topics can have the same id by chance, as Kafka's offsets do. */
 async function checkOneTopic(line: CommandLine, how: Asking & Chosen): Promise<void> {

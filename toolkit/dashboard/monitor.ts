@@ -276,8 +276,13 @@ export class Monitor implements AsyncDisposable {
       const records = places.map(({ record, node }) => ({ ...record, nodes: [node] }));
       const reading = readDeadLetters(this.#line, { records, signal, timeout: PATIENCE, most: 100 });
       this.#read.letters = reading;
-      const { latest, unread } = await reading;
-      this.#letters = { size, views: latest.length === 0 && unread.length > 0 ? null : latest.toReversed() };
+      const { latest, unread, unreadBrokers } = await reading;
+      const isUnknown = latest.length === 0 && unread.length + unreadBrokers.length > 0;
+      // A broker that comes back may have letters, although the number is the same.
+      this.#letters = {
+        size: unreadBrokers.length > 0 ? NaN : size,
+        views: isUnknown ? null : latest.toReversed(),
+      };
     } catch {
       this.#letters = { size: 0, views: null };
     }
@@ -292,7 +297,7 @@ export class Monitor implements AsyncDisposable {
       nodes: [node],
     }));
     this.#read.backlog = readBacklog(this.#line, { records, signal });
-    const view = await this.#read.backlog.then(({ unread, ...view }) => {
+    const view = await this.#read.backlog.then(({ unread, unreadBrokers: _, ...view }) => {
       for (const { node, error } of unread) {
         if (error.status === "permission_denied") this.#denying.add(node.id);
       }

@@ -82,13 +82,14 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
     "POST /-/redrive": async (request) => {
       const { id } = fields(await bodyOf(request));
       const records = await recordsOf(await line.registry());
-      const { again, letters: [skipped] = [], notRemoved: [left] = [], unread: [failed] } =
+      const { again, letters: [skipped] = [], notRemoved: [left] = [], unread, unreadBrokers } =
         await redriveDeadLetters(line, {
           records,
           id: String(id),
           signal: request.signal,
         });
       monitor.lettersChanged();
+      const failed = unread[0] ?? unreadBrokers[0];
       if (failed !== undefined && (again === 0 || id === "all")) throw failed.error;
       if (left !== undefined) throw new MuonError("failed_precondition", left.reason);
       if (skipped !== undefined) {

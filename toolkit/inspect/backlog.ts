@@ -22,6 +22,7 @@ import { deadlineIn, until } from "../../runtime/mesh/phases.ts";
 import { fileIn } from "../../runtime/system/namespace.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { CommandLine } from "../process/command_line.ts";
+import { askBrokers, type UnreadBroker } from "./brokers.ts";
 import { type Asking, askNodes } from "./dead_letters.ts";
 
 type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
@@ -48,13 +49,15 @@ export interface Backlog {
   readonly left?: { readonly path: string; readonly queues: readonly ListedQueue[] };
   /** The nodes whose events are missing. */
   readonly unread: readonly Unread[];
+  /** The brokers whose events are missing. @default {none} */
+  readonly unreadBrokers?: readonly UnreadBroker[];
 }
 
 /**
  * Counts the events that wait.
  *
  * @param how `patience`: how long the broker and the store may take, in ms.
- * @throws {MuonError} If the broker cannot be read.
+ * @throws {MuonError} If there is only one broker, and it cannot be read.
  */
 export async function readBacklog(
   line: Line,
@@ -66,7 +69,13 @@ export async function readBacklog(
 ): Promise<Backlog> {
   const broker = await line.broker();
   const storing = brokersIn(broker).filter(({ can, queues }) => can.durable && queues !== undefined);
-  const asked = brokersFor(broker, topic).filter((one) => storing.includes(one));
+  const count = async (one: Broker) => {
+    const [queues = [], scheduled = []] = await Promise.all([
+      storing.includes(one) ? one.queues!() : undefined,
+      one.scheduled?.(),
+    ]);
+    return { queues, scheduled };
+  };
   const lacking = LACKING.get(line) ?? new Set();
   const records = how.records.map((record) => ({
     ...record,
@@ -80,8 +89,8 @@ export async function readBacklog(
         id: `muon.${what}`,
       });
     });
-  const [[stored, scheduled = []], nodes, own, left] = await Promise.all([
-    inTime("broker", Promise.all([Promise.all(asked.map((one) => one.queues!())), broker.scheduled?.()])),
+  const [{ results: stored, unreadBrokers }, nodes, own, left] = await Promise.all([
+    askBrokers(line, brokersFor(broker, topic), { ask: count, signal: how.signal, timeout: patience }),
     askNodes(line, { ...how, records, endpoint: "Debug.Backlog", read: asBacklog }),
     inTime("kv", withOwnStore(line, (open) => open.states())).catch((error): OutboxState[] => [
       { name: "kv", lanes: [], refused: 0, problem: MuonError.from(error).detail },
@@ -101,13 +110,14 @@ export async function readBacklog(
   const inMemory = nodes.results.flatMap(({ queues }) => queues).filter(({ topic }) =>
     !storing.includes(brokerOf(broker, topic))
   );
-  const queues = [...stored.flat(), ...sumOfQueues(inMemory)];
+  const queues = [...stored.flatMap(({ queues }) => queues), ...sumOfQueues(inMemory)];
   return {
     queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
       .sort((a, b) => a.topic.localeCompare(b.topic) || a.queue.localeCompare(b.queue)),
-    scheduled,
+    scheduled: stored.flatMap(({ scheduled }) => scheduled),
     outboxes: [...new Map(all.map((outbox) => [outbox.name, outbox])).values()],
     ...left && { left },
+    ...unreadBrokers.length > 0 && { unreadBrokers },
     // Earlier releases lack the endpoint.
     unread: nodes.unread.filter(({ error }) => !lacksEndpoint(error)),
   };

@@ -4,9 +4,10 @@
  * @module
  */
 
-import type { DeadLetters } from "../../runtime/broker/broker.ts";
+import type { Broker, DeadLetters } from "../../runtime/broker/broker.ts";
 import { brokersFor, lettersOf } from "../../runtime/broker/routes.ts";
 import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
+import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterList, LetterQuery, Redriven } from "../../runtime/model/event.ts";
 import type { CommandLine } from "../process/command_line.ts";
@@ -14,6 +15,7 @@ import { callAsOwner } from "../../os/nodes/owner_call.ts";
 import { askEach, isOnEdge, processesOf } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
+import { askBrokers, type UnreadBroker } from "./brokers.ts";
 
 type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
 
@@ -28,19 +30,30 @@ export interface Asking {
 }
 
 /** Chooses among the dead letters. */
-type Choosing = Asking & LetterQuery;
+type Choosing = Asking & LetterQuery & {
+  /** How long an external broker may take to connect, in ms. @default {as long as its driver waits} */
+  readonly connectTimeout?: number | undefined;
+};
+
+/** Whose letters are missing in a result. */
+export interface Missing {
+  /** The nodes that could not be asked. */
+  readonly unread: readonly Unread[];
+  /** The brokers that could not be asked. */
+  readonly unreadBrokers: readonly UnreadBroker[];
+}
 
 /**
- * Reads the dead letters. `unread` has the nodes whose letters are missing.
+ * Reads the dead letters.
  *
  * @param how `most`: how many of the latest are described. Each node describes at most 100.
  */
 export async function readDeadLetters(
   line: Line,
   { most, ...how }: Choosing & { readonly most: number },
-): Promise<LetterList & { readonly unread: readonly Unread[] }> {
+): Promise<LetterList & Missing> {
   const query = queryOf(how);
-  const { results, unread } = await askKeepers(line, how, {
+  const { results, ...missing } = await askKeepers(line, how, {
     stored: (letters) => listLetters(letters, most, query),
     endpoint: "Debug.Letters",
     input: { only: query },
@@ -51,17 +64,17 @@ export async function readDeadLetters(
   return {
     latest: results.length === 1 ? latest.slice(-most) : latest.sort((a, b) => a.time - b.time).slice(-most),
     topics: [...byTopic].map(([topic, parts]) => ({ topic, count: sum(parts.map(({ count }) => count)) })),
-    unread,
+    ...missing,
   };
 }
 
-/** Delivers dead letters again. `unread` has the nodes that could not be asked. */
+/** Delivers dead letters again. */
 export async function redriveDeadLetters(
   line: Line,
   how: Choosing & { readonly id: string },
-): Promise<Redriven & { readonly unread: readonly Unread[] }> {
+): Promise<Redriven & Missing> {
   await checkHasLetters(line);
-  const { results, unread } = await askKeepers<Redriven, Redriven>(line, how, {
+  const { results, ...missing } = await askKeepers<Redriven, Redriven>(line, how, {
     stored: (letters) => redriveLetters(letters, queryOf(how)),
     endpoint: "Debug.Redrive",
     input: inputOf(how),
@@ -72,23 +85,23 @@ export async function redriveDeadLetters(
     skipped: sum(results.map(({ skipped = 0 }) => skipped)),
     letters: results.flatMap(({ letters = [] }) => letters),
     notRemoved: results.flatMap(({ notRemoved = [] }) => notRemoved),
-    unread,
+    ...missing,
   };
 }
 
-/** Deletes dead letters. Returns their number, and the nodes that could not be asked. */
+/** Deletes dead letters. Returns their number. */
 export async function discardDeadLetters(
   line: Line,
   how: Choosing & { readonly id: string },
-): Promise<{ readonly removed: number; readonly unread: readonly Unread[] }> {
+): Promise<{ readonly removed: number } & Missing> {
   await checkHasLetters(line);
-  const { results, unread } = await askKeepers(line, how, {
+  const { results, ...missing } = await askKeepers(line, how, {
     stored: (letters) => removeLetters(letters, queryOf(how)),
     endpoint: "Debug.Discard",
     input: inputOf(how),
     read: ({ removed }: { readonly removed: number }) => Number(removed) || 0,
   });
-  return { removed: sum(results), unread };
+  return { removed: sum(results), ...missing };
 }
 
 function queryOf({ id = "all", topic, queue }: LetterQuery): LetterQuery {
@@ -110,17 +123,29 @@ async function askKeepers<R, T>(
     readonly input: unknown;
     readonly read: (response: R) => T;
   },
-): Promise<{ readonly results: readonly T[]; readonly unread: readonly Unread[] }> {
+): Promise<{ readonly results: readonly T[] } & Missing> {
   const broker = await line.broker();
   const keepers = brokersFor(broker, how.topic);
   const durable = keepers.filter(({ can }) => can.durable);
-  const ofBrokers = durable.length === 0 ? [] : [await stored(lettersOf(broker, durable))];
-  if (durable.length === keepers.length) return { results: ofBrokers, unread: [] };
+  const { signal, connectTimeout: timeout } = how;
+  // All connect first: only then do two brokers know for sure whether they are one server, and have the same letters.
+  const connected = await askBrokers(line, durable, { ask: connect, signal, timeout });
+  const { results: ofBrokers, unreadBrokers: failed } = await askBrokers(line, connected.results, {
+    ask: (one) => stored(lettersOf(broker, [one])),
+    signal,
+  });
+  const unreadBrokers = [...connected.unreadBrokers, ...failed];
+  if (durable.length === keepers.length) return { results: ofBrokers, unread: [], unreadBrokers };
   const { results, unread } = await askNodes(line, { ...how, ...call });
   // A node whose brokers are all durable says so.
   const isMissing = ({ error }: Unread): boolean =>
     !broker.can.durable || error.status !== "failed_precondition";
-  return { results: [...ofBrokers, ...results], unread: unread.filter(isMissing) };
+  return { results: [...ofBrokers, ...results], unread: unread.filter(isMissing), unreadBrokers };
+}
+
+async function connect(broker: Broker): Promise<Broker> {
+  if (broker instanceof ExternalBroker) await broker.connect();
+  return broker;
 }
 
 /** @throws {MuonError} `unimplemented`, if no process can read the broker's dead letters. */

@@ -1,9 +1,11 @@
 /** `muon events` */
+import { brokerOf } from "../../../runtime/broker/routes.ts";
 import type { LetterList } from "../../../runtime/model/event.ts";
 import type { Stats } from "../../../runtime/server/debug.ts";
 import { processesOf } from "../../../os/nodes/places.ts";
 import type { ServiceRecord } from "../../../plugin.ts";
 import { type Backlog, readBacklog } from "../../inspect/backlog.ts";
+import { eachOnce } from "../../inspect/brokers.ts";
 import { readDeadLetters } from "../../inspect/dead_letters.ts";
 import { readStats } from "../../dashboard/stats.ts";
 import { defineCommand, type Io, wrongUse } from "../command.ts";
@@ -102,7 +104,11 @@ export default defineCommand({
     if (discard !== undefined) return await actions.discard(io, line, { ...choosing, id: discard });
     if (queue !== undefined) return await actions.deleteQueue(io, line, { ...asking, queue, topic });
     if (from !== undefined) return await actions.reassign(io, line, { ...asking, from, to });
-    const readingLetters = readDeadLetters(line, { ...choosing, most: io.json ? Infinity : SHOWN });
+    const readingLetters = readDeadLetters(line, {
+      ...choosing,
+      most: io.json ? Infinity : SHOWN,
+      connectTimeout: timeout,
+    });
     const [letters, publishers, backlog] = await Promise.all([
       readingLetters.catch((): undefined => undefined),
       publishersOf(line, asking),
@@ -111,8 +117,10 @@ export default defineCommand({
     const only = (["topic", "queue"] as const).flatMap((name) =>
       choosing[name] === undefined ? [] : ` --${name} ${choosing[name]}`
     ).join("");
+    const broker = await line.broker();
     show(io, {
       letters,
+      isCounted: (topic) => !letters?.unreadBrokers.some((one) => one.broker === brokerOf(broker, topic)),
       handlers: handlersOf(records),
       publishers,
       backlog,
@@ -121,9 +129,11 @@ export default defineCommand({
     });
     const unread = new Map([...backlog.unread, ...letters?.unread ?? []].map((one) => [one.node, one]));
     reportUnread(io, [...unread.values()], { all: false });
+    const unreadBrokers = eachOnce(letters?.unreadBrokers ?? [], backlog.unreadBrokers ?? []);
+    actions.reportUnreadBrokers(io, unreadBrokers);
     // If the dead letters cannot be read, the command fails only after it has shown the rest.
     await readingLetters;
-    return 0;
+    return unreadBrokers.length > 0 ? 1 : 0;
   },
 });
 
@@ -168,7 +178,9 @@ async function publishersOf(
   return found;
 }
 
-function show(io: Io, { letters, handlers, publishers, backlog, only, now }: {
+function show(io: Io, { letters, isCounted, handlers, publishers, backlog, only, now }: {
+  /** Whether the broker of a topic has listed its dead letters. */
+  readonly isCounted: (topic: string) => boolean;
   /** The flags that have chosen the dead letters. */
   readonly only: string;
   readonly backlog: Backlog;
@@ -188,7 +200,7 @@ function show(io: Io, { letters, handlers, publishers, backlog, only, now }: {
     events: publishers.get(topic)?.events ?? 0,
     perSecond: publishers.get(topic)?.rate ?? 0,
     handledBy: [...handlers.get(topic) ?? []],
-    deadLetters: letters === undefined
+    deadLetters: letters === undefined || !isCounted(topic)
       ? null
       : letters.topics.find((each) => each.topic === topic)?.count ?? 0,
   }));
