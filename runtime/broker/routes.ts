@@ -4,7 +4,9 @@
  * @module
  */
 
-import type { Broker, DeadLetters } from "./broker.ts";
+import type { Logger } from "../system/log.ts";
+import type { Platform } from "../system/platform.ts";
+import type { Broker, DeadLetters, QueueState, ScheduledState } from "./broker.ts";
 
 /** The key of the {@link Routes} in the broker of a process that has external topics. */
 export const ROUTES: unique symbol = Symbol.for("muon.broker.routes");
@@ -14,6 +16,14 @@ export const EXTERNAL: unique symbol = Symbol("muon.broker.external");
 
 /** The key of an option of `read`, for a person who only looks: the read creates nothing, and fails for no body. */
 export const LOOKS: unique symbol = Symbol("muon.broker.looks");
+
+/** The events that topics have left on the process's own broker when they became external. */
+export interface LeftEvents {
+  /** The queues in which events wait. */
+  readonly queues: readonly QueueState[];
+  /** The events for later. */
+  readonly scheduled: readonly ScheduledState[];
+}
 
 /** The brokers of a process. */
 export interface Routes {
@@ -27,6 +37,10 @@ export interface Routes {
   topicsOf(broker: Broker): readonly string[];
   /** Returns the dead letters of some of these brokers as one list. */
   lettersOf(brokers: readonly Broker[]): DeadLetters;
+  /** Asks the process's own broker what it still has of external topics. */
+  findLeftEvents(): Promise<LeftEvents>;
+  /** Logs a warning for each queue and topic with such events. It never throws. */
+  warnOfLeftEvents(process: { readonly log: Logger; readonly files: Platform["files"] }): Promise<void>;
 }
 
 /** Tells a driver that all its topics are external. The drivers of one process get the same object. */

@@ -5,6 +5,7 @@
  * @module
  */
 
+import { routesOf } from "../broker/routes.ts";
 import { namedNamespace } from "../model/peer_namespace.ts";
 import { uuid } from "../system/entropy.ts";
 import type { ModuleLoading } from "../system/platform.ts";
@@ -275,6 +276,7 @@ export class ServiceRuntime implements ServiceParts {
       signal: this.#stopping.signal,
     });
     const { system, options: { tls }, origins, readTls } = this.how;
+    void routesOf(broker)?.warnOfLeftEvents({ log: this.components.log, files: system.platform.files });
     if (tls === undefined || readTls === undefined) return;
     const hosts = () => this.ports.hosts;
     this.#closing.push(renewTls({ system, log: this.components.log, origins, tls, read: readTls, hosts }));

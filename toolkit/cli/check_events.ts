@@ -149,12 +149,23 @@ async function checkDeadLetters(reading: Promise<LetterList>): Promise<readonly 
 }
 
 function* inQueues(
-  { queues, left }: Backlog,
+  { queues, left, stranded }: Backlog,
   { now, survey }: { now: number; survey: Survey },
 ): Iterable<Omit<Finding, "ok">> {
-  for (const { topic, queue, members, waiting, oldest = now } of queues) {
+  // With the external topic, --delete_queue would delete the queue on the company's broker.
+  const withoutRoute = "run its subscriber without this external topic until they are handled";
+  for (const { topic, count } of stranded?.scheduled ?? []) {
+    yield {
+      what: `${topic} is external, and has ${eventCount(count)} for later on muon's own broker`,
+      next: withoutRoute,
+    };
+  }
+  for (const state of queues) {
+    const { topic, queue, members, waiting, oldest = now } = state;
     const what = `${topic} has ${eventCount(waiting)} in the queue ${queue}`;
-    if (members === 0 && waiting > 0) {
+    if (stranded?.queues.includes(state)) {
+      yield { what: `${what} of muon's own broker, although the topic is external`, next: withoutRoute };
+    } else if (members === 0 && waiting > 0) {
       yield {
         what: `${what}, which has no member`,
         next: `start its service, or: muon events --delete_queue ${queue} --topic ${topic}`,

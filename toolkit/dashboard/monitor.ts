@@ -297,12 +297,15 @@ export class Monitor implements AsyncDisposable {
       nodes: [node],
     }));
     this.#read.backlog = readBacklog(this.#line, { records, signal });
-    const view = await this.#read.backlog.then(({ unread, unreadBrokers: _, ...view }) => {
-      for (const { node, error } of unread) {
-        if (error.status === "permission_denied") this.#denying.add(node.id);
-      }
-      return view;
-    }, () => null);
+    const view = await this.#read.backlog.then(
+      ({ unread, unreadBrokers: _, stranded: _stranded, ...view }) => {
+        for (const { node, error } of unread) {
+          if (error.status === "permission_denied") this.#denying.add(node.id);
+        }
+        return view;
+      },
+      () => null,
+    );
     const pause = view === null ? 0 : (clock.now() - began) / BACKLOG.share;
     this.#backlog = { view, stale: clock.now() + Math.max(BACKLOG.every, pause) };
   }

@@ -9,7 +9,7 @@ import { stores } from "../../os/kv/stores.ts";
 import { lacksEndpoint } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";
 import type { Broker } from "../../runtime/broker/broker.ts";
-import { brokerOf, brokersFor, brokersIn } from "../../runtime/broker/routes.ts";
+import { brokerOf, brokersFor, brokersIn, routesOf } from "../../runtime/broker/routes.ts";
 import {
   type LaneState,
   type ListedQueue,
@@ -47,6 +47,8 @@ export interface Backlog {
   readonly outboxes: readonly Omit<OutboxState, "store">[];
   /** The file of the default broker, if another broker is in use and events wait there that nobody handles. */
   readonly left?: { readonly path: string; readonly queues: readonly ListedQueue[] };
+  /** Those of `queues` and `scheduled` that are on the own broker, although their topics are external. @default {none} */
+  readonly stranded?: Pick<Backlog, "queues" | "scheduled">;
   /** The nodes whose events are missing. */
   readonly unread: readonly Unread[];
   /** The brokers whose events are missing. @default {none} */
@@ -70,11 +72,13 @@ export async function readBacklog(
   const broker = await line.broker();
   const storing = brokersIn(broker).filter(({ can, queues }) => can.durable && queues !== undefined);
   const count = async (one: Broker) => {
-    const [queues = [], scheduled = []] = await Promise.all([
+    const routes = routesOf(broker);
+    const [queues = [], scheduled = [], stranded] = await Promise.all([
       storing.includes(one) ? one.queues!() : undefined,
       one.scheduled?.(),
+      one === routes?.own ? routes.findLeftEvents() : undefined,
     ]);
-    return { queues, scheduled };
+    return { queues: [...queues, ...stranded?.queues ?? []], scheduled, stranded };
   };
   const lacking = LACKING.get(line) ?? new Set();
   const records = how.records.map((record) => ({
@@ -110,6 +114,8 @@ export async function readBacklog(
   const inMemory = nodes.results.flatMap(({ queues }) => queues).filter(({ topic }) =>
     !storing.includes(brokerOf(broker, topic))
   );
+  const stranded = stored.find(({ stranded }) => stranded?.queues.length || stranded?.scheduled.length)
+    ?.stranded;
   const queues = [...stored.flatMap(({ queues }) => queues), ...sumOfQueues(inMemory)];
   return {
     queues: queues.filter(({ queue, waiting }) => queue !== "" || waiting > 0)
@@ -117,6 +123,7 @@ export async function readBacklog(
     scheduled: stored.flatMap(({ scheduled }) => scheduled),
     outboxes: [...new Map(all.map((outbox) => [outbox.name, outbox])).values()],
     ...left && { left },
+    ...stranded && { stranded },
     ...unreadBrokers.length > 0 && { unreadBrokers },
     // Earlier releases lack the endpoint.
     unread: nodes.unread.filter(({ error }) => !lacksEndpoint(error)),

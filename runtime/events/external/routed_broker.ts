@@ -10,6 +10,7 @@ import type { Broker } from "../../broker/broker.ts";
 import { ROUTES, type Routes } from "../../broker/routes.ts";
 import { type Connected, ExternalBroker } from "./external_broker.ts";
 import { JoinedLetters } from "./joined_letters.ts";
+import { findLeftEvents, warnOfLeftEvents } from "./left_events.ts";
 import { type Destination, TopicTable } from "./table.ts";
 
 /** Options of {@link routeTopics}. */
@@ -60,6 +61,8 @@ export function routeTopics(own: Broker, { urls, connect, clock }: RouteOptions)
     topicsOf: (broker) =>
       Object.keys(urls).filter((topic) => urls[topic] !== undefined && find(topic) === broker),
     lettersOf: (brokers) => new JoinedLetters(brokers, brokerOf),
+    findLeftEvents: () => findLeftEvents(own, find),
+    warnOfLeftEvents: (process) => warnOfLeftEvents(own, find, process),
   };
   return {
     ...rest,

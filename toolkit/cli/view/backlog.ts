@@ -28,7 +28,7 @@ export function backlogJson({ queues, scheduled, outboxes, left }: Backlog): obj
 
 /** Returns the backlog as tables, each after an empty line. */
 export function backlogText(
-  { queues, scheduled, outboxes, left }: Backlog,
+  { queues, scheduled, outboxes, left, stranded }: Backlog,
   { io, now }: { io: Io; now: number },
 ): string {
   const since = (time: number | undefined) => time === undefined ? "–" : ago(Math.max(0, now - time) / 1_000);
@@ -46,7 +46,10 @@ export function backlogText(
       ) => [topic, queue || "–", `${members}`, `${waiting}`, since(oldest)]),
     );
   return [
-    ofQueues(queues),
+    ofQueues(queues.filter((queue) => !stranded?.queues.includes(queue))),
+    stranded?.queues.length
+      ? `\nLeft on muon's own broker by topics that are external now:${ofQueues(stranded.queues)}`
+      : "",
     section(
       columns("TOPIC", "FOR LATER,NEXT IN"),
       scheduled.map((

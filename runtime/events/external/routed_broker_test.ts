@@ -1,0 +1,40 @@
+/** What a process sees of servers that it shares with other teams, and with its own broker. */
+// test: once
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { routesOf } from "../../broker/routes.ts";
+import { routeTopics } from "./routed_broker.ts";
+
+const state = (topic, queue, members = 0) => ({ topic, queue, members, waiting: 1 });
+
+/** Returns a broker that has some queues and dead letters. */
+function server(name, address, { queues = [], letters = [] }) {
+  return {
+    name,
+    address,
+    can: { durable: true },
+    queues: () => Promise.resolve(queues),
+    deadLetters: letters.map(([topic, queue]) => ({ topic, queue })),
+  };
+}
+
+function route(own, external) {
+  const connect = () => Promise.resolve({ part: external });
+  return routeTopics(own, { urls: { "order.*": "amqp://mq/?exchange=sales" }, connect });
+}
+
+test("on the server of the external topics, only the own broker's other queues count as left", async () => {
+  const current = [state("order.paid", "billing", 1), state("order.sent", "stopped")];
+  const old = [state("order.paid", "billing"), state("order.paid", "gone"), state("order.lost", "stopped")];
+  const queues = [...current, ...old, state("mail", "mailer")];
+  const leftAt = async (address) => {
+    const broker = route(
+      server("rabbitmq", address, { queues }),
+      server("rabbitmq", "mq:5672", { queues: current }),
+    );
+    return (await routesOf(broker).findLeftEvents()).queues;
+  };
+  assert.deepEqual(await leftAt("mq:5672/?exchange=muon"), old);
+  assert.deepEqual(await leftAt("mq:5672/shop?exchange=muon"), [...current, ...old]);
+  assert.deepEqual(await leftAt("mq:56720/?exchange=muon"), [...current, ...old]);
+});
