@@ -22,6 +22,8 @@ const NAMED = 100;
 export interface LetterChoice extends LetterQuery {
   /** Keeps the ids of the letters in one process's memory apart from those in another's. @default {all processes share the store} */
   readonly keeper?: string | undefined;
+  /** Is asked last, and leaves out the letters for which it returns `false`. @default {none is left out} */
+  readonly admits?: ((letter: DeadLetter) => boolean) | undefined;
 }
 
 /**
@@ -115,8 +117,9 @@ function isChosen(letter: DeadLetter, choice: LetterChoice): boolean {
   const { topic, queue = "", message } = letter;
   const { id = "all" } = choice;
   if ((choice.topic ?? topic) !== topic || (choice.queue ?? queue) !== queue) return false;
-  return id === "all" || id === message.id || id === letterIdOf(letter, choice) ||
+  const hasId = id === "all" || id === message.id || id === letterIdOf(letter, choice) ||
     id === uniqueIdOf(topic, message);
+  return hasId && (choice.admits?.(letter) ?? true);
 }
 
 /** A store may give the key of a deleted letter to a later letter, and a program's own store tells no key. */

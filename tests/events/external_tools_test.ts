@@ -10,8 +10,8 @@ import { connect, createService, SILENT } from "../../mod.ts";
 import { routesOf } from "../../runtime/broker/routes.ts";
 import { system } from "../../preset.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
+import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { freePorts } from "../../tools/servers/server.ts";
 import { runMuon } from "../support/command.ts";
 
 /** A registry and a broker in files. `lines` has the log of all services. */
@@ -36,30 +36,26 @@ async function setUp() {
   };
 }
 
-/** Returns the URL of a broker that does not run. */
-async function absentBroker() {
-  return `jetstream://ada:s3cret@127.0.0.1:${(await freePorts(1))[0]}`;
-}
-
 const fail = () => ({ deadLetter: "a bug" });
 
-test("the commands show the broker that responds, and name the broker that does not", async () => {
+test("the commands show the broker that responds, and name the broker that fails", async () => {
   await using world = await setUp();
   const shop = world.service().subscribe("mail", fail, { queue: "mailer" }).subscribe("orders", () => {});
   await shop.start();
   await shop.publish("mail", 1);
   await until(() => shop.deadLetters.total === 1);
-  const options = { externalTopics: { orders: await absentBroker() } };
+  // Without an exchange, this broker fails before it connects.
+  const options = { externalTopics: { orders: "amqp://ada:s3cret@company.invalid" } };
   const [list, doctor] = await Promise.all(
-    ["events", "doctor"].map((command) => world.muon(`${command} --timeout 3s`, options)),
+    ["events", "doctor"].map((command) => world.muon(`${command} --timeout 60s`, options)),
   );
   assert.match(list, /^mail +mailer +1 +0 [^]* mail +mailer +a bug/m);
   assert.match(list, /^orders .* \?$/m);
-  assert.equal(list.match(/Cannot read from the broker jetstream:\/\/127\.0\.0\.1:\d+: /g).length, 1);
+  assert.equal(list.match(/Cannot read from the broker rabbitmq:\/\/company.invalid: /g).length, 1);
   assert.match(list, /exit 1\n$/);
-  assert.match(doctor, /the broker jetstream:\S+ cannot be read[^]*mail has 1 dead letter/);
+  assert.match(doctor, /the broker rabbitmq:\S+ cannot be read[^]*mail has 1 dead letter/);
   const discarded = await world.muon("events --discard all", options);
-  assert.match(discarded, /^Cannot read from the broker jetstream:[^]*Deleted 1 dead letter\nexit 1\n$/);
+  assert.match(discarded, /^Cannot read from the broker rabbitmq:[^]*Deleted 1 dead letter\nexit 1\n$/);
   await shop.stop();
   assert.match(await world.muon("events --delete_queue mailer --topic mail", options), /^Deleted the queue/);
   assert.doesNotMatch(list + doctor + discarded, /s3cret/);
@@ -100,4 +96,79 @@ test("the search for such events creates no file of the own broker", async () =>
   await using mesh = await connect({ ...world.own, externalTopics: { bell: "nats://company.invalid" } });
   await routesOf(mesh.broker).warnOfLeftEvents({ log: SILENT, files: (await system()).platform.files });
   assert.equal(existsSync(world.own.brokerAddress), false);
+});
+
+/** Starts our service and another team's. Each has two dead letters of an external topic, and one of an own topic. */
+async function twoTeams(world, namespace, ours = {}) {
+  // In a sandbox, the own broker also carries the external topics.
+  const options = {
+    sandbox: inMemory().sandbox,
+    namespace,
+    externalTopics: { "order.*": "kafka://company.invalid" },
+  };
+  const teams = [["ours", "order.paid", ours], ["theirs", "order.sent", {
+    registryAddress: `${world.own.registryAddress}2`,
+  }]]
+    .map(([queue, everywhere, more]) =>
+      world.service({ ...options, ...more }).subscribe("order.paid", fail, { queue }).subscribe(
+        "mail",
+        fail,
+        { queue },
+      )
+        .subscribe(everywhere, fail)
+    );
+  for (const team of teams) await team.start();
+  for (const name of ["order.paid", "order.sent", "mail"]) await teams[0].publish(name, 1);
+  const letters = async () =>
+    (await Array.fromAsync(teams[0].deadLetters, ({ topic, queue = "" }) => `${topic} ${queue}`)).sort();
+  await until(async () => (await letters()).length === 6);
+  return { teams, letters, muon: (line) => world.muon(`events ${line} --timeout 60s`, options) };
+}
+
+test("without a namespace, all leaves out the external letters of a queue that no running service has", async () => {
+  await using world = await setUp();
+  const { letters, muon } = await twoTeams(world);
+  const note =
+    /Left out the dead letters of the queue theirs,.*\n.*muon events --(again|discard) all --queue theirs/;
+  const again = await muon("--again all --topic order.paid");
+  assert.match(again, note);
+  assert.match(again, /--queue theirs --topic order.paid\n[^]*exit 1\n$/);
+  await until(async () => (await letters()).length === 6);
+  const discarded = await muon("--discard all");
+  assert.match(discarded, note);
+  assert.match(discarded, /--queue ''\n[^]*Deleted 4 dead letters\nexit 1\n$/);
+  assert.deepEqual(await letters(), ["order.paid theirs", "order.sent "]);
+  for (const queue of ["theirs", "''"]) {
+    assert.equal(await muon(`--discard all --queue ${queue}`), "Deleted 1 dead letter\n");
+  }
+});
+
+test("the id of a letter chooses it in any queue, and a service that has stopped has no queue", async () => {
+  await using world = await setUp();
+  const { teams, letters, muon } = await twoTeams(world);
+  const { letterId } =
+    JSON.parse(/^\{"topics".*/m.exec(await muon("--json --queue theirs --topic order.paid"))[0])
+      .deadLetters[0];
+  assert.equal(await muon(`--discard ${letterId}`), "Deleted 1 dead letter\n");
+  assert.equal((await letters()).length, 5);
+  await teams[0].stop();
+  assert.match(
+    await muon("--discard all --topic order.paid"),
+    /the queue ours,[^]*Deleted 0 dead letters\nexit 1/,
+  );
+});
+
+test("a node that does not respond is named, and its queue is left out", async () => {
+  await using world = await setUp();
+  const { muon } = await twoTeams(world, undefined, { transport: "memory" });
+  assert.match(
+    await muon("--discard all --topic order.paid"),
+    /^Cannot read from shop-[^]*the queue ours,[^]*Deleted 0 dead letters\nexit 1/,
+  );
+});
+
+test("in a namespace, all has the letters of every queue", async () => {
+  await using world = await setUp();
+  const { muon } = await twoTeams(world, "shop");
+  assert.equal(await muon("--discard all"), "Deleted 6 dead letters\n");
 });

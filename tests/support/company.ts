@@ -188,6 +188,20 @@ export function testExternalTopics(
     assert.match(seen[0]!, /^\[5,"\w{32}",\d{13},"sales"\]$/);
   });
 
+  test("without a namespace, --discard all spares the letter of a queue that no running service has", async () => {
+    const { topic, queue, send, service, mesh } = await setUp();
+    const shared = { namespace: undefined, transport: "ws" };
+    await using theirs = createService({ ...service, ...shared })
+      .subscribe(topic, () => ({ deadLetter: "a bug" }), { queue });
+    await theirs.start();
+    await send({ body: "5" });
+    await until(async () => (await Array.fromAsync(theirs.deadLetters)).length === 1);
+    await theirs.stop();
+    const muon = (line: string) => runMuon(`events --discard all ${line}`, { code: { ...mesh, ...shared } });
+    assert.match(await muon(""), new RegExp(`the queue ${queue},[^]*Deleted 0 dead letters\\nexit 1`));
+    assert.equal(await muon(`--queue ${queue}`), "Deleted 1 dead letter\n");
+  });
+
   test("muon reads its own tombstone, id and key", async () => {
     const { topic, queue, service } = await setUp();
     const got: unknown[] = [];

@@ -13,9 +13,9 @@ import type { CommandLine } from "../process/command_line.ts";
 import {
   type Asking,
   discardDeadLetters,
-  type Missing,
   readDeadLetters,
   redriveDeadLetters,
+  type Unchanged,
 } from "../inspect/dead_letters.ts";
 import { CommandError, type Io, wrongUse } from "./command.ts";
 import { writeNote } from "./errors.ts";
@@ -30,11 +30,11 @@ type Chosen = LetterQuery & { readonly id: string };
 
 /** Delivers dead letters again. Returns the exit code. */
 export const again: Action<Chosen> = async (io, line, how) => {
-  const { again, skipped = 0, letters = [], notRemoved = [], ...missing } = await redriveDeadLetters(
+  const { again, skipped = 0, letters = [], notRemoved = [], ...unchanged } = await redriveDeadLetters(
     line,
     how,
   );
-  const isPartial = reportMissing(io, missing);
+  const isPartial = reportUnchanged(io, unchanged, { ...how, flag: "again" });
   if (again + skipped === 0 && how.id !== "all") throw noLetter(how.id);
   for (const { id, letterId = id, topic, reason } of letters) {
     writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${letterId}`);
@@ -54,8 +54,8 @@ export const again: Action<Chosen> = async (io, line, how) => {
 /** Deletes dead letters. Returns the exit code. */
 export const discard: Action<Chosen> = async (io, line, how) => {
   if (how.id !== "all") await checkOneTopic(line, how);
-  const { removed, ...missing } = await discardDeadLetters(line, how);
-  const isPartial = reportMissing(io, missing);
+  const { removed, ...unchanged } = await discardDeadLetters(line, how);
+  const isPartial = reportUnchanged(io, unchanged, { ...how, flag: "discard" });
   if (removed === 0 && how.id !== "all") throw noLetter(how.id);
   print(io, { discarded: removed }, `Deleted ${removed} dead ${removed === 1 ? "letter" : "letters"}`);
   return how.id === "all" && isPartial ? 1 : 0;
@@ -116,11 +116,24 @@ export function reportUnreadBrokers(io: Io, brokers: readonly UnreadBroker[]): v
   }
 }
 
-/** Names the nodes and brokers whose letters are missing. Returns whether there are any. */
-function reportMissing(io: Io, { unread, unreadBrokers }: Missing): boolean {
+/** Names the nodes, brokers and queues whose letters an action has not reached. Returns whether there are any. */
+function reportUnchanged(
+  io: Io,
+  { unread, unreadBrokers, otherQueues }: Unchanged,
+  { flag, topic }: Chosen & { readonly flag: "again" | "discard" },
+): boolean {
   reportUnread(io, unread, { all: false });
   reportUnreadBrokers(io, unreadBrokers);
-  return unread.length + unreadBrokers.length > 0;
+  for (const queue of otherQueues) {
+    const whose = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
+    const only = `--queue ${queue || "''"}${topic === undefined ? "" : ` --topic ${topic}`}`;
+    writeNote(
+      io,
+      `Left out the dead letters of ${whose}, which no running service has. They may be another team's`,
+      `if they are yours: muon events --${flag} all ${only}`,
+    );
+  }
+  return unread.length + unreadBrokers.length + otherQueues.size > 0;
 }
 
 /** Events of different topics can have the same id by chance, as Kafka's offsets do. */

@@ -82,7 +82,7 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
     "POST /-/redrive": async (request) => {
       const { id } = fields(await bodyOf(request));
       const records = await recordsOf(await line.registry());
-      const { again, letters: [skipped] = [], notRemoved: [left] = [], unread, unreadBrokers } =
+      const { again, letters: [skipped] = [], notRemoved: [left] = [], unread, unreadBrokers, otherQueues } =
         await redriveDeadLetters(line, {
           records,
           id: String(id),
@@ -96,6 +96,14 @@ export function webServer({ line, monitor }: WebServerOptions): (request: Reques
         throw new MuonError(
           "failed_precondition",
           `Delivering ${again} again, but not ${skipped.id}: ${skipped.reason}`,
+        );
+      }
+      if (otherQueues.size > 0) {
+        throw new MuonError(
+          "failed_precondition",
+          `Delivering ${again} again, but not those of queues that no running service has: ${
+            [...otherQueues].join(", ")
+          }`,
         );
       }
       if (again === 0 && id !== "all") throw new MuonError("not_found", `There is no dead letter ${id}`);

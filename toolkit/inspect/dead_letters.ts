@@ -6,7 +6,12 @@
 
 import type { Broker, DeadLetters } from "../../runtime/broker/broker.ts";
 import { brokersFor, lettersOf } from "../../runtime/broker/routes.ts";
-import { listLetters, redriveLetters, removeLetters } from "../../runtime/events/dead_letters.ts";
+import {
+  type LetterChoice,
+  listLetters,
+  redriveLetters,
+  removeLetters,
+} from "../../runtime/events/dead_letters.ts";
 import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { LetterList, LetterQuery, Redriven } from "../../runtime/model/event.ts";
@@ -16,8 +21,10 @@ import { askEach, isOnEdge, processesOf } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { askBrokers, type UnreadBroker } from "./brokers.ts";
+import { ownQueuesOn } from "./own_queues.ts";
 
 type Line = Pick<CommandLine, "broker" | "mesh" | "system">;
+type ChangingLine = Line & Pick<CommandLine, "caller">;
 
 /** The nodes to ask if the broker is not durable. */
 export interface Asking {
@@ -41,6 +48,12 @@ export interface Missing {
   readonly unread: readonly Unread[];
   /** The brokers that could not be asked. */
   readonly unreadBrokers: readonly UnreadBroker[];
+}
+
+/** What a change of dead letters has not reached. */
+export interface Unchanged extends Missing {
+  /** The queues whose letters `all` has left out, because they may be another team's. */
+  readonly otherQueues: ReadonlySet<string>;
 }
 
 /**
@@ -70,12 +83,14 @@ export async function readDeadLetters(
 
 /** Delivers dead letters again. */
 export async function redriveDeadLetters(
-  line: Line,
+  line: ChangingLine,
   how: Choosing & { readonly id: string },
-): Promise<Redriven & Missing> {
+): Promise<Redriven & Unchanged> {
   await checkHasLetters(line);
+  const leftOut: LeftOut = { queues: new Set(), unread: new Set() };
   const { results, ...missing } = await askKeepers<Redriven, Redriven>(line, how, {
-    stored: (letters) => redriveLetters(letters, queryOf(how)),
+    stored: async (letters, broker) =>
+      await redriveLetters(letters, await choiceOn(line, broker, { ...how, leftOut })),
     endpoint: "Debug.Redrive",
     input: inputOf(how),
     read: asRedriven,
@@ -85,23 +100,57 @@ export async function redriveDeadLetters(
     skipped: sum(results.map(({ skipped = 0 }) => skipped)),
     letters: results.flatMap(({ letters = [] }) => letters),
     notRemoved: results.flatMap(({ notRemoved = [] }) => notRemoved),
-    ...missing,
+    ...unchangedOf(missing, leftOut),
   };
 }
 
 /** Deletes dead letters. Returns their number. */
 export async function discardDeadLetters(
-  line: Line,
+  line: ChangingLine,
   how: Choosing & { readonly id: string },
-): Promise<{ readonly removed: number } & Missing> {
+): Promise<{ readonly removed: number } & Unchanged> {
   await checkHasLetters(line);
+  const leftOut: LeftOut = { queues: new Set(), unread: new Set() };
   const { results, ...missing } = await askKeepers(line, how, {
-    stored: (letters) => removeLetters(letters, queryOf(how)),
+    stored: async (letters, broker) =>
+      await removeLetters(letters, await choiceOn(line, broker, { ...how, leftOut })),
     endpoint: "Debug.Discard",
     input: inputOf(how),
     read: ({ removed }: { readonly removed: number }) => Number(removed) || 0,
   });
-  return { removed: sum(results), ...missing };
+  return { removed: sum(results), ...unchangedOf(missing, leftOut) };
+}
+
+/** The queues that a change has left out, and the nodes that may have them, but have not responded. */
+interface LeftOut {
+  readonly queues: Set<string>;
+  readonly unread: Set<Unread>;
+}
+
+function unchangedOf({ unread, unreadBrokers }: Missing, leftOut: LeftOut): Unchanged {
+  const byNode = new Map([...unread, ...leftOut.unread].map((one) => [one.node.id, one]));
+  return { unread: [...byNode.values()], unreadBrokers, otherQueues: leftOut.queues };
+}
+
+/** Returns the letters of a broker that a change applies to. The choice notes in `leftOut` what it leaves out. */
+async function choiceOn(
+  line: ChangingLine,
+  broker: Broker,
+  { leftOut, ...how }: Choosing & { readonly leftOut: LeftOut },
+): Promise<LetterChoice> {
+  const query = queryOf(how);
+  const isShared = broker instanceof ExternalBroker && broker.connected!.namespace === undefined;
+  if (!isShared || query.id !== "all" || query.queue !== undefined) return query;
+  const { isOwn, unread } = await ownQueuesOn(line, broker, how);
+  return {
+    ...query,
+    admits(letter) {
+      if (isOwn(letter)) return true;
+      leftOut.queues.add(letter.queue ?? "");
+      for (const node of unread) leftOut.unread.add(node);
+      return false;
+    },
+  };
 }
 
 function queryOf({ id = "all", topic, queue }: LetterQuery): LetterQuery {
@@ -118,7 +167,7 @@ async function askKeepers<R, T>(
   line: Line,
   how: Choosing,
   { stored, ...call }: {
-    readonly stored: (letters: DeadLetters | undefined) => Promise<T>;
+    readonly stored: (letters: DeadLetters | undefined, broker: Broker) => Promise<T>;
     readonly endpoint: string;
     readonly input: unknown;
     readonly read: (response: R) => T;
@@ -131,7 +180,7 @@ async function askKeepers<R, T>(
   // All connect first: only then do two brokers know for sure whether they are one server, and have the same letters.
   const connected = await askBrokers(line, durable, { ask: connect, signal, timeout });
   const { results: ofBrokers, unreadBrokers: failed } = await askBrokers(line, connected.results, {
-    ask: (one) => stored(lettersOf(broker, [one])),
+    ask: (one) => stored(lettersOf(broker, [one]), one),
     signal,
   });
   const unreadBrokers = [...connected.unreadBrokers, ...failed];

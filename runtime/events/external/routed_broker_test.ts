@@ -38,3 +38,15 @@ test("on the server of the external topics, only the own broker's other queues c
   assert.deepEqual(await leftAt("mq:5672/shop?exchange=muon"), [...current, ...old]);
   assert.deepEqual(await leftAt("mq:56720/?exchange=muon"), [...current, ...old]);
 });
+
+test("the dead letters are those of the listed topics and of their queues, each once", async () => {
+  const ours = [["order.paid", "billing"], ["stray", "billing"]];
+  const theirs = [["stock.low", "buyer"], ["stray", "buyer"]];
+  const queues = [state("order.paid", "billing"), state("stock.low", "buyer")];
+  const company = server("rabbitmq", "mq:5672", { queues, letters: [...ours, ...theirs] });
+  const lettersWith = (own) =>
+    Array.fromAsync(route(own, company).deadLetters, ({ topic, queue }) => [topic, queue]);
+  const local = [["mail", "mailer"], ["order.paid", "before"]];
+  assert.deepEqual(await lettersWith(server("sqlite", "events.db", { letters: local })), [...local, ...ours]);
+  assert.deepEqual(await lettersWith(company), [["stray", "billing"], ...theirs, ["order.paid", "billing"]]);
+});

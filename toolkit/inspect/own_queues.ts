@@ -1,0 +1,53 @@
+/**
+ * Tells the dead letters of this mesh from those of other teams. Without a namespace, all teams that use muon on an external
+ * topic keep their letters in one place.
+ *
+ * @module
+ */
+
+import { askEach, placesOf, toNode } from "../../os/nodes/places.ts";
+import type { Unread } from "../../os/nodes/recordings.ts";
+import type { Broker, DeadLetter } from "../../runtime/broker/broker.ts";
+import { overlap } from "../../runtime/broker/patterns.ts";
+import { externalBrokerOf } from "../../runtime/broker/routes.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
+import type { Stats } from "../../runtime/server/debug.ts";
+import type { CommandLine } from "../process/command_line.ts";
+import type { Asking } from "./dead_letters.ts";
+
+/** How long a node has to respond, in ms. */
+const TIMEOUT = 2_000;
+
+/**
+ * Returns a function that tells whether a running service has the queue of a letter on an external broker. The queues of
+ * the nodes in `unread` are not known, and so count as another team's.
+ */
+export async function ownQueuesOn(
+  line: Pick<CommandLine, "broker" | "caller">,
+  external: Broker,
+  { records, signal, timeout = TIMEOUT }: Asking,
+): Promise<{ readonly isOwn: (letter: DeadLetter) => boolean; readonly unread: readonly Unread[] }> {
+  const [broker, mesh] = [await line.broker(), await line.caller()];
+  const isThere = (topic: string | undefined): boolean =>
+    externalBrokerOf(broker, String(topic)) === external;
+  const subscribers = records.filter(({ endpoints }) =>
+    endpoints.some(({ metadata }) => metadata.subscriber === "true" && isThere(metadata.topic))
+  );
+  const unread: Unread[] = [];
+  const handled = await askEach(placesOf(subscribers), async ({ record, node }) => {
+    try {
+      const options = { ...toNode(node), timeout, signal };
+      const { traffic } = await mesh.call<Stats>(record.name, "Debug.Stats", undefined, options);
+      return traffic.handled.filter(({ topic }) => isThere(topic));
+    } catch (error) {
+      signal.throwIfAborted();
+      unread.push({ record, node, error: MuonError.from(error) });
+      return [];
+    }
+  });
+  const own = handled.flat();
+  // A queue of RabbitMQ can get any topic. A subscription without a queue has only its topic.
+  const isOwn = ({ topic, queue = "" }: DeadLetter): boolean =>
+    own.some((one) => one.queue === queue && (queue !== "" || overlap(one.topic, topic)));
+  return { isOwn, unread };
+}
