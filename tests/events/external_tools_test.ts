@@ -12,7 +12,7 @@ import { system } from "../../preset.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { inMemory } from "../../testing.ts";
 import { until } from "../../testing/conformance/real_time.ts";
-import { runMuon } from "../support/command.ts";
+import { assertGolden, runMuon } from "../support/command.ts";
 
 /** A registry and a broker in files. `lines` has the log of all services. */
 async function setUp() {
@@ -55,7 +55,7 @@ test("the commands show the broker that responds, and name the broker that fails
   assert.match(list, /exit 1\n$/);
   assert.match(doctor, /the broker rabbitmq:\S+ cannot be read[^]*mail has 1 dead letter/);
   const discarded = await world.muon("events --discard all", options);
-  assert.match(discarded, /^Cannot read from the broker rabbitmq:[^]*Deleted 1 dead letter\nexit 1\n$/);
+  assertGolden("real/external_outage", `$ muon events --discard all\n${discarded}`);
   await shop.stop();
   assert.match(await world.muon("events --delete_queue mailer --topic mail", options), /^Deleted the queue/);
   assert.doesNotMatch(list + doctor + discarded, /s3cret/);
@@ -128,15 +128,13 @@ async function twoTeams(world, namespace, ours = {}) {
 test("without a namespace, all leaves out the external letters of a queue that no running service has", async () => {
   await using world = await setUp();
   const { letters, muon } = await twoTeams(world);
-  const note =
-    /Left out the dead letters of the queue theirs,.*\n.*muon events --(again|discard) all --queue theirs/;
   const again = await muon("--again all --topic order.paid");
-  assert.match(again, note);
-  assert.match(again, /--queue theirs --topic order.paid\n[^]*exit 1\n$/);
   await until(async () => (await letters()).length === 6);
   const discarded = await muon("--discard all");
-  assert.match(discarded, note);
-  assert.match(discarded, /--queue ''\n[^]*Deleted 4 dead letters\nexit 1\n$/);
+  assertGolden(
+    "real/other_teams_letters",
+    `$ muon events --again all --topic order.paid\n${again}\n$ muon events --discard all\n${discarded}`,
+  );
   assert.deepEqual(await letters(), ["order.paid theirs", "order.sent "]);
   for (const queue of ["theirs", "''"]) {
     assert.equal(await muon(`--discard all --queue ${queue}`), "Deleted 1 dead letter\n");

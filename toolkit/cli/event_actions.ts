@@ -124,7 +124,7 @@ function reportUnchanged(
 ): boolean {
   reportUnread(io, unread, { all: false });
   reportUnreadBrokers(io, unreadBrokers);
-  for (const queue of otherQueues) {
+  for (const queue of [...otherQueues].sort()) {
     const whose = queue === "" ? "a subscription without a queue" : `the queue ${queue}`;
     const only = `--queue ${queue || "''"}${topic === undefined ? "" : ` --topic ${topic}`}`;
     writeNote(
