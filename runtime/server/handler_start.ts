@@ -29,7 +29,8 @@ export function reportHandlerStart(context: Pick<Context, "values" | "setTrailer
 
 function marking(isBeforeHandler: boolean): Interceptor {
   return (next) => (call) => {
-    (call.values ?? wholeCall(call).values).set(IS_BEFORE_HANDLER, isBeforeHandler);
+    // An invocation that an interceptor has made by hand may have only a context.
+    (call.values ?? wholeCall(call).context!.values).set(IS_BEFORE_HANDLER, isBeforeHandler);
     return next(call);
   };
 }

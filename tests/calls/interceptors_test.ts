@@ -369,3 +369,17 @@ test("a copy that is frozen or no plain object reaches later interceptors as it 
     assert.deepEqual([echoed, seen.size], ["changed a", 1]);
   }
 });
+
+test("an interceptor may pass on an invocation that it has made by hand", async () => {
+  const trim = (next) => ({ input, context, metadata }) => next({ input: input.trim(), context, metadata });
+  @Service("trimmed")
+  class Trimmed {
+    @Method({ interceptors: [trim] })
+    echo(input, ctx) {
+      return `${input} ${ctx.metadata.get("tenant")}`;
+    }
+  }
+  await using service = createService(options).handle(Trimmed);
+  await service.start();
+  assert.equal(await service.client<Trimmed>("trimmed").echo(" tea", { metadata: { tenant: "a" } }), "tea a");
+});
