@@ -7,7 +7,7 @@
 import { dateOf, dateOrText, DATES, inputShapeOf } from "./json_input.ts";
 import { Shape } from "./json_shape.ts";
 import { type AnySchema, jsonSchema, LENIENT, LENIENT_VALIBOT } from "./schema.ts";
-import { innerOf, isZod, type ZodSchema } from "./zod_parts.ts";
+import { ENDLESS, innerOf, isZod, type ZodSchema } from "./zod_parts.ts";
 
 type Definition = ZodSchema["_zod"]["def"];
 
@@ -32,12 +32,6 @@ interface DatePlaces {
   /** The same, but a part that takes more than it declares says so. */
   readonly accepted: Shape;
 }
-
-/**
- * The size above which a schema counts as endless: a function may create a new schema for each level. zod later recurses through
- * all levels that were created here.
- */
-const MAX = { parts: 10_000, depth: 100 } as const;
 
 const uses = new WeakMap<AnySchema, DateUse>();
 const places = new WeakMap<AnySchema, DatePlaces>();
@@ -99,7 +93,7 @@ function definitionsIn(schema: ZodSchema, enters: (def: Definition) => boolean):
   const parts = new Map([[schema, 0]]);
   try {
     for (const [part, depth] of parts) {
-      if (parts.size > MAX.parts || depth > MAX.depth) return [];
+      if (parts.size > ENDLESS.parts || depth > ENDLESS.depth) return [];
       if (!enters(part._zod.def)) continue;
       for (const inner of innerOf(part)) if (!parts.has(inner)) parts.set(inner, depth + 1);
     }

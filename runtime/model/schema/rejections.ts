@@ -8,6 +8,7 @@
  */
 
 import {
+  ENDLESS,
   hasInner,
   innerOf,
   isZod,
@@ -20,6 +21,14 @@ import {
 /** What is used of Standard Schema, whose own file imports this one. */
 interface Validator<Result> {
   readonly "~standard": { readonly vendor: string; readonly validate: (value: unknown) => Result };
+}
+
+/** What is used of the definition of a part of zod 3. */
+interface Zod3Definition {
+  readonly typeName: string;
+  readonly effect?: object;
+  readonly shape?: () => object;
+  getter?: (() => unknown) | undefined;
 }
 
 /** One validation by muon. */
@@ -56,7 +65,7 @@ export function runSchema<Result>(schema: Validator<Result>, value: unknown): Re
 
 function prepare(schema: object): void {
   prepared.add(schema);
-  if (!isZod(schema)) return visitZod3(schema);
+  if (!isZod(schema)) return void visitZod3(schema);
   guard(schema);
   visit(schema);
 }
@@ -135,21 +144,43 @@ function runGuarded(run: ZodRun, payload: ZodPayload, context: ZodContext): Retu
   }
 }
 
-/** zod 3 drops only what the functions of its effects return. */
-function visitZod3(schema: unknown): void {
-  const def = Object(schema)._def;
-  if (typeof def?.typeName !== "string" || visited.has(def)) return;
-  visited.add(def);
-  for (const name of ["refinement", "transform"]) markHandled(def.effect ?? {}, name);
-  const { getter, shape } = def;
-  if (def.typeName === "ZodLazy") {
-    def.getter = (): unknown => {
-      const inner = getter();
-      visitZod3(inner);
-      return inner;
-    };
+/**
+ * Guards the effects of a schema, because zod 3 drops only what their functions return. Returns `false` if the schema is
+ * endless: then only its upper levels are guarded.
+ */
+function visitZod3(schema: unknown): boolean {
+  const depths = new Map([[schema, 0]]);
+  for (const [part, depth] of depths) {
+    if (depths.size > ENDLESS.parts || depth > ENDLESS.depth) return false;
+    const def = definitionOfZod3(part);
+    if (def === undefined || visited.has(def)) continue;
+    visited.add(def);
+    for (const name of ["refinement", "transform"]) markHandled(def.effect ?? {}, name);
+    const { getter } = def;
+    if (def.typeName === "ZodLazy") {
+      def.getter = (): unknown => {
+        const inner = getter!();
+        // Otherwise each validation would create thousands of parts.
+        if (!visitZod3(inner)) def.getter = getter;
+        return inner;
+      };
+    }
+    for (const inner of innerOfZod3(def)) if (!depths.has(inner)) depths.set(inner, depth + 1);
   }
-  for (const inner of [...Object.values(def), ...Object.values(shape?.() ?? {})].flat()) visitZod3(inner);
+  return true;
+}
+
+function definitionOfZod3(schema: unknown): Zod3Definition | undefined {
+  const def = Object(schema)._def;
+  return typeof def?.typeName === "string" ? def : undefined;
+}
+
+function innerOfZod3(def: Zod3Definition): unknown[] {
+  try {
+    return [...Object.values(def), ...Object.values(def.shape?.() ?? {})].flat().filter(definitionOfZod3);
+  } catch {
+    return []; // zod throws the same error if a value reaches this part.
+  }
 }
 
 /** Keeps a function's promises from counting as unhandled. Code that awaits such a promise gets its error. */

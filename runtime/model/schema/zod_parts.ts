@@ -55,3 +55,9 @@ export function hasInner({ _zod: { def } }: ZodSchema): boolean {
 export function innerOf({ _zod: { def, innerType } }: ZodSchema): ZodSchema[] {
   return [innerType, Object.values(def.shape ?? {}), ...INNER.map((key) => def[key])].flat().filter(isZod);
 }
+
+/**
+ * The size above which a schema counts as endless: a function may create a new schema for each level. zod later recurses through
+ * all levels that a search has created.
+ */
+export const ENDLESS = { parts: 10_000, depth: 100 } as const;
