@@ -63,6 +63,8 @@ export interface Flag {
    * new flag needs it, unless ignoring the value is unsafe. @default {false}
    */
   readonly sharesVariables?: boolean;
+  /** A text that only values of this flag have. A wrong value with that text fails also in a shared variable. @default {none} */
+  readonly distinctText?: string;
   /** Whether 0 means that it is not set, as in Go Micro. @default {false} */
   readonly zeroIsDefault?: boolean;
   /** Another variable that sets it: the spelling in the help text of early versions of Go Micro. */
@@ -239,6 +241,9 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   external_topics: {
     sets: "externalTopics",
     yields: true,
+    sharesVariables: true,
+    // Without its route, a company's topic would run on muon's own broker.
+    distinctText: "://",
     kind: "routes",
     mesh: true,
     help: "Broker of a topic that other programs own; may be repeated",

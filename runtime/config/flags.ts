@@ -343,8 +343,9 @@ function flagInEnvironment(
   { variables, notes }: { readonly variables: Variables; readonly notes: string[] },
 ): Given | undefined {
   const found = fromEnvironment(variables, name);
-  const { kind, sharesVariables } = FLAGS[name]!;
+  const { kind, sharesVariables, distinctText } = FLAGS[name]!;
   if (found === undefined || !sharesVariables) return found;
+  if (distinctText !== undefined && found.values.some((value) => value.includes(distinctText))) return found;
   try {
     parseValue(kind, found.values, found.from);
     return found;

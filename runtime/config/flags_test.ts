@@ -652,3 +652,17 @@ test("--external_topics adds to the option, so a topic of the code stays externa
   );
   assert.deepEqual(externalTopics, { a: "nats://flag", b: "nats://flag", c: "nats://code" });
 });
+
+test("the variable of --external_topics is a program's own setting, unless it has a URL", async () => {
+  for (const variable of ["MUON_EXTERNAL_TOPICS", "MICRO_EXTERNAL_TOPICS"]) {
+    for (const value of ["orders,payments", "orders=shop.orders"]) {
+      const { options, notes, resources } = await read({ env: { [variable]: value } });
+      assert.deepEqual([options, resources.setting("external_topics").value], [{}, value]);
+      assert.match(notes.join(), new RegExp(`^${variable} does not set --external_topics`));
+    }
+    for (const value of ["kafka://k1:9092", "payments,orders=kafka://k1:9092"]) {
+      await assert.rejects(read({ env: { [variable]: value } }), /EXTERNAL_TOPICS must be TOPIC=URL/);
+    }
+  }
+  await refused(["--external_topics=orders"], /^--external_topics must be/);
+});
