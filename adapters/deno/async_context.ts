@@ -42,6 +42,11 @@ export function contextResetter(keepsEmpty = false): (() => void) | undefined {
   return get && set && (() => keepsEmpty && get() === undefined ? undefined : set(held));
 }
 
+/** Returns the current context itself, which Deno replaces at each change. */
+export function contextValues(): readonly unknown[] {
+  return [coreOfDeno()?.getAsyncContext?.()];
+}
+
 function coreOfDeno(): Core | undefined {
   return Reflect.get(Deno, Reflect.get(Deno, "internal"))?.core;
 }

@@ -8,7 +8,7 @@ import { messageOf } from "../../runtime/model/errors.ts";
 import { leftoversOf } from "../../runtime/system/clock.ts";
 import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { System } from "../../runtime/system/platform.ts";
-import { captureContext, contextResetter } from "./async_context.ts";
+import { captureContext, contextResetter, contextValues } from "./async_context.ts";
 import { machineClock } from "../machine/clock.ts";
 import {
   ignoresHangup,
@@ -67,6 +67,7 @@ export function createSystem(options: SystemOptions = {}): System {
     endOfTurn,
     callers: "await",
     captureContext,
+    contextValues,
     // Makes single calls faster on Deno, but not on Bun and Node.
     prompt: true,
     serve: async (host: SiteHostOptions) => {

@@ -20,6 +20,19 @@ export function captureContext(): RunInContext {
     scope().runInAsyncScope(callback as Callback<typeof callback>, undefined, ...args);
 }
 
+/**
+ * Returns the value of each `AsyncLocalStorage` that has one. Node has no public way to list them. A resource holds them in
+ * one map from Node 24 on, and before that each under a symbol of its own.
+ */
+export function contextValues(): readonly unknown[] {
+  const resource = capture();
+  return Object.getOwnPropertySymbols(resource).flatMap((key): unknown[] => {
+    const held = Reflect.get(resource, key);
+    if (key.description === "context_frame") return [...held?.values() ?? []];
+    return key.description === "kResourceStore" ? [held] : [];
+  }).filter((value) => value !== undefined);
+}
+
 /** Creates a resource that holds the current context. `AsyncLocalStorage.snapshot` does the same but is much slower. */
 function capture(): AsyncResource {
   // Loaded when first needed: Deno has its own functions.

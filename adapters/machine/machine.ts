@@ -15,6 +15,7 @@ import { importApart } from "../../runtime/system/async_context.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import type { Entropy } from "../../runtime/system/entropy.ts";
 import type {
+  ContextValues,
   Datagrams,
   Inodes,
   ModuleLoading,
@@ -42,6 +43,7 @@ import { windowsFiles } from "./windows_files.ts";
 export type Own =
   & ModuleLoading
   & Inodes
+  & ContextValues
   & Pick<
     Platform,
     | "runtime"

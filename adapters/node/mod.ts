@@ -6,7 +6,7 @@
 
 import process from "node:process";
 import type { System } from "../../runtime/system/platform.ts";
-import { captureContext } from "../machine/async_context.ts";
+import { captureContext, contextValues } from "../machine/async_context.ts";
 import { machineClock } from "../machine/clock.ts";
 import { fetchWithNode } from "../net/fetch.ts";
 import { machineFiles } from "../machine/files.ts";
@@ -36,6 +36,7 @@ export function createSystem(options: SystemOptions = {}): System {
     endOfTurn,
     callers: "await",
     captureContext,
+    contextValues,
     serve: (host) => serveNet(host, { clock }),
     // The package `ws` is loaded after the start, to keep startup fast.
     dialWebSocket: async (url, dial) => (await importDial()).dialWs(url, dial),

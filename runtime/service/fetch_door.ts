@@ -11,14 +11,14 @@ import { refuse } from "../rest/rest_server.ts";
 import type { LocalDoor } from "../rest/web.ts";
 import { notFoundLogger } from "../server/not_found.ts";
 import { setDestination } from "../server/shortcuts.ts";
-import { captureContext, type RunInContext } from "../system/async_context.ts";
+import type { RunInContext } from "../system/async_context.ts";
 import type { Peer, Protocol, RequestHead } from "../system/host.ts";
 import type { Logger } from "../system/log.ts";
-import type { Platform } from "../system/platform.ts";
 import { failed, ProtocolRouter, toResponse } from "../system/protocol_router.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
 import { scoped } from "../system/scopes.ts";
+import { type ContextPlatform, respondInOwnContext } from "./request_context.ts";
 import type { FetchOptions } from "./service.ts";
 
 /** Options of {@link FetchDoor}. */
@@ -28,7 +28,7 @@ export interface FetchDoorOptions {
   /** Log. */
   readonly log: Logger;
   /** Keeps what a request enters with `enterWith` from the other server. */
-  readonly platform: Pick<Platform, "captureContext">;
+  readonly platform: ContextPlatform;
   /** Aborted when the service stops. */
   readonly stopping: AbortSignal;
   /** Runs each request in a new async context. @default {none} */
@@ -68,7 +68,7 @@ export class FetchDoor {
     if (protocol === undefined) return toResponse(this.#router.notFound(head));
     this.#pending++;
     try {
-      return await captureContext(this.#options.platform)(() => protocol.fetch(request, peer));
+      return await respondInOwnContext(() => protocol.fetch(request, peer), this.#options.platform);
     } catch (error) {
       this.#options.log.error("protocol failed", { protocol: protocol.name, error });
       return toResponse(failed(head, protocol));

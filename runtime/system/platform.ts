@@ -438,3 +438,9 @@ export interface Inodes {
   /** Returns the inode at a path; `undefined` if nothing is there, or if Deno would prompt for a permission. */
   readonly inodeOf?: (path: string) => number | undefined;
 }
+
+/** What muon's own platforms say about the current async context. */
+export interface ContextValues {
+  /** Returns values that change whenever an `AsyncLocalStorage` enters another value. @default {a change cannot be seen} */
+  readonly contextValues?: () => readonly unknown[];
+}

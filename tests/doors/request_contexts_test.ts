@@ -11,7 +11,8 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Hono } from "hono";
 import { WebSocket } from "ws";
-import { createService, Method, Service, SILENT } from "../../mod.ts";
+import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
+import { inMemory } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 import { defineWeb } from "../../web/site/mod.ts";
@@ -122,6 +123,87 @@ test("on Node, a short request to a site without an application does not get the
   const isNode = !("Bun" in globalThis || "Deno" in globalThis);
   assert.equal(await (await fetch(`http://${site.address}/who`)).json(), isNode ? "nobody" : "admin");
 });
+
+/** Starts a service inside another server, whose middleware enters the tenant of the query. */
+async function guestWith(routes) {
+  const app = new Hono().use((c, next) => {
+    if (c.req.query("tenant")) tenant.enterWith(c.req.query("tenant"));
+    return next();
+  });
+  const service = createService({
+    ...inMemory(),
+    name: "shop",
+    log: SILENT,
+    web: defineWeb({ app: routes(app) }),
+  });
+  const handler = fetchHandler(service);
+  await service.start();
+  return Object.assign(service, { send: (path) => handler(new Request(`http://localhost${path}`)) });
+}
+
+function enteringTest(name, body) {
+  test(name, ifApplicable(() => "Bun" in globalThis ? notApplicable("Bun hides what was entered") : body()));
+}
+
+enteringTest(
+  "behind fetchHandler, a route's stream has the values that its middleware has entered",
+  async () => {
+    const rows = () => {
+      let count = 0;
+      return new ReadableStream({
+        async pull(out) {
+          const row = new TextEncoder().encode(`${tenant.getStore()};`);
+          if (++count > 1) await new Promise((resolve) => setTimeout(resolve));
+          count > 4 ? out.close() : out.enqueue(row);
+        },
+        cancel: (reason) => void seen.push(`${tenant.getStore()} ${reason}`),
+      }, { highWaterMark: 0 });
+    };
+    const broken = () => new ReadableStream({ pull: (out) => out.error(new Error("broken")) });
+    await using guest = await guestWith((app) =>
+      app
+        .get("/export", () => new Response(rows(), { status: 201, headers: { "x-rows": "4" } }))
+        .get("/broken", () => new Response(broken()))
+    );
+    const responses = await Promise.all(["ann", "bob"].map((name) => guest.send(`/export?tenant=${name}`)));
+    assert.equal(tenant.getStore(), undefined);
+    assert.deepEqual([responses[0].status, responses[0].headers.get("x-rows")], [201, "4"]);
+    assert.deepEqual(await Promise.all(responses.map((one) => one.text())), [
+      "ann;".repeat(4),
+      "bob;".repeat(4),
+    ]);
+    seen.length = 0;
+    await (await guest.send("/export?tenant=ann")).body.cancel("left");
+    assert.deepEqual(seen, ["ann left"]);
+    await assert.rejects((await guest.send("/broken?tenant=ann")).text(), /broken/);
+  },
+);
+
+test("behind fetchHandler, the response of a request that has entered nothing is not touched", async () => {
+  const response = new Response(new ReadableStream({ pull: note }, { highWaterMark: 0 }));
+  await using guest = await guestWith((app) => app.get("/export", () => tenant.run("ann", () => response)));
+  seen.length = 0;
+  assert.equal(await guest.send("/export"), response);
+  assert.deepEqual(seen, []);
+});
+
+denoTest(
+  "behind fetchHandler, a whole body keeps its length after a middleware has entered a value",
+  async () => {
+    await using guest = await guestWith((app) =>
+      app.get("/page", (c) => c.text("page")).get("/empty", (c) => c.text("")).get(
+        "/none",
+        (c) => c.body(null, 204),
+      )
+    );
+    const listen = { hostname: "127.0.0.1", port: 0, onListen() {} };
+    await using server = Deno.serve(listen, ({ url }) => guest.send(`${new URL(url).pathname}?tenant=ann`));
+    for (const [path, length, text] of [["page", "4", "page"], ["empty", "0", ""], ["none", null, ""]]) {
+      const response = await fetch(`http://127.0.0.1:${server.addr.port}/${path}`);
+      assert.deepEqual([response.headers.get("content-length"), await response.text()], [length, text]);
+    }
+  },
+);
 
 denoTest("a native site does not give the values of its start to another server's requests", async () => {
   assert.equal(await outputOf("deno_two_servers.ts"), "nobody");
