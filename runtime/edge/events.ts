@@ -19,6 +19,7 @@ import {
 } from "../events/queue_handlers.ts";
 import { postponesEvents } from "../server/interceptor_needs.ts";
 import type { Handled } from "../server/served.ts";
+import { captureContext } from "../system/async_context.ts";
 import type { MeshesOptions } from "./meshes.ts";
 import type { EdgeOptions } from "./options.ts";
 import type { Announced } from "./push_wire.ts";
@@ -72,11 +73,12 @@ export function subscriptionsOf(
         outgoing: outgoingOf(() => visit),
         stopping: new AbortController().signal,
       };
-      return allOf(methods.map((method, at) => {
+      const handlers = methods.map((method, at) => {
         const subscription = { ...method.subscription };
         if (at > 0) FURTHER_METHODS.add(subscription);
         return eventHandler({ ...method, subscription, codecs, host, recorder, stats, interceptors });
-      }));
+      });
+      return allOf(handlers, captureContext(parts.system.platform));
     };
     return {
       service,

@@ -15,6 +15,7 @@ import type { SubscriptionDefinition } from "../model/definition.ts";
 import { applies, type HasEdition } from "../model/edition.ts";
 import type { RetryPolicy } from "../model/policy.ts";
 import type { Handled } from "../server/served.ts";
+import type { RunInContext } from "../system/async_context.ts";
 import type { Logger } from "../system/log.ts";
 
 /** Handles a delivery. */
@@ -33,10 +34,12 @@ const REMEMBERED = 10_000;
 export const FURTHER_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
 
 /**
- * Returns a handler that runs several at the same time. If one fails, the delivery fails. The next delivery to this
+ * Returns a handler that runs several at the same time, each in a context of its own. If one fails, the delivery fails. The next delivery to this
  * process leaves out those that are done; in another process, all run again.
+ *
+ * @param run Runs a handler in a copy of the async context that the delivery has. Without it, they share that context.
  */
-export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
+export function allOf(handlers: readonly HandleDelivery[], run?: RunInContext): HandleDelivery {
   if (handlers.length === 1) return handlers[0]!;
   /** The results of unfinished events, by unique id. */
   const earlier = new Map<string, Results>();
@@ -54,7 +57,9 @@ export function allOf(handlers: readonly HandleDelivery[]): HandleDelivery {
       : undefined;
     const results = await Promise.allSettled(handlers.map((handle, at) => {
       const last = before?.[at];
-      return last?.status === "fulfilled" && retryOf(last) === undefined ? last.value : handle(delivery);
+      if (last?.status === "fulfilled" && retryOf(last) === undefined) return last.value;
+      // The final handler takes the delivery's own context, as a single handler does. That saves a switch.
+      return run === undefined || at === handlers.length - 1 ? handle(delivery) : run(handle, delivery);
     }));
     const failure = results.find((result) => result.status === "rejected");
     const delays = results.flatMap((result): number | number[] => retryOf(result) ?? []);

@@ -172,7 +172,7 @@ export class Subscriptions {
         : onlySite !== undefined
         ? (): Promise<boolean> => Promise.resolve(true)
         : otherVersionsOf(definition, { registry, clock: system.clock, handled });
-      const handleAll = allOf(methods.map((method, at) => {
+      const handlers = methods.map((method, at) => {
         const subscription = { ...method.subscription };
         if (at > 0) FURTHER_METHODS.add(subscription);
         const interceptors = options.interceptors ?? [];
@@ -187,7 +187,8 @@ export class Subscriptions {
           interceptors,
         });
         return scoped(components.inScope, handler);
-      }));
+      });
+      const handleAll = allOf(handlers, run);
       const { can } = brokerOf(broker, topic);
       const handle = can.postpone ? handleAll : withoutPostponing(handleAll, log);
       const subscribe = (): Promise<Subscription> =>

@@ -8,6 +8,8 @@ import type { AnySchema } from "../../runtime/model/schema/schema.ts";
 import { connect, createService, type Interceptor, Method, MuonError } from "../../mod.ts";
 import type { Filter } from "../../runtime/selector/mod.ts";
 import { type Mesh, Service, SILENT, Subscribe } from "../../mod.ts";
+import { Workflow, workflows } from "../../os/mod.ts";
+import { inMemory } from "../../testing.ts";
 import { ifApplicable, notApplicable } from "../../testing/conformance/not_applicable.ts";
 import { until } from "../../testing/conformance/real_time.ts";
 
@@ -320,6 +322,49 @@ for (const broker of ["memory", "http"]) {
     assert.deepEqual(seen.filter((line) => line.split(": ")[0] !== line.split(": ")[1]), []);
   });
 }
+
+/** Enters a user unless one is current, as libraries for request contexts do. Returns the current user. */
+const enter = (name: string) => user.getStore() ?? (user.enterWith(name), name);
+
+test("each method of a queue begins an event in an async context of its own", async () => {
+  const got: string[] = [];
+  @Service("billing")
+  class Billing {
+    @Subscribe("sold", { queue: "billing" })
+    credit() {
+      got.push(enter("seller"));
+    }
+    @Subscribe("sold", { queue: "billing" })
+    debit() {
+      got.push(enter("buyer"));
+    }
+  }
+  await using service = createService({ ...inMemory(), log: SILENT }).handle(Billing);
+  await service.start();
+  for (const n of [1, 2]) await service.publish("sold", n);
+  await until(() => got.length === 4);
+  assert.deepEqual(got, ["seller", "buyer", "seller", "buyer"]);
+});
+
+test("each step begins in a copy of the async context that its workflow has entered", async () => {
+  const region = new AsyncLocalStorage<string>();
+  @Service("billing")
+  class Billing {
+    @Workflow()
+    async bill(_, flow) {
+      region.enterWith("eu");
+      const step = (name) => flow.step(name, () => `${enter(name)} in ${region.getStore()}`);
+      return [...await Promise.all(["a", "b"].map(step)), await step("c")];
+    }
+  }
+  await using service = createService({ ...inMemory(), log: SILENT }).handle(Billing);
+  await service.start();
+  const run = workflows(service, "billing").bill("1");
+  await run.start();
+  // On Deno, what an async function enters never reaches the code that has called it.
+  const entered = "Deno" in globalThis ? undefined : "eu";
+  assert.deepEqual(await run.result(), ["a", "b", "c"].map((name) => `${name} in ${entered}`));
+});
 
 test("a retry selects its node in the async context of the call's own caller", async () => {
   const options = { registry: "memory", broker: "memory", log: SILENT } as const;

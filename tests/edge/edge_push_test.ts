@@ -2,6 +2,7 @@
 // test: slow, on deno
 // test: very heavy
 import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
 import { describe, test } from "node:test";
 import { edge, leanEdge, Method, Service, Subscribe, withEvents } from "../../edge.ts";
 import { SILENT } from "../../mod.ts";
@@ -61,6 +62,28 @@ describe("@Subscribe on the edge", () => {
     await until(() => seen.includes("fine"));
     assert.deepEqual(seen, ["late", "late", "wrong", "broken", "broken", "broken", "fine"]);
     assert.deepEqual((await letters(w)).map(({ reason }) => reason), ["no such user", "the server said no"]);
+  });
+
+  test("each method of a queue begins in an async context of its own", async () => {
+    await using w = await edgeSystem();
+    const [user, seen] = [new AsyncLocalStorage(), []];
+    const enter = (name) => void seen.push(user.getStore() ?? (user.enterWith(name), name));
+    @Service("billing")
+    class Billing {
+      @Subscribe("sold", { queue: "billing" })
+      credit() {
+        enter("seller");
+      }
+      @Subscribe("sold", { queue: "billing" })
+      debit() {
+        enter("buyer");
+      }
+    }
+    await w.deploy(edge(Billing, { public: "routes", log: SILENT }));
+    await joined(w, "sold");
+    await w.os.publish("sold", 1);
+    await until(() => seen.length === 2);
+    assert.deepEqual(seen, ["seller", "buyer"]);
   });
 
   test("events wait for a shared limit in the broker, and use up no attempt", async () => {

@@ -5,6 +5,7 @@
  */
 
 import { MuonError } from "../../../runtime/model/errors.ts";
+import { captureContext } from "../../../runtime/system/async_context.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import type { KvEntry, KvStep } from "../../store/kv.ts";
 import { getsFormat3, judgesErrors, onFaultOf } from "../parts.ts";
@@ -270,7 +271,9 @@ export class Execution {
       newKeys: this.head.newKeys,
     }, step);
     this.#busy.set(step.name, attempt);
-    void (host.inScope?.(() => attempt.run()) ?? attempt.run()).then((fact) => {
+    // The copy has what the method has entered, and keeps what the step enters from the next step.
+    const inOwnContext = host.inScope ?? captureContext(parts.system.platform);
+    void inOwnContext(() => attempt.run()).then((fact) => {
       if (this.#busy.get(step.name) !== attempt) return;
       this.#finished.push(fact);
       this.#wakeup.raise();
