@@ -38,7 +38,8 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     ordered: false,
     delay: true,
     postpone: true,
-    wildcard: true,
+    // See `mayAcceptPattern`.
+    wildcard: false,
     schedule: true,
     uncounted: true,
   },
@@ -105,6 +106,14 @@ export const BROKER_ABILITIES: Readonly<Record<string, BrokerAbilities>> = {
     schedule: true,
   },
 };
+
+/**
+ * Whether a subscription to a pattern is left to the broker. JetStream accepts a pattern only if one stream has all its
+ * subjects, and muon gives each of its own topics a stream. So it must not declare `wildcard`, on which programs rely.
+ */
+export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): boolean {
+  return can.wildcard || name === "jetstream";
+}
 
 /**
  * Returns the end of an error message that names the brokers with an ability.

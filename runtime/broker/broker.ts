@@ -237,7 +237,7 @@ export interface BrokerAbilities {
   readonly ordered: boolean;
   /** Can delay a retry. */
   readonly delay: boolean;
-  /** Accepts patterns as topics. */
+  /** Accepts patterns as topics, without any setup on the server. */
   readonly wildcard: boolean;
   /** Can keep a message until a given time, and cancel it before. @default {false} */
   readonly schedule?: boolean;

@@ -7,7 +7,7 @@
 import { checkTopicName, isPattern, patternRefusal, retryProblem } from "../model/definition.ts";
 import { MuonError } from "../model/errors.ts";
 import { type NumberRule, numbersOf, type RetryPolicy } from "../model/policy.ts";
-import { BROKER_ABILITIES, brokersInsteadOf } from "./abilities.ts";
+import { BROKER_ABILITIES, brokersInsteadOf, mayAcceptPattern } from "./abilities.ts";
 import type { Broker, BrokerAbilities, SubscribeOptions } from "./broker.ts";
 
 /**
@@ -109,7 +109,7 @@ export function checkSubscribe(
 ): void {
   const { name, can } = broker;
   checkTopicName(topic);
-  if (isPattern(topic) && !can.wildcard) {
+  if (isPattern(topic) && !mayAcceptPattern(broker)) {
     throw new MuonError("unimplemented", patternRefusal(topic, name), { id: "muon.broker" });
   }
   if (durable === true && !can.durable) {

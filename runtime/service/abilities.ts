@@ -4,7 +4,7 @@
  * @module
  */
 
-import { brokersThat } from "../broker/abilities.ts";
+import { brokersThat, mayAcceptPattern } from "../broker/abilities.ts";
 import type { Broker, BrokerAbilities } from "../broker/broker.ts";
 import { postponeRefusal } from "../broker/delivery_policy.ts";
 import { brokerOf } from "../broker/routes.ts";
@@ -44,7 +44,7 @@ export function checkAbilities(
     const { topic, durable, retry, from, interceptors } = withDefaults(written, definition);
     const broker = brokerOf(using.broker, topic);
     // A broker in plain JavaScript may lack `can`. That is fine here: it throws itself, and no event is lost.
-    if (isPattern(topic) && broker.can?.wildcard === false) {
+    if (isPattern(topic) && broker.can?.wildcard === false && !mayAcceptPattern(broker)) {
       refuse(patternRefusal(topic, broker.name), "wildcard");
     }
     if (durable === true && broker.can?.durable !== true && !broker.can?.simulatesDurable) {

@@ -97,7 +97,7 @@ export const BROKER_PINS: Readonly<Record<string, BrokerPin>> = {
       ordered: false,
       delay: true,
       postpone: true,
-      wildcard: true,
+      wildcard: false,
       schedule: true,
       uncounted: true,
     },

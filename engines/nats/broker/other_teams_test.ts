@@ -68,11 +68,13 @@ describe("other teams on NATS", { skip }, () => {
   test("a pattern is refused unless one stream has all its subjects", async () => {
     await using mesh = await connect(own);
     const subscribe = (topic) => mesh.broker.subscribe(topic, () => {});
+    // A program that asks first must subscribe to each topic.
+    assert.equal(mesh.broker.can.wildcard, false);
     for (const topic of ["user.a", "user.b"]) {
-      await assert.rejects(
-        subscribe("user.*"),
-        /no single stream has all subjects of the pattern "user\.\*"/,
-      );
+      await assert.rejects(subscribe("user.*"), {
+        status: "unimplemented",
+        message: /no single stream has all subjects of the pattern "user\.\*"/,
+      });
       await mesh.publish(topic, 1);
     }
     await assert.rejects(subscribe("user.>"), /no single stream/);

@@ -7,7 +7,6 @@ import { system as machine } from "../../../mod.ts";
 import type { DeadLetter } from "../../../runtime/broker/broker.ts";
 import { createJetStreamBroker } from "../broker/jetstream/jetstream.ts";
 import { nameOf, openJetStream } from "../broker/jetstream/streams.ts";
-import { isPattern } from "../../../runtime/model/definition.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { SILENT } from "../../../runtime/system/log.ts";
 import { connectNats } from "../client/nats.ts";
@@ -35,12 +34,6 @@ export async function jetStreamHarness(
   const broker = async () =>
     await createJetStreamBroker({ nats: await connect(), system, namespace, retry, lease: realLimit(2_000) });
   const [here, there, other, operator] = [await broker(), await broker(), await broker(), await broker()];
-  const subscribe = there.subscribe.bind(there);
-  // An operator creates the stream for a pattern.
-  there.subscribe = async (topic, ...rest) => {
-    if (isPattern(topic)) await manager.streams.add({ name: "SHOP", subjects: [`${layout.prefix}shop.>`] });
-    return await subscribe(topic, ...rest);
-  };
   let letters: DeadLetter[] = [];
   const started: BrokerProcess[] = [];
   const empty = async (): Promise<void> => {

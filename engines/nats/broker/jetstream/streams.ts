@@ -7,7 +7,7 @@
 import type { JetStreamClient, JetStreamManager, StreamConfig } from "@nats-io/jetstream";
 import { covers } from "../../../../runtime/broker/patterns.ts";
 import { isPattern } from "../../../../runtime/model/definition.ts";
-import { isError, messageOf } from "../../../../runtime/model/errors.ts";
+import { isError, messageOf, MuonError } from "../../../../runtime/model/errors.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
 import { loadPackage, rethrow } from "../../../../runtime/system/packages.ts";
 import { StartError } from "../../../../runtime/system/start_error.ts";
@@ -262,10 +262,12 @@ export class Streams {
     const subject = this.layout.prefix + topic;
     const [name, ...others] = await this.#manager.streams.names(subject).next();
     if (isPattern(topic) && (name === undefined || others.length > 0 || !await this.#covers(name, subject))) {
-      throw this.#api.error(
-        "refused",
-        `no single stream has all subjects of the pattern "${subject}": create such a stream, or name each topic`,
-      );
+      const reason =
+        `no single stream has all subjects of the pattern "${subject}": create such a stream, or name each topic`;
+      // For its own topics, the broker refuses as each broker without `wildcard` does.
+      throw this.layout.isExternal
+        ? this.#api.error("refused", reason)
+        : new MuonError("unimplemented", `on the jetstream broker, ${reason}`, { id: "muon.broker" });
     }
     if (name !== undefined || !this.layout.isExternal) return name;
     throw this.#api.error(
