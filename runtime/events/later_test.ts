@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { connect, createService, jsonLogger, SILENT } from "../../mod.ts";
+import { system } from "../../preset.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
 import { RefusedMessage } from "../broker/broker.ts";
 import { createMemoryBroker } from "../broker/memory.ts";
@@ -84,6 +85,19 @@ test("a broker that cannot wait refuses events for later, and one without order 
   for (const key of "ab") await mesh.publish("t", 1, { key, required: true });
   assert.equal(lines.filter((line) => /is required.*cannot tell/.test(line)).length, 1);
   assert.equal(lines.filter((line) => /has a key.*keeps no order.*--broker sqlite/.test(line)).length, 1);
+});
+
+test("an event with a key warns of the memory broker, but not in a test, whose queues keep the order", async () => {
+  const counts = [];
+  for (
+    const options of [inMemory(), { ...inMemory(), broker: createMemoryBroker({ system: await system() }) }]
+  ) {
+    const lines = [];
+    await using mesh = await connect({ ...options, log: jsonLogger((line) => lines.push(line)) });
+    await mesh.publish("t", 1, { key: "a" });
+    counts.push(lines.filter((line) => line.includes("keeps no order")).length);
+  }
+  assert.deepEqual(counts, [0, 1]);
 });
 
 test("the http broker refuses an event that is too large for good", async () => {

@@ -309,8 +309,8 @@ export class Publisher {
   #checkOrder(topic: string): void {
     const { log } = this.#options;
     const broker = brokerOf(this.#options.broker, topic);
-    // muon's own events have keys, which the program did not ask for.
-    if (broker.can?.ordered || topic.startsWith("muon.")) return;
+    // In a test, the durable queues keep the order. muon's own events have keys, which the program did not ask for.
+    if (broker.can?.ordered || broker.can?.simulatesDurable || topic.startsWith("muon.")) return;
     this.#warnedOfKey = true;
     log.warn(
       `an event has a key, but the ${broker.name} broker keeps no order${
