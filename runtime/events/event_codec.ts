@@ -17,6 +17,7 @@ import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
 import { fromBase64, toBase64 } from "../util/bytes.ts";
+import { fnv1a64 } from "../util/fnv.ts";
 import { isJsonValue } from "../util/json.ts";
 import { checkFormat } from "../model/stored_format.ts";
 import { isSameAsJson } from "./same_json.ts";
@@ -29,6 +30,11 @@ export const EVENT_CONTENT_TYPE = "application/json";
  * body, unless another program has changed the body.
  */
 const EXACT = "Muon-Event";
+/**
+ * Header with the hash of the body that the publisher wrote beside `Muon-Event`. The two forms may differ from the start, as
+ * if a `toJSON` adds the time. Earlier releases do not take a name that begins with `Micro-` for metadata.
+ */
+const BODY_HASH = "Micro-Body-Hash";
 /** Maximum size of the CBOR in that header, in bytes. A larger event is sent as CBOR only, without JSON. */
 const MAX_EXACT = 24_576;
 /** Header with the version of this encoding, from version 2 on. */
@@ -63,7 +69,7 @@ export function encodeEvent(event: unknown, codecs: Codecs, topic: EventTopic): 
   if (bytes.length <= MAX_EXACT) {
     try {
       const { header, body } = encodeAs(EVENT_CONTENT_TYPE, event, codecs, topic);
-      return { header: { ...header, [EXACT]: toBase64(bytes) }, body };
+      return { header: { ...header, [EXACT]: toBase64(bytes), [BODY_HASH]: fnv1a64(body) }, body };
     } catch {
       // JSON cannot encode the event at all.
     }
@@ -156,10 +162,12 @@ export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema
   const exact = message.header[EXACT];
   const cbor = exact === undefined ? undefined : codecs.find("application/cbor");
   if (cbor === undefined) return decodeBody(message, codecs, schema);
-  const event = cbor.decode(fromBase64(exact!));
-  if (!isSameAsJson(event, decodeBody(message, codecs))) return decodeBody(message, codecs, schema);
-  const typed = codecs.find("application/cbor", schema)!;
-  return typed === cbor ? event : typed.decode(fromBase64(exact!));
+  // Another program may have written the same value in another way, and earlier releases send no hash.
+  const isUnchanged = message.header[BODY_HASH] === fnv1a64(message.body) ||
+    isSameAsJson(cbor.decode(fromBase64(exact!)), decodeBody(message, codecs));
+  return isUnchanged
+    ? codecs.find("application/cbor", schema)!.decode(fromBase64(exact!))
+    : decodeBody(message, codecs, schema);
 }
 
 function decodeBody(message: Message, codecs: Codecs, schema?: AnySchema): unknown {

@@ -4,13 +4,16 @@ import { createCodecs } from "../codec/default_codecs.ts";
 import { LIMITS } from "../model/policy.ts";
 import { seeded } from "../system/random.ts";
 import { text, utf8 } from "../util/bytes.ts";
-import { decodeEvent, encodeEvent } from "./event_codec.ts";
+import { decodeEvent, encodeEvent, headersOf, metadataOf } from "./event_codec.ts";
 
 const codecs = createCodecs([], LIMITS);
 const at = new Date("2027-01-02T03:04:05.006Z");
 
-/** Returns what a subscriber gets after another program has replaced the body, and kept the headers. */
-function passedOn(event, change = (json) => json) {
+/**
+ * Returns what a subscriber gets after another program has replaced the body, and kept the headers. The default change
+ * keeps the value.
+ */
+function passedOn(event, change = (json) => `${json} `) {
   const { header, body } = encodeEvent(event, codecs, { name: "orders" });
   assert.ok("Muon-Event" in header);
   return decodeEvent({ id: "1", header, body: utf8(change(text(body))) }, codecs);
@@ -86,4 +89,27 @@ test("any unchanged event arrives as CBOR carries it", () => {
     const event = { at, value: value(3) };
     assert.deepEqual(passedOn(event), cbor.decode(cbor.encode(event)));
   }
+});
+
+test("an unchanged body keeps the exact event, even if its JSON has another value", () => {
+  class Day extends Date {
+    toJSON() {
+      return this.toISOString().slice(0, 10);
+    }
+  }
+  let calls = 0;
+  const fields = { at, id: 5n, file: Uint8Array.of(1) };
+  for (const event of [{ ...fields, due: new Day(at) }, { toJSON: () => ({ ...fields, call: ++calls }) }]) {
+    const { at, id, file } = passedOn(event, (json) => json);
+    assert.deepEqual({ at, id, file }, fields);
+  }
+});
+
+test("the hash of the body is no metadata, and the events of earlier releases need none", () => {
+  const { header, body } = encodeEvent({ at }, codecs, { name: "orders" });
+  const { "Micro-Body-Hash": hash, ...earlier } = header;
+  assert.equal(hash, "6eb41a78caf9b19c");
+  assert.deepEqual([metadataOf(header).toJSON(), Object.keys(headersOf({ header }))], [{}, ["Content-Type"]]);
+  assert.deepEqual(decodeEvent({ header: earlier, body }, codecs), { at });
+  assert.deepEqual(decodeEvent({ header: earlier, body: utf8('{"at":1}') }, codecs), { at: 1 });
 });

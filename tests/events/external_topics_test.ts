@@ -60,7 +60,11 @@ test("an external topic gets plain JSON, and the other topics keep their bytes",
   await service.publish(orders, order);
   await service.publish("own", { at: new Date(0) });
   await until(() => service.sent.length === 2 && got.length === 1);
-  assert.deepEqual(service.sent.map(namesOf), [["Content-Type"], ["Content-Type", "Muon-Event"]]);
+  assert.deepEqual(service.sent.map(namesOf), [["Content-Type"], [
+    "Content-Type",
+    "Muon-Event",
+    "Micro-Body-Hash",
+  ]]);
   assert.equal(service.sent[0].body, JSON.stringify(order));
   assert.deepEqual(got, [[new Date(0), true]]);
   await assert.rejects(service.publish("orders", new Map()), /Cannot encode the event for orders/);
