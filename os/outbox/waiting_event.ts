@@ -111,8 +111,7 @@ export function takeEvent(
     readonly context: Partial<ResourceContext>;
   },
 ): TakenEvent {
-  const { headers, raw, tombstone, key } = options ?? {};
-  const form = recordFormOf(event, { headers, raw, tombstone, ...key !== undefined && { key } });
+  const form = recordFormOf(event, options ?? {});
   const isExternal = externalBrokerOf(partsOf(context).broker, topic?.name) !== undefined;
   const passed = new PassedEvent(event, { topic, codecs, report, form, isExternal });
   const copy: { -readonly [K in keyof OutboxPublishOptions]: OutboxPublishOptions[K] } = takeOptions(options);

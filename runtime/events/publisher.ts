@@ -177,7 +177,7 @@ export class Publisher {
       );
     }
     checkPublishOptions(given);
-    const form = recordFormOf(event, options);
+    const form = recordFormOf(event, options, options.contentType);
     const isExternal = externalBrokerOf(this.#options.broker, name) !== undefined;
     const at = options.delay === undefined && options.at === undefined
       ? undefined

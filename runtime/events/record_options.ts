@@ -19,14 +19,18 @@ export type RecordForm = Pick<PublishOptions, "headers" | "raw" | "tombstone">;
  */
 export function recordFormOf(
   event: unknown,
-  { headers, raw, tombstone, key, contentType }: RecordForm & Pick<PublishOptions, "key" | "contentType">,
+  options: RecordForm & Pick<PublishOptions, "key">,
+  contentType?: string,
 ): RecordForm | undefined {
-  if (headers == null && raw == null && tombstone == null) return undefined;
+  if (options.headers == null && options.raw == null && options.tombstone == null) return undefined;
+  const headers = optionIn(options, "headers", isTextsByName);
+  const raw = optionIn(options, "raw", isBoolean);
+  const tombstone = optionIn(options, "tombstone", isBoolean);
   for (const [name, value] of Object.entries({ raw, tombstone })) {
     if (value == null || typeof value === "boolean") continue;
     throw new TypeError(`Option "${name}" must be a boolean: current value is ${valueText(value)}`);
   }
-  if (tombstone && (event != null || key == null)) {
+  if (tombstone && (event != null || options.key == null)) {
     throw new TypeError('A tombstone deletes a key: publish null, with the option "key"');
   }
   if (raw && !tombstone && !isBytes(event)) {
@@ -40,6 +44,28 @@ export function recordFormOf(
     ...tombstone ? { tombstone } : raw && { raw },
   };
   return Object.keys(form).length === 0 ? undefined : form;
+}
+
+/**
+ * Returns an option, unless it is inherited and has another type. Such a member means something else, as do the `headers`
+ * of a `Request` that a program passes for its signal.
+ */
+function optionIn<K extends keyof RecordForm>(
+  options: RecordForm,
+  name: K,
+  hasType: (value: unknown) => boolean,
+): RecordForm[K] | undefined {
+  const value = options[name];
+  return Object.hasOwn(options, name) || hasType(value) ? value : undefined;
+}
+
+function isBoolean(value: unknown): boolean {
+  return typeof value === "boolean";
+}
+
+function isTextsByName(value: unknown): boolean {
+  return typeof value === "object" && value !== null && !(Symbol.iterator in value) &&
+    Object.values(value).every((text) => text === undefined || typeof text === "string");
 }
 
 function checkedHeaders(headers: unknown): Record<string, string> {

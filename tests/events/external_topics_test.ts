@@ -175,6 +175,28 @@ for (const name of ["orders", "own"]) {
   }
 }
 
+for (const way of ["publish", "an outbox"]) {
+  test(`in the options of ${way}, an inherited member counts only if it has the option's type`, async () => {
+    await using service = await shop();
+    const publish = (value, options) =>
+      way === "publish"
+        ? service.publish("own", value, options)
+        : service.use(rows).set("a", 1, { publish: event("own", value, options) });
+    await publish(1, new Request("http://localhost/", { headers: { cookie: "a" } }));
+    await publish(2, Object.create({ headers: { cookie: ["a"] }, raw: {}, tombstone: "yes" }));
+    await publish(utf8("3"), Object.create({ headers: { Tenant: "a", Unset: undefined }, raw: true }));
+    await publish(null, Object.create({ key: "k", tombstone: true }));
+    await until(() => service.sent.length === 4);
+    assert.deepEqual(service.sent.map((message) => [message.body, ...namesOf(message)]), [
+      ["1", "Content-Type"],
+      ["2", "Content-Type"],
+      ["3", "Content-Type", "Tenant"],
+      ["", "Micro-Tombstone"],
+    ]);
+    await assert.rejects(async () => await publish(1, Object.create({ raw: true })), /must be a Uint8Array/);
+  });
+}
+
 test("a process without the route leaves an outbox's event for an external topic waiting", async () => {
   const folder = await mkdtemp(join(tmpdir(), "muon-external-"));
   await using _ = { [Symbol.asyncDispose]: () => rm(folder, { recursive: true, force: true }) };
