@@ -21,7 +21,7 @@ import type { Parent } from "../../runtime/server/server_call.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import { text, utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
-import { type TakenEvent, topicOf } from "../outbox/waiting_event.ts";
+import { checkEvent, type TakenEvent, topicOf } from "../outbox/waiting_event.ts";
 import type { Bucket, Change, Entry, InvalidEntry, ScanOptions, WriteOptions } from "./bucket_types.ts";
 import { type BucketOptions, commitWrite, fencesFor, isConflict } from "./bucket_writes.ts";
 import type { Draft } from "./draft.ts";
@@ -409,8 +409,7 @@ export class BucketCore implements Bucket<unknown> {
   #commit(step: KvStep, options: Write): Promise<number> {
     const { publish } = options;
     if (publish === undefined) return this.#send(step, options);
-    checkTopicName(publish.topic?.name);
-    const checking = publish.passed.check();
+    const checking = checkEvent(publish);
     return checking?.then(() => this.#send(step, options)) ?? this.#send(step, options);
   }
 

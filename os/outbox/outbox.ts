@@ -45,6 +45,7 @@ import { SetUpWarnings, warnOfD1 } from "./set_up_warnings.ts";
 import { laneOf } from "./sql/rows.ts";
 import { SqliteOutbox } from "./sqlite_outbox.ts";
 import {
+  checkEvent,
   encodeWaiting,
   type EventToPublish,
   type OutboxPublishOptions,
@@ -340,16 +341,15 @@ class Events {
     const report = onDroppedKey(this.#call, this.#parts.context.log);
     const { codecs, context } = this.#parts;
     const taken = events.map((event) => takeEvent(event, { codecs, report, context }));
-    const validations = taken.map(({ topic, passed }) => {
-      checkTopicName(topic?.name);
-      const validation = passed.check();
-      passed.keep();
+    const validations = taken.map((event) => {
+      const validation = checkEvent(event);
+      event.passed.keep();
       if (validation === undefined) return undefined;
       // Nobody awaits the validation if this method throws first.
       validation.catch(() => {});
       if (!isSynchronous) return validation;
       throw new TypeError(
-        `The schema of ${topic.name} is asynchronous, and a transaction of SQLite cannot wait for it`,
+        `The schema of ${event.topic.name} is asynchronous, and a transaction of SQLite cannot wait for it`,
       );
     });
     return this.#write(validations, () => {

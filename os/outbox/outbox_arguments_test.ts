@@ -3,12 +3,12 @@ import assert from "node:assert/strict";
 import { DatabaseSync } from "node:sqlite";
 import { test } from "node:test";
 import { z } from "zod";
-import { createService, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
+import { createService, jsonLogger, Method, Service, SILENT, Subscribe, topic } from "../../mod.ts";
 import { outboxes } from "../../runtime/events/outboxes.ts";
 import { createVirtualSystem, inMemory } from "../../testing.ts";
 import { inSqlite } from "../../tests/support/outbox/storages.ts";
 import { start } from "../../tests/support/outbox/world.ts";
-import { event, outbox } from "../mod.ts";
+import { event, kv, outbox } from "../mod.ts";
 
 const outboxIn = (database) => outbox({ name: "sql", open: () => database });
 const away = () => Promise.reject(new Error("the server is away"));
@@ -173,4 +173,40 @@ test("first records an id for each handler, under the names that other releases 
     "shop.",
     "shop.count",
   ]);
+});
+
+test("a call whose event does not fit its schema logs a warning with the handler's stack", async () => {
+  const database = new DatabaseSync(":memory:");
+  const [events, rows] = [outboxIn(database), kv("rows", z.int())];
+  const [paid, checked] = [
+    topic("paid", z.int()),
+    topic("checked", z.int().refine(() => Promise.resolve(false))),
+  ];
+  @Service("shop")
+  class Shop {
+    @Method()
+    withSql(_, ctx) {
+      ctx.use(events).publish(database, paid, 0.5);
+    }
+    @Method()
+    async withBucket(_, ctx) {
+      await ctx.use(rows).set("a", 1, { publish: event(paid, 0.5) });
+    }
+    @Method()
+    async withLateVerdict(_, ctx) {
+      await ctx.use(rows).set("a", 1, { publish: event(checked, 1) });
+    }
+  }
+  const lines = [];
+  const log = jsonLogger((line) => lines.push(JSON.parse(line)));
+  await using service = createService({ ...inMemory(), log, uses: [events] }).handle(Shop);
+  await service.start();
+  database.exec("BEGIN");
+  for (const method of ["withSql", "withBucket", "withLateVerdict"]) {
+    await assert.rejects(service.client("shop")[method](), { status: "invalid_argument" });
+    const { level, detail, stack } = lines.splice(0).find(({ message }) => message === "call failed");
+    assert.deepEqual([level, typeof stack], ["warn", "string"]);
+    assert.match(detail, /event for (paid|checked)/);
+  }
+  database.exec("ROLLBACK");
 });

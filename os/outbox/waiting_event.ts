@@ -11,9 +11,11 @@ import { brokerOf, externalBrokerOf } from "../../runtime/broker/routes.ts";
 import type { Codecs } from "../../runtime/codec/codecs.ts";
 import type { PublishOptions } from "../../runtime/model/call.ts";
 import type { ResourceContext, Topic } from "../../runtime/model/context.ts";
-import { checkSingleTopic } from "../../runtime/model/definition.ts";
+import { checkSingleTopic, checkTopicName } from "../../runtime/model/definition.ts";
+import { MuonError } from "../../runtime/model/errors.ts";
 import { checkEventId, dueTime } from "../../runtime/model/event.ts";
 import { FENCE, Metadata } from "../../runtime/model/metadata.ts";
+import { REFUSED_VALUES } from "../../runtime/model/own_errors.ts";
 import { takeOptions } from "../../runtime/model/passed_value.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
@@ -118,6 +120,25 @@ export function takeEvent(
   if (copy !== options && copy.metadata !== undefined) copy.metadata = takeOptions(copy.metadata);
   if (copy !== options && copy.at instanceof Date) copy.at = new Date(copy.at);
   return { topic, passed, options: copy, form: { ...form, ...isExternal && { external: true } } };
+}
+
+/**
+ * Checks an event against the schema of its topic. Returns a promise only if the schema is asynchronous.
+ *
+ * @throws {TypeError} If the topic's name is invalid.
+ * @throws {MuonError} `invalid_argument`, if the event does not fit. A call that fails with it logs the stack.
+ */
+export function checkEvent({ topic, passed }: TakenEvent): Promise<unknown> | undefined {
+  checkTopicName(topic?.name);
+  const refuse = (error: unknown): never => {
+    if (error instanceof MuonError && error.status === "invalid_argument") REFUSED_VALUES.add(error);
+    throw error;
+  };
+  try {
+    return passed.check()?.catch(refuse);
+  } catch (error) {
+    return refuse(error);
+  }
 }
 
 /** The schema of a topic that is known only by its name. */
