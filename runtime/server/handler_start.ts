@@ -30,7 +30,7 @@ export function reportHandlerStart(context: Pick<Context, "values" | "setTrailer
 function marking(isBeforeHandler: boolean): Interceptor {
   return (next) => (call) => {
     // An invocation that an interceptor has made by hand may have only a context.
-    (call.values ?? wholeCall(call).context!.values).set(IS_BEFORE_HANDLER, isBeforeHandler);
+    (call.values ?? wholeCall(call).values ?? call.context!.values).set(IS_BEFORE_HANDLER, isBeforeHandler);
     return next(call);
   };
 }

@@ -370,6 +370,20 @@ test("a copy that is frozen or no plain object reaches later interceptors as it 
   }
 });
 
+test("a frozen copy of an invocation may have a context without values", async () => {
+  const replacing = (next) => (call) => next(Object.freeze({ ...call, context: { user: "ann" } }));
+  @Service("replaced")
+  class Replaced {
+    @Method({ interceptors: [replacing] })
+    who(_, ctx) {
+      return ctx.user;
+    }
+  }
+  await using service = createService(options).handle(Replaced);
+  await service.start();
+  assert.equal(await service.client<Replaced>("replaced").who(), "ann");
+});
+
 test("an interceptor may pass on an invocation that it has made by hand", async () => {
   const trim = (next) => ({ input, context, metadata }) => next({ input: input.trim(), context, metadata });
   @Service("trimmed")
