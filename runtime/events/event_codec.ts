@@ -31,8 +31,8 @@ export const EVENT_CONTENT_TYPE = "application/json";
  */
 const EXACT = "Muon-Event";
 /**
- * Header with the hash of the body that the publisher wrote beside `Muon-Event`. The two forms may differ from the start, as
- * if a `toJSON` adds the time. Earlier releases do not take a name that begins with `Micro-` for metadata.
+ * Header with the hash of the body that the publisher wrote beside `Muon-Event`. The two forms may differ from the start,
+ * for example if a `toJSON` adds the time. Earlier releases do not take a name that begins with `Micro-` for metadata.
  */
 const BODY_HASH = "Micro-Body-Hash";
 /** Maximum size of the CBOR in that header, in bytes. A larger event is sent as CBOR only, without JSON. */

@@ -34,8 +34,8 @@ const REMEMBERED = 10_000;
 export const FURTHER_METHODS: WeakSet<SubscriptionDefinition> = new WeakSet();
 
 /**
- * Returns a handler that runs several at the same time, each in a context of its own. If one fails, the delivery fails. The next delivery to this
- * process leaves out those that are done; in another process, all run again.
+ * Returns a handler that runs several at the same time, each in a context of its own. If one fails, the delivery
+ * fails. The next delivery to this process leaves out those that are done; in another process, all run again.
  *
  * @param run Runs a handler in a copy of the async context that the delivery has. Without it, they share that context.
  */

@@ -65,5 +65,8 @@ function isRefusedRepeat(thrown: Error): boolean {
   return thrown instanceof MuonError && thrown.id === "muon.once" && thrown.status === "aborted";
 }
 
-/** The errors with which a bucket has refused a value, or an outbox an event. The program has computed that value, so a log needs their stack. */
+/**
+ * The errors with which a bucket has refused a value, or an outbox has refused an event. The program has computed that value,
+ * so a log needs their stack.
+ */
 export const REFUSED_VALUES: WeakSet<object> = new WeakSet();
