@@ -9,7 +9,21 @@ import type { AcceptedLine } from "./golden.ts";
 import type { AcceptedFailure } from "./verdict.ts";
 
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
-export const ACCEPTED: readonly AcceptedFailure[] = [];
+export const ACCEPTED: readonly AcceptedFailure[] = [
+  {
+    file: "tests/events/external_topics_test.ts",
+    test: "an external topic gets plain JSON, and the other topics keep their bytes",
+    kind: "addition",
+    reason: "The test lists the headers of an event with a date, which now also has Micro-Body-Hash.",
+  },
+  {
+    file: "tests/manual/abilities_test.ts",
+    test: "jetstream declares its pinned abilities",
+    kind: "corrected wrong result",
+    reason:
+      "The test expects that JetStream declares patterns, although it refuses them for muon's own topics.",
+  },
+];
 
 /** The accepted changes of golden files, sorted by file and line. */
 export const ACCEPTED_LINES: readonly AcceptedLine[] = [];
