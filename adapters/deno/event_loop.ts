@@ -12,7 +12,7 @@ import type { Platform } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 
 /** How long turns may follow each other without a pause, in ms. A request needs two or three polls. */
-const LONGEST_CHAIN = 20;
+const LONGEST_CHAIN = 10;
 /**
  * Number of empty turns in a pause: the `event_interval` that Deno gives to tokio. They take about 0.2 ms. A timer would take
  * 2 ms, and makes Deno poll only if no other timer is due.

@@ -60,9 +60,9 @@ test("the platform reads its sockets between the long turns of a backlog", async
 });
 
 if (runtime === "deno") {
-  test("a socket waits for 20 ms of work, however many chains do it", async () => {
+  test("a socket waits for 10 ms of work, however many chains do it", async () => {
     const { work } = playedLoop();
-    const turns = await medianWait(() => work(4));
+    const turns = await medianWait(() => work(2));
     assert.ok(turns <= 3, `${turns} turns`);
   });
 
