@@ -117,6 +117,8 @@ async function twoTeams(world, namespace, ours = {}) {
       )
         .subscribe(everywhere, fail)
     );
+  // A queue of this name on another broker is not that queue.
+  teams[0].subscribe("reminder", () => {}, { queue: "theirs" });
   for (const team of teams) await team.start();
   for (const name of ["order.paid", "order.sent", "mail"]) await teams[0].publish(name, 1);
   const letters = async () =>

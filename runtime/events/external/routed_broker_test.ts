@@ -42,7 +42,7 @@ test("on the server of the external topics, only the own broker's other queues c
 test("the dead letters are those of the listed topics and of their queues, each once", async () => {
   const ours = [["order.paid", "billing"], ["stray", "billing"]];
   const theirs = [["stock.low", "buyer"], ["stray", "buyer"]];
-  const queues = [state("order.paid", "billing"), state("stock.low", "buyer")];
+  const queues = [state("order.paid", "billing"), state("order.sent", "audit"), state("stock.low", "buyer")];
   const company = server("rabbitmq", "mq:5672", { queues, letters: [...ours, ...theirs] });
   const lettersWith = (own) =>
     Array.fromAsync(route(own, company).deadLetters, ({ topic, queue }) => [topic, queue]);
