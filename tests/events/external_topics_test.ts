@@ -175,6 +175,13 @@ for (const name of ["orders", "own"]) {
   }
 }
 
+test("the options contentType and headers must not name different content types", async () => {
+  await using service = await shop();
+  const publish = (headers) => service.publish("own", 1, { contentType: "application/cbor", headers });
+  for (const headers of [{ a: "b" }, { "content-type": "application/cbor" }]) await publish(headers);
+  await assert.rejects(publish({ "content-type": "application/json" }), /different content types/);
+});
+
 for (const way of ["publish", "an outbox"]) {
   test(`in the options of ${way}, an inherited member counts only if it has the option's type`, async () => {
     await using service = await shop();
@@ -183,9 +190,9 @@ for (const way of ["publish", "an outbox"]) {
         ? service.publish("own", value, options)
         : service.use(rows).set("a", 1, { publish: event("own", value, options) });
     await publish(1, new Request("http://localhost/", { headers: { cookie: "a" } }));
-    await publish(2, Object.create({ headers: { cookie: ["a"] }, raw: {}, tombstone: "yes" }));
+    await publish(2, Object.create({ headers: { host: "a", cookie: ["a"] }, raw: {}, tombstone: "yes" }));
     await publish(utf8("3"), Object.create({ headers: { Tenant: "a", Unset: undefined }, raw: true }));
-    await publish(null, Object.create({ key: "k", tombstone: true }));
+    await publish(null, Object.create({ key: "k", headers: null, tombstone: true }));
     await until(() => service.sent.length === 4);
     assert.deepEqual(service.sent.map((message) => [message.body, ...namesOf(message)]), [
       ["1", "Content-Type"],
