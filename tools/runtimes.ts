@@ -72,7 +72,11 @@ export function runCommand(runtime: Runtime, script: string, args: readonly stri
   const file = binaryOf(runtime);
   switch (runtime) {
     case "deno":
-      return { file, args: ["run", "-A", "--no-check", "--quiet", path, ...args], env: {} };
+      return {
+        file,
+        args: ["run", "-A", "--no-check", "--quiet", ...denoConfigFor(path), path, ...args],
+        env: {},
+      };
     case "bun":
       return { file, args: [path, ...args], env: {} };
     case "node":
@@ -112,6 +116,7 @@ export function testCommand(
           "--no-check",
           // deno.json leaves the long tests out, even if the command line names them.
           `--ignore=!${path}`,
+          ...denoConfigFor(path),
           // Deno's own KV passes the tests of the denokv registry, too.
           "--unstable-kv",
           `--preload=${join(ROOT, "tools", "test", "uncaught.ts")}`,
@@ -156,6 +161,11 @@ function candidates(runtime: Runtime): string[] {
     case "node":
       return [join(modules, "node", "bin", `node${exe}`)];
   }
+}
+
+/** `examples/deno.json` lets Deno download the packages of an example. Tasks and tests use the pinned packages instead. */
+function denoConfigFor(path: string): string[] {
+  return path.startsWith(join(ROOT, "examples") + sep) ? [`--config=${join(ROOT, "deno.json")}`] : [];
 }
 
 /** tsx, which users have, or in a run of the tests a quicker loader for the project's own files. */

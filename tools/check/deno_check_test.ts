@@ -8,5 +8,8 @@ import { deno, step } from "./steps.ts";
 
 test("the types of all sources hold for Deno's compiler", async () => {
   const sources = (await checkedFiles()).filter(isSource);
-  assert.ok(await step("deno check", deno("check", "--quiet", ...sources)), "deno check has printed errors");
+  assert.ok(
+    await step("deno check", deno("check", "--quiet", "--config=deno.json", ...sources)),
+    "deno check has printed errors",
+  );
 });
