@@ -5,7 +5,7 @@ import { readFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ROWS } from "../../runtime/model/edition.ts";
-import { sourcesOf } from "../../toolkit/cli/project_template.ts";
+import { sourcesOf } from "../../toolkit/cli/project_sources.ts";
 import { pathsIn } from "../../tools/files.ts";
 import { ROOT } from "../../tools/runtimes.ts";
 import { sectionOf } from "../../tools/site/pages.ts";

@@ -4,7 +4,7 @@
 // test: posix
 // test: very heavy
 import assert from "node:assert/strict";
-import { readdirSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { without } from "../../tools/programs.ts";
@@ -19,6 +19,17 @@ await using mesh = await connect();
 console.log(await mesh.use(kv("starts", z.number())).update("all", (count = 0) => count + 1));
 `;
 
+const SECRETS = [
+  ".env",
+  ".env.production",
+  ".npmrc",
+  "key.pem",
+  "private/tls.key",
+  "shop.jsonl",
+  "private/kv.db",
+  "kv.db-wal",
+];
+
 for (const runtime of RUNTIMES) {
   // Only root can create namespaces, and only root can change to another user.
   test(`the image of a project for ${runtime}`, { skip: without("git", "namespaces") }, async () => {
@@ -29,9 +40,9 @@ for (const runtime of RUNTIMES) {
       mv store.ts hello && cd hello
       git init -q && git add -A && git -c user.name=test -c user.email=test@example.com commit -qm first
       git clone -q . ../checkout && cd ../checkout
-      echo SECRET=1 | tee .env > .env.production`);
+      mkdir private && echo SECRET=1 | tee -a ${SECRETS.join(" ")}`);
     const image = await buildImage(project, join(project.folder, "checkout"));
-    assert.deepEqual(readdirSync(join(image.root, "app")).filter((name) => /^\.(env|git$)/.test(name)), []);
+    assert.deepEqual([...SECRETS, ".git"].filter((name) => existsSync(join(image.root, "app", name))), []);
 
     await using service = image.run({ env: { MUON_PUBLIC_ADDRESS: "127.0.0.1:0", MUON_LOG_FORMAT: "text" } });
     const [, address] = await service.ready(/public +(?:http:\/\/)?(127\.0\.0\.1:\d+)/);
@@ -45,7 +56,7 @@ for (const runtime of RUNTIMES) {
     });
     assert.deepEqual(await response.json(), { greeting: "Hello Ann" });
     assert.equal(await service.stop("SIGTERM"), 0, service.stderr);
-    assert.doesNotMatch(service.stderr, /warn|error|denied/i);
+    assert.doesNotMatch(service.stderr, /warn|error|denied|download/i);
 
     for (const count of ["1\n", "2\n"]) {
       await using script = image.run({ args: ["store.ts"], env: { MUON_NAMESPACE: "hello" } });

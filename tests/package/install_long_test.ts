@@ -5,7 +5,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { imageFilesOf } from "../../toolkit/cli/project_image.ts";
-import { sourcesOf } from "../../toolkit/cli/project_template.ts";
+import { sourcesOf } from "../../toolkit/cli/project_sources.ts";
 import { without } from "../../tools/programs.ts";
 import { RUNTIMES } from "../../tools/runtimes.ts";
 import { buildImage } from "../support/dockerfiles.ts";
@@ -77,6 +77,7 @@ test("Deno runs, checks and tests a project that links a clone, and serves muon'
   });
   await container.ready(/muon: greeter/);
   await container.stop();
+  assert.doesNotMatch(container.stderr, /download/i);
   const entries = ["os", "os/services", "plugin", "edge", "gateway", "protobuf"];
   const imports = entries.map((entry) => `import "@muon/muon/${entry}";\n`).join("");
   await project.write("main_test.ts", imports + sourcesOf("greeter")["main_test.ts"]);

@@ -18,7 +18,8 @@ interface Image {
 const IMAGES: Readonly<Record<string, Image>> = {
   node: {
     from: "node:24-slim",
-    install: "npm install --omit=dev --no-audit --no-fund",
+    // The image lacks the project's .npmrc, which has the first flag.
+    install: "npm install --install-links --omit=dev --no-audit --no-fund",
     // npm and npx would not pass SIGTERM on.
     entrypoint: ["node", "--import", "tsx"],
   },
@@ -34,7 +35,22 @@ const IGNORED = `# The image installs its own packages, and must contain no secr
 **/node_modules
 **/.env
 **/.env.*
+**/.npmrc
 .git
+# Keys and certificates. Mount them when the container starts.
+**/*.key
+**/*.pem
+**/*.p12
+**/*.pfx
+# Backups and local databases.
+**/*.jsonl
+**/*.jsonl.*
+**/*.bak
+**/*.dump
+**/*.db
+**/*.db-*
+**/*.sqlite
+**/*.sqlite-*
 `;
 
 /** Returns the files that build the image of a server's project, by their names. */

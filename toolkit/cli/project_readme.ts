@@ -28,8 +28,8 @@ ${dev ?? `${muon} dev`}
 ${test}
 \`\`\`
 
-\`main.ts\` has the service, and \`web.ts\` says what browsers can reach. Put further
-code and tests into \`src/\`. Git ignores \`.env\`.${
+\`main.ts\` has the service, and \`web.ts\` says what browsers can reach. Put
+further code and tests into \`src/\`. Git ignores \`.env\`.${
     !needsEnvFlag ? "" : ` To load that file, write\n\`${muon} dev -- --env-file=.env\`.`
   }
 
@@ -51,16 +51,19 @@ ${howToUpdate(project)}
 
 function howToUpdate({ template: { install, dev, muon: command }, runtime, muon }: NewProject): string {
   if (muon?.isClone !== false) {
-    return `This project uses the clone of muon in \`${muon?.path ?? VENDOR}\`.
-Run \`git pull\` there. Then delete this project's \`node_modules\`, and run
-\`${install}\`.`;
+    return `This project uses a clone of muon. Delete the project's \`node_modules\`, and run:
+
+\`\`\`sh
+git -C "${muon?.path ?? VENDOR}" pull
+${install}
+\`\`\``;
   }
   return `\`vendor/muon\` is this project's copy of muon, so commit it. To update it:
 
 1. Install the new release in another folder, and run this command there:
    \`${command} new fresh --runtime ${runtime}${dev === undefined ? "" : " --edge"}\`
 2. Replace \`vendor/muon\` with \`fresh/vendor/muon\`.${
-    runtime === "deno" ? "\n   Copy the entry `@muon/muon` from `fresh/deno.json`." : ""
+    runtime === "deno" ? " Copy the entry `@muon/muon`\n   from `fresh/deno.json`." : ""
   }
 3. Delete \`node_modules\` and the lock file, and run \`${install}\`.`;
 }

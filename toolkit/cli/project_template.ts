@@ -1,16 +1,13 @@
 /**
- * The files of a project that `muon new` creates.
+ * The manifests and entry files of a project that `muon new` creates, for each runtime.
  *
  * @module
  */
 
-import { isNamespace } from "../../runtime/system/namespace.ts";
 import type { OwnPackage } from "./own_package.ts";
 import { PROJECT_FILE } from "./project.ts";
+import { type Files, json, namesOf, withBraces } from "./project_sources.ts";
 import { VERSION } from "./version.ts";
-
-/** Texts by the names of their files. */
-type Files = Readonly<Record<string, string>>;
 
 /** How a runtime installs a project and runs `muon` in it. */
 export interface Template {
@@ -143,7 +140,7 @@ import project from "./${PROJECT_FILE}" with { type: "json" };
 import web from "./web.ts";
 
 // Strangers reach only what \`web\` serves. On Deno Deploy, assign a PostgreSQL database to the app.
-await denoDeploy([${namesOf(name).type}], { namespace: project.namespace, web });
+${withBraces(`await denoDeploy([${namesOf(name).type}], `, ["namespace: project.namespace", "web"], ");")}
 `,
       ...TEMPLATES.deno!.manifests(name, muon),
       "deno.json": json({
@@ -255,103 +252,4 @@ function wranglerOf(name: string): string {
 function packageOf(name: string, { path }: OwnPackage, more: Readonly<Record<string, string>> = {}): object {
   const dependencies = { "@muon/muon": `file:${path}`, ...more, zod: ZOD };
   return { name: name.toLowerCase(), version: "0.1.0", private: true, type: "module", dependencies };
-}
-
-function json(value: object): string {
-  return `${JSON.stringify(value, null, 2)}\n`;
-}
-
-/** Returns the namespace of a project. The services `shop.orders` and `shop.users` share `shop`. */
-export function namespaceOf(name: string): string {
-  const word = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
-  return [word, `app-${word}`].map((one) => one.slice(0, 32).replace(/-+$/, "")).find(isNamespace)!;
-}
-
-/** Returns the name of a service's class, and its option `handler` if it needs one. */
-function namesOf(name: string): { readonly type: string; readonly handler: string } {
-  const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
-  const pascal = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
-  // Names that a class cannot have, or that the file imports.
-  const type = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascal) ? `The${pascal}` : pascal;
-  const handler = /^\d|^Debug$/.test(pascal) ? `, handler: "The${pascal}"` : "";
-  return { type, handler };
-}
-
-/**
- * Returns a service of this name, its test, its site, and the file with its namespace.
- *
- * @param options `route`: whether its method has an `http` route, and its constructor a setting, as on the edge.
- */
-export function sourcesOf(name: string, { route = false }: { readonly route?: boolean } = {}): Files {
-  const { type, handler } = namesOf(name);
-  const http = route ? ', http: "GET /hello/:name"' : "";
-  const constructor = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
-  const greeting = route ? "${this.greeting}" : "Hello";
-  return {
-    "main.ts": `import { Method, run, Service } from "@muon/muon";
-import * as z from "zod";
-import project from "./${PROJECT_FILE}" with { type: "json" };
-import web from "./web.ts";
-
-const HelloRequest = z.object({ name: z.string() });
-const HelloReply = z.object({ greeting: z.string() });
-
-// The edition turns on safe defaults. Give it to each service that you add.
-@Service("${name}", { edition: 2027, version: "0.1.0"${handler} })
-export class ${type} {
-${constructor}  @Method({ input: HelloRequest, output: HelloReply, readOnly: true, description: "Greets by name"${http} })
-  hello({ name }: z.infer<typeof HelloRequest>) {
-    return { greeting: \`${greeting} \${name}\` };
-  }
-}
-
-// With --public_address 127.0.0.1:8080, this process serves the site itself.
-if (import.meta.main) await run(${type}, { namespace: project.namespace, web });
-`,
-    "main_test.ts": `import assert from "node:assert/strict";
-import { test } from "node:test";
-import { connect, createService } from "@muon/muon";
-import { inMemory } from "@muon/muon/testing";
-import { ${type} } from "./main.ts";
-
-test("hello greets by name", async () => {
-  const memory = inMemory({ isolated: true });
-  await using service = createService(memory).handle(${type});
-  await service.start();
-  await using mesh = await connect(memory);
-  const client = mesh.client<${type}>("${name}");
-  assert.deepEqual(await client.hello({ name: "John" }), { greeting: "Hello John" });
-});
-`,
-    "web.ts": siteOf(name, route),
-    [PROJECT_FILE]: json({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
-  };
-}
-
-function siteOf(name: string, isForEdge: boolean): string {
-  const lines = [
-    `import { defineWeb, ${
-      isForEdge ? "" : "docsPage, "
-    }openApiDocument, typedCalls } from "@muon/muon/web";`,
-    "",
-    "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
-    "// A page calls a method with createClient of @muon/muon/browser. Give that client a contract, which tells it the routes:",
-    `// createClient(contract("${name}", { hello: {${
-      isForEdge ? ' http: "GET /hello/:name" ' : ""
-    }} }), { url: "/" })`,
-    "export default defineWeb({",
-    ...isForEdge ? [] : [
-      "  // Bun.serve or Deno.serve. Remove `server` and `bun` if no proxy or platform stands between the port and the internet.",
-      '  server: "native",',
-      "  // On Bun, no body may be larger than this. Methods have the lower limit maxMessage on every runtime.",
-      "  bun: { maxRequestBodySize: 16 * 1024 * 1024 },",
-      '  // Your domains, such as "shop.example". localhost needs no entry.',
-      "  hosts: [],",
-      "  // Methods with an `http` route are public. Name further methods here.",
-      `  expose: "${name}.hello",`,
-    ],
-    `  handlers: [typedCalls, openApiDocument${isForEdge ? "" : ", docsPage"}],`,
-    "});",
-  ];
-  return `${lines.join("\n")}\n`;
 }

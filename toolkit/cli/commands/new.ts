@@ -8,7 +8,8 @@ import { writeNote } from "../errors.ts";
 import { nameDeclarationsInFull, shareOwnPackage, VENDOR } from "../own_package.ts";
 import { imageFilesOf } from "../project_image.ts";
 import { readmeOf } from "../project_readme.ts";
-import { EDGE_TEMPLATES, namespaceOf, sourcesOf, TEMPLATES } from "../project_template.ts";
+import { namespaceOf, sourcesOf } from "../project_sources.ts";
+import { EDGE_TEMPLATES, TEMPLATES } from "../project_template.ts";
 import { jsonLine } from "../view/json.ts";
 import { styleOf } from "../view/style.ts";
 

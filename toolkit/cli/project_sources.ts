@@ -1,0 +1,133 @@
+/**
+ * The source files of a project that `muon new` creates. They are written as `deno fmt` formats them.
+ *
+ * @module
+ */
+
+import { isNamespace } from "../../runtime/system/namespace.ts";
+import { PROJECT_FILE } from "./project.ts";
+
+/** Texts by the names of their files. */
+export type Files = Readonly<Record<string, string>>;
+
+/** The default line width of `deno fmt`. */
+const WIDTH = 80;
+
+/** Returns the text of a JSON file. */
+export function json(value: object): string {
+  return `${JSON.stringify(value, null, 2)}\n`;
+}
+
+/** Returns a statement with a list in braces: on one line if that fits, and otherwise with a line for each member. */
+export function withBraces(before: string, members: readonly string[], after: string): string {
+  const line = `${before}{ ${members.join(", ")} }${after}`;
+  if (line.length <= WIDTH) return line;
+  const indent = /^ */.exec(before)![0];
+  return `${before}{\n${members.map((member) => `${indent}  ${member},\n`).join("")}${indent}}${after}`;
+}
+
+/** Returns the namespace of a project. The services `shop.orders` and `shop.users` share `shop`. */
+export function namespaceOf(name: string): string {
+  const word = name.split(".", 1)[0]!.toLowerCase().replaceAll("_", "-");
+  return [word, `app-${word}`].map((one) => one.slice(0, 32).replace(/-+$/, "")).find(isNamespace)!;
+}
+
+/** Returns the name of a service's class, and its option `handler` if it needs one. */
+export function namesOf(name: string): { readonly type: string; readonly handler: readonly string[] } {
+  const words = name.slice(name.lastIndexOf(".") + 1).split(/[-_]+/);
+  const pascal = words.map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
+  // Names that a class cannot have, or that the file imports.
+  const type = /^\d|^(?:Service|Method|HelloRequest|HelloReply)$/.test(pascal) ? `The${pascal}` : pascal;
+  const handler = /^\d|^Debug$/.test(pascal) ? [`handler: "The${pascal}"`] : [];
+  return { type, handler };
+}
+
+/**
+ * Returns a service of this name, its test, its site, and the file with its namespace.
+ *
+ * @param options `route`: whether its method has an `http` route, and its constructor a setting, as on the edge.
+ */
+export function sourcesOf(name: string, { route = false }: { readonly route?: boolean } = {}): Files {
+  const { type, handler } = namesOf(name);
+  const http = route ? '\n    http: "GET /hello/:name",' : "";
+  const constructor = route ? '  constructor(readonly greeting = "Hello") {}\n\n' : "";
+  const greeting = route ? "${this.greeting}" : "Hello";
+  const client = `  const client = mesh.client<${type}>("${name}");`;
+  return {
+    "main.ts": `import { Method, run, Service } from "@muon/muon";
+import * as z from "zod";
+import project from "./${PROJECT_FILE}" with { type: "json" };
+import web from "./web.ts";
+
+const HelloRequest = z.object({ name: z.string() });
+const HelloReply = z.object({ greeting: z.string() });
+
+// The edition turns on safe defaults. Give it to each service that you add.
+${withBraces(`@Service("${name}", `, ["edition: 2027", 'version: "0.1.0"', ...handler], ")")}
+export class ${type} {
+${constructor}  @Method({
+    input: HelloRequest,
+    output: HelloReply,
+    readOnly: true,
+    description: "Greets by name",${http}
+  })
+  hello({ name }: z.infer<typeof HelloRequest>) {
+    return { greeting: \`${greeting} \${name}\` };
+  }
+}
+
+// With --public_address 127.0.0.1:8080, this process serves the site itself.
+if (import.meta.main) {
+${withBraces(`  await run(${type}, `, ["namespace: project.namespace", "web"], ");")}
+}
+`,
+    "main_test.ts": `import assert from "node:assert/strict";
+import { test } from "node:test";
+import { connect, createService } from "@muon/muon";
+import { inMemory } from "@muon/muon/testing";
+import { ${type} } from "./main.ts";
+
+test("hello greets by name", async () => {
+  const memory = inMemory({ isolated: true });
+  await using service = createService(memory);
+  await service.handle(${type}).start();
+  await using mesh = await connect(memory);
+${client.length <= WIDTH ? client : client.replace(/\((.*)\)/, "(\n    $1,\n  )")}
+  const reply = await client.hello({ name: "John" });
+  assert.deepEqual(reply, { greeting: "Hello John" });
+});
+`,
+    "web.ts": siteOf(name, route),
+    [PROJECT_FILE]: json({ namespace: namespaceOf(name), dev: { api_web: "web.ts" } }),
+  };
+}
+
+function siteOf(name: string, isForEdge: boolean): string {
+  const lines = [
+    withBraces(
+      "import ",
+      ["defineWeb", ...isForEdge ? [] : ["docsPage"], "openApiDocument", "typedCalls"],
+      ' from "@muon/muon/web";',
+    ),
+    "",
+    "// What browsers and other clients from outside can reach. For middleware, add a Hono application as `app`.",
+    "// A page calls a method with createClient of @muon/muon/browser. Give that client a contract, which tells it the routes:",
+    `// createClient(contract("${name}", { hello: {${
+      isForEdge ? ' http: "GET /hello/:name" ' : ""
+    }} }), { url: "/" })`,
+    "export default defineWeb({",
+    ...isForEdge ? [] : [
+      "  // Bun.serve or Deno.serve. Remove `server` and `bun` if no proxy or platform stands between the port and the internet.",
+      '  server: "native",',
+      "  // On Bun, no body may be larger than this. Methods have the lower limit maxMessage on every runtime.",
+      "  bun: { maxRequestBodySize: 16 * 1024 * 1024 },",
+      '  // Your domains, such as "shop.example". localhost needs no entry.',
+      "  hosts: [],",
+      "  // Methods with an `http` route are public. Name further methods here.",
+      `  expose: "${name}.hello",`,
+    ],
+    `  handlers: [typedCalls, openApiDocument${isForEdge ? "" : ", docsPage"}],`,
+    "});",
+  ];
+  return `${lines.join("\n")}\n`;
+}
