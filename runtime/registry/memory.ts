@@ -16,7 +16,7 @@ import { checkDeregistration, checkRegistration, SHARED_ID } from "./registratio
 import type { Registry, RegistryEvent, WatchOptions } from "./registry.ts";
 import { definePlugin, type Plugin } from "../plugin/plugin.ts";
 import { sharedBy } from "../util/shared.ts";
-import { nameIn } from "../system/namespace.ts";
+import { nameIn, type SeesNamespaces } from "../system/namespace.ts";
 
 interface Entry {
   /** The record with this node alone. */
@@ -314,6 +314,12 @@ export default /* @__PURE__ */ definePlugin({
       nameIn(namespace, "store"),
       () => new MemoryRegistryStore(system.clock),
     );
-    return createMemoryRegistry({ system, log, store });
+    const stores = sharedBy(system.clock, "stores of all namespaces", () => new Set<MemoryRegistryStore>())
+      .add(store);
+    const sees: SeesNamespaces = {
+      hasOtherNamespaces: () =>
+        Promise.resolve([...stores].some((other) => other !== store && other.hub.list().length > 0)),
+    };
+    return Object.assign(createMemoryRegistry({ system, log, store }), sees);
   },
 }) as Plugin<"registry", Record<never, never>>;

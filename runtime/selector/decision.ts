@@ -28,6 +28,8 @@ export interface RegistryState {
   readonly services: readonly string[] | undefined;
   /** Name of the strategy. */
   readonly strategy: string;
+  /** Whether a missing service may run in another namespace. @default {true} */
+  readonly mayRunElsewhere?: boolean;
 }
 
 /** Records of a service that the registry has and does not return. */
@@ -73,9 +75,8 @@ export function nobodyKnown(
         ? (whyMissing === undefined
           ? "Start the service, or check"
           : "If the service is not running, start it. Also check") +
-          " its name and that both sides use the same registry and namespace. " +
-          (registry.namespace === undefined ? "The caller has no namespace. " : "") +
-          `A project of "muon new" has its namespace in muon.json: pass it to connect({ namespace }), or set MUON_NAMESPACE`
+          " its name and that both sides use the same registry" +
+          (registry.mayRunElsewhere === false ? "" : namespaceAdvice(registry))
         : `Start the service; if it is running, its log says why it cannot renew its record. If the log has nothing, compare the clocks of both machines`),
     {
       service,
@@ -89,6 +90,11 @@ export function nobodyKnown(
       registryAway: registry.away,
     },
   );
+}
+
+function namespaceAdvice({ namespace }: RegistryState): string {
+  return ` and namespace. ${namespace === undefined ? "The caller has no namespace. " : ""}` +
+    `A project of "muon new" has its namespace in muon.json: pass it to connect({ namespace }), or set MUON_NAMESPACE`;
 }
 
 /**

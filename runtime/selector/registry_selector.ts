@@ -4,6 +4,7 @@
  * @module
  */
 
+import { mayRunElsewhere } from "../system/namespace.ts";
 import { captureContext } from "../system/async_context.ts";
 import { abortAfter, type Timer } from "../system/clock.ts";
 import { MuonError } from "../model/errors.ts";
@@ -134,6 +135,7 @@ class RegistrySelector implements Selector {
   readonly #loading = new Map<string, Promise<void>>();
   readonly #controller = new Closing();
   #names: readonly string[] | undefined;
+  #mayRunElsewhere = true;
   #namesAt = -Infinity;
   #sweep: Timer | undefined;
 
@@ -415,13 +417,14 @@ class RegistrySelector implements Selector {
     // The failed call waits for this.
     using late = abortAfter(clock, NAMES_WAIT, `no response within ${NAMES_WAIT} ms`);
     try {
-      const services = await untilAborted(
-        registry.listServices({ signal }),
+      const [services, elsewhere] = await untilAborted(
+        Promise.all([registry.listServices({ signal }), mayRunElsewhere(registry)]),
         AbortSignal.any([signal, late.signal]),
       );
       const names = new Set(services.map(({ name }) => String(name)));
       names.delete(BROKER_SERVICE);
       this.#names = [...names].sort();
+      this.#mayRunElsewhere = elsewhere;
       this.#namesAt = clock.now();
     } catch (error) {
       this.#names = undefined;
@@ -439,6 +442,7 @@ class RegistrySelector implements Selector {
       away: watch?.away ?? 0,
       services: fresh ? this.#names : undefined,
       strategy: this.name,
+      mayRunElsewhere: !fresh || this.#mayRunElsewhere,
     };
   }
 

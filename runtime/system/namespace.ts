@@ -37,3 +37,14 @@ export function fileIn(namespace: string | undefined, path: string): string {
   const name = startOfName(path);
   return `${path.slice(0, name)}${namespace}/${path.slice(name)}`;
 }
+
+/** A registry of muon that can see beyond its own namespace. */
+export interface SeesNamespaces {
+  /** Whether another namespace has records. Having no namespace counts as a namespace. */
+  hasOtherNamespaces?(): Promise<boolean>;
+}
+
+/** Whether a service that a registry lacks may run in another namespace. That is so unless the registry knows better. */
+export async function mayRunElsewhere(registry: object & SeesNamespaces): Promise<boolean> {
+  return await registry.hasOtherNamespaces?.().catch(() => true) ?? true;
+}

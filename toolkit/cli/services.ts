@@ -4,6 +4,7 @@
  * @module
  */
 
+import { mayRunElsewhere } from "../../runtime/system/namespace.ts";
 import { endpointOf } from "../../runtime/model/definition.ts";
 import { BROKER_SERVICE } from "../../runtime/model/record/record.ts";
 import { nearest } from "../../runtime/util/suggest.ts";
@@ -68,7 +69,9 @@ export async function findService(
   if (meant !== undefined) throw new CommandError(`${detail}. Did you mean ${meant}?`, { next: "muon list" });
   throw new CommandError(names.length === 0 ? `${detail}, which is empty` : detail, {
     next: names.length === 0
-      ? "start the service, or name the registry that it uses: --registry, --registry_address, --namespace"
+      ? `start the service, or name the registry that it uses: --registry, --registry_address${
+        await mayRunElsewhere(registry) ? ", --namespace" : ""
+      }`
       : "muon list",
   });
 }

@@ -40,6 +40,19 @@ export interface RecordDirectoryOptions
   readonly watchOpensFiles: boolean;
 }
 
+/** Whether the registry in the directory `root` has records outside of a namespace. */
+export async function hasRecordsBeside(
+  namespace: string | undefined,
+  { root, files }: Pick<RecordDirectoryOptions, "files"> & { readonly root: string },
+): Promise<boolean> {
+  const names = await files.list(root);
+  if (namespace !== undefined && names.some((name) => RECORD.test(name))) return true;
+  for (const folder of names.filter((name) => name.startsWith("@") && name.slice(1) !== namespace)) {
+    if ((await files.list(`${root}/${folder}`)).some((name) => RECORD.test(name))) return true;
+  }
+  return false;
+}
+
 /** Keeps records in a directory that must be the user's own. */
 export class RecordDirectory implements RecordStore {
   readonly name = "file";

@@ -13,7 +13,8 @@ import type { Registry } from "../registry.ts";
 import { StoredRecords } from "../stored/stored.ts";
 import { definePlugin, type Plugin } from "../../plugin/plugin.ts";
 import { registryDirectory } from "../../system/registry_directory.ts";
-import { RecordDirectory } from "./directory.ts";
+import type { SeesNamespaces } from "../../system/namespace.ts";
+import { hasRecordsBeside, RecordDirectory } from "./directory.ts";
 import { withFormerDirectory } from "./deprecated/former_directory.ts";
 
 /** Options of {@link createFileRegistry}. */
@@ -83,10 +84,13 @@ export function createFileRegistry(options: FileRegistryOptions): Registry {
     ? recordsBelow(platform.runtimeDirectory)
     : recordsIn(directory, []);
   const former = (directory ?? namespace) === undefined ? platform.formerRuntimeDirectory : undefined;
-  return createPolledRegistry(
+  const registry = createPolledRegistry(
     former ? withFormerDirectory(records, { former: recordsBelow(former), files, log }) : records,
     { namespace, clock, poll, log },
   );
+  const root = directory ?? registryDirectory(platform);
+  const sees: SeesNamespaces = { hasOtherNamespaces: () => hasRecordsBeside(namespace, { root, files }) };
+  return Object.assign(registry, sees);
 }
 
 /** `--registry file`; the address is its directory. */
