@@ -32,6 +32,12 @@ export interface SiteProtocol extends Protocol, SiteNeeds {
   fetch?(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response> | Response;
 }
 
+/** A protocol that has advice for a request whose path no protocol of its port matches. */
+export interface AdvisingProtocol {
+  /** Ends the message of the 404. */
+  readonly notFoundHint?: string | undefined;
+}
+
 /** An error response from the host itself. */
 export interface Refusal {
   /** HTTP status. */
@@ -52,7 +58,7 @@ export interface Refusal {
  * ```
  */
 export class ProtocolRouter {
-  #protocols: readonly Protocol[] = [];
+  #protocols: readonly (Protocol & AdvisingProtocol)[] = [];
   readonly #onUnserved: HostOptions["onUnserved"];
   readonly #raw: boolean;
 
@@ -133,7 +139,9 @@ export class ProtocolRouter {
     this.#onUnserved?.(head);
     const isJson = head.method === "POST" && head.path === "/" &&
       /^application\/json(;|$)/.test(head.header("content-type") ?? "");
-    const hint = isJson ? "; JSON-RPC needs a service's own port, and the transport mucp" : "";
+    const hint = isJson
+      ? "; JSON-RPC needs a service's own port, and the transport mucp"
+      : this.#protocols.find(({ notFoundHint }) => notFoundHint)?.notFoundHint ?? "";
     return refusal(
       404,
       new MuonError("not_found", `nothing is served at ${head.method} ${head.path}${hint}`, {

@@ -130,6 +130,7 @@ export function createHttpTransport(options: HttpOptions): Transport {
         contentTypes: options.contentTypes ?? CONTENT_TYPES,
         origins: options.cors ?? options.origins ?? [],
         advertised: options.advertised,
+        notFoundHint: "; the path of a method is /SERVICE.Handler/Method, as in POST /greeter.Greeter/Hello",
       }),
   };
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { AdvisingProtocol } from "../../system/protocol_router.ts";
 import { type Reading, readSized } from "../../util/body.ts";
 import { gunzip } from "../../util/compression.ts";
 import { type Clock, QuietPeriod } from "../../system/clock.ts";
@@ -29,7 +30,7 @@ import { CONNECT_STREAM, GRPC_WEB } from "./stream_protocol.ts";
 import { LAST_EVENT } from "./text_stream.ts";
 
 /** Options of {@link HttpServer}. */
-export interface HttpServerOptions extends CorsOptions {
+export interface HttpServerOptions extends CorsOptions, AdvisingProtocol {
   /** Clock for timeouts. */
   readonly clock: Clock;
   /** Handles the calls. */
@@ -60,8 +61,9 @@ interface Asked extends Pick<HttpCallOptions, "request" | "peer" | "arrived" | "
 }
 
 /** Server of the protocol `connect`, which also serves gRPC-Web. */
-export class HttpServer implements ServedProtocol {
+export class HttpServer implements ServedProtocol, AdvisingProtocol {
   readonly name = "connect";
+  readonly notFoundHint: string | undefined;
   readonly #options: HttpServerOptions;
   readonly #cors: Cors;
   readonly #acceptPost: string;
@@ -90,6 +92,7 @@ export class HttpServer implements ServedProtocol {
   constructor(options: HttpServerOptions) {
     const { contentTypes } = options;
     this.#options = options;
+    this.notFoundHint = options.notFoundHint;
     this.#cors = new Cors(options);
     this.#quiet = new QuietPeriod(options.clock);
     this.#reading = { limit: options.limits.maxMessage, what: "input", id: "muon.http" };
