@@ -64,6 +64,15 @@ export const BUILT_IN: BuiltIn = {
     auth: ["store", "oidc"],
   },
   deprecated: { registry: { kv: () => import("./deprecated/kv_registry.ts") } },
+  clientLoaders: {
+    kafka: async () => (await import("./engines/kafka/broker/connections.ts")).loadKafka(),
+    rabbitmq: async () => (await import("./engines/rabbitmq/client/rabbitmq.ts")).loadAmqp(),
+    nats: async (options) => (await import("./engines/nats/client/nats.ts")).loadNats(options),
+    async jetstream(options) {
+      await (await import("./engines/nats/client/nats.ts")).loadNats(options);
+      await (await import("./engines/nats/broker/jetstream/streams.ts")).loadJetStream();
+    },
+  },
   strategies: STRATEGY_NAMES,
   defaults: { registry: "file", broker: "sqlite", transport: "ws", selector: "random" },
   // That of the registry, so that processes which find each other get each other's events. Go Micro's services use http.

@@ -91,6 +91,7 @@ export function createSystem(options: SystemOptions = {}): System {
     fetchWith: fetchWithDeno,
     dropIdleConnections,
     openDenoKv: async (address) => (await import("./kv.ts")).openDenoKv(address),
+    ..."openKv" in Deno && { loadDenoKv: undefined },
   }, options);
 }
 

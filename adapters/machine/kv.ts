@@ -49,18 +49,7 @@ export async function openNpmKv(
       "Only Deno with --unstable-kv has a default database: name a file or a URL, as in deno:./kv.db",
     );
   }
-  let openKv: KvPackage["openKv"];
-  try {
-    ({ openKv } = await loadPackage<KvPackage>("@deno/kv", { neededBy: "Deno KV", version: "0.14.0", load }));
-  } catch (cause) {
-    throw new MuonError(
-      "failed_precondition",
-      `${
-        messageOf(cause)
-      }; a bundle also needs node_modules beside it. Deno with --unstable-kv needs no package`,
-      { id: "muon.registry", cause },
-    );
-  }
+  const { openKv } = await loadKvPackage(load);
   // Bun has its own serialisation format, which the package accepts only if it is passed in. muon stores only bytes.
   const codec = { encodeV8: serialize, decodeV8: (value: Uint8Array): unknown => deserialize(value) };
   if (!isRemoteKv(address)) return await openKv(address, codec);
@@ -74,6 +63,22 @@ export async function openNpmKv(
     fetcher.close();
   };
   return new Proxy(kv, { get: (_, name): unknown => name === "close" ? close : Reflect.get(kv, name) });
+}
+
+/**
+ * Loads npm `@deno/kv`.
+ *
+ * @throws {MuonError} `failed_precondition`, if that fails. The message has the cure for this runtime.
+ */
+export async function loadKvPackage(load: () => Promise<KvPackage> = importKv): Promise<KvPackage> {
+  try {
+    return await loadPackage<KvPackage>("@deno/kv", { neededBy: "Deno KV", version: "0.14.0", load });
+  } catch (cause) {
+    const detail = process.versions.deno === undefined
+      ? `${messageOf(cause)}. A bundle also needs node_modules beside it`
+      : 'Run Deno with --unstable-kv, or add "kv" to "unstable" in deno.json: Deno KV needs that flag';
+    throw new MuonError("failed_precondition", detail, { id: "muon.registry", cause });
+  }
 }
 
 /**

@@ -24,6 +24,8 @@ import type {
   System,
 } from "../../runtime/system/platform.ts";
 import type { Random } from "../../runtime/system/random.ts";
+import { useInstaller } from "../../runtime/system/installer.ts";
+import { machineInstallCommand } from "./installer.ts";
 import { parseArgs } from "./args.ts";
 import { machineEntropy, machineRandom } from "./random.ts";
 import { machineClock } from "./clock.ts";
@@ -101,6 +103,7 @@ export function machineSystem(own: Own, options: SystemOptions = {}): System {
     createVariable: () => new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)(),
     ignoreRejection,
   });
+  useInstaller(machineInstallCommand);
   return {
     clock: options.clock ?? machineClock,
     random: options.random ?? machineRandom(),
@@ -126,7 +129,7 @@ export function hasParentTerminal(env: Platform["env"]): boolean {
 function machinePlatform(
   { hangupIgnored = () => false, importMapped, onStopSignal, procFiles, ...own }: Own,
   options: SystemOptions,
-): Platform & IgnoresCutStreams & Inodes {
+): Platform & IgnoresCutStreams & Inodes & ModuleLoading {
   const env = own.env ?? ((name: string) => process.env[name]);
   let outlivesTerminal: boolean | undefined;
   const writeError = own.writeError ?? outputWriter(2);
@@ -143,6 +146,7 @@ function machinePlatform(
       return fd === 1 ? write : writeError;
     },
     openDenoKv: async (address) => (await import("./kv.ts")).openNpmKv(address),
+    loadDenoKv: async () => (await import("./kv.ts")).loadKvPackage(),
     ...own,
     isTerminal,
     files: process.platform === "win32" && own.files ? windowsFiles(own.files, machineClock) : own.files,

@@ -15,7 +15,7 @@ import { checkInvalidDates, invalidDates, jsonFor } from "../kv/message_values.t
 import { isSame, type StoredValue } from "../kv/stored_value.ts";
 import type { StoreCall } from "../kv/stores.ts";
 import { CONFLICT } from "../kv/turns.ts";
-import { COMPLETE } from "../store/abilities.ts";
+import { completeStores } from "../store/abilities.ts";
 import type { Kv, KvEntry } from "../store/kv.ts";
 import { PAGE_BYTES } from "../store/ranges.ts";
 import { duplicateField } from "../store/unique.ts";
@@ -118,8 +118,9 @@ class Rewriter {
     const { name, store } = this.#options;
     const kv = await store.use((kv) => Promise.resolve(kv), this.call);
     if (!kv.can.keepTtl) {
-      const message =
-        `The store ${store.url} cannot keep the expiries of ${name} in a rewrite. Choose ${COMPLETE}`;
+      const message = `The store ${store.url} cannot keep the expiries of ${name} in a rewrite. Choose ${
+        completeStores(kv)
+      }`;
       throw new MuonError("unimplemented", message, { id: "muon.kv" });
     }
     const about = { bucket: name, store: store.url, ...this.#isDry && { dryRun: true } };

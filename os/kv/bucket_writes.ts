@@ -8,7 +8,7 @@ import { MuonError, textOf } from "../../runtime/model/errors.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { Parent } from "../../runtime/server/server_call.ts";
 import type { TakenEvent } from "../outbox/waiting_event.ts";
-import { checkKeeps, COMPLETE } from "../store/abilities.ts";
+import { checkKeeps, completeStores } from "../store/abilities.ts";
 import { conditionOf, type Fence, fencesOf, LOCKS } from "../store/fence.ts";
 import type { Kv, KvOptions, KvStep } from "../store/kv.ts";
 import type { Store, StoreCall } from "./stores.ts";
@@ -79,14 +79,16 @@ export function checkWrite(kv: Kv, { bucket: { store }, step, fences, publish }:
     throw new MuonError(
       "unimplemented",
       `The store ${store.url} has no transactions, so it cannot write ${step.key} with a lease or an event. ` +
-        `Choose ${COMPLETE} with --kv`,
+        `Choose ${completeStores(kv)} with --kv`,
       { id: "muon.kv" },
     );
   }
   if (step.keepTtl && !kv.can.keepTtl) {
     throw new MuonError(
       "unimplemented",
-      `The store ${store.url} cannot keep the ttl of ${step.key}. Choose ring, ${COMPLETE} with --kv`,
+      `The store ${store.url} cannot keep the ttl of ${step.key}. Choose ring, ${
+        completeStores(kv)
+      } with --kv`,
       { id: "muon.kv" },
     );
   }

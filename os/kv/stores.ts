@@ -4,6 +4,7 @@
  * @module
  */
 
+import { PackageLoads } from "../../runtime/system/package_loads.ts";
 import { FairLoop } from "../../runtime/broker/fair_loop.ts";
 import { partsOf } from "../../runtime/mesh/own_parts.ts";
 import { endedContext } from "../../runtime/model/ended_context.ts";
@@ -57,6 +58,8 @@ interface Waiting {
   readonly now: () => number;
   /** The last operation that has succeeded after waiting in a queue. */
   served: { readonly began: number; readonly ended: number } | undefined;
+  /** The packages that were loaded while the store opened. */
+  loads?: PackageLoads;
 }
 
 /** The deadline of an operation. It moves while the store serves the operations before it, as those wait for connections. */
@@ -102,10 +105,14 @@ class Operation extends WheelTimer implements KvOptions {
   }
 
   fire(): void {
-    const { url, wheel, served } = this.#store;
+    const { url, wheel, served, loads } = this.#store;
     // For an operation in a queue, the timeout starts again with each response to an earlier operation.
     const isQueued = served !== undefined && served.began <= this.#began + QUEUED;
-    const heard = Math.max(this.#progressedAt, isQueued ? served.ended : -Infinity);
+    const heard = Math.max(
+      this.#progressedAt,
+      isQueued ? served.ended : -Infinity,
+      loads?.lastActive ?? -Infinity,
+    );
     const later = Math.min(heard + PATIENCE, this.#began + this.#remaining);
     if (later > this.at) return wheel.set(this, later);
     const doubt = READS.test(this.name ?? "") ? "" : ". If this was a write, it may still happen";
@@ -256,6 +263,7 @@ export class Store {
   async #open(): Promise<Kv> {
     const { kind, ...choice } = this.#kind;
     const { unsharedFiles } = partsOf(this.#context);
+    using _loads = this.#waiting.loads = new PackageLoads(this.#context.system.clock);
     if (/^sqlite:?$/.test(this.#given)) {
       this.#context.use(localStore);
       unsharedFiles?.use("store");
@@ -275,18 +283,17 @@ export class Store {
       });
     }
     // Only durable entries outlast the version that wrote them.
-    const kv = withAbilityChecks(
-      opened.can.durable
-        ? withFormatChecks(opened, {
-          url: this.url,
-          clock,
-          closing: this.#closing,
-          recent: this.recent.bind(this),
-          isBilled: this.isBilled,
-        })
-        : opened,
-    );
-    for (const part of [opened, kv]) unsharedFiles?.attachTo(part);
+    const checked = opened.can.durable
+      ? withFormatChecks(opened, {
+        url: this.url,
+        clock,
+        closing: this.#closing,
+        recent: this.recent.bind(this),
+        isBilled: this.isBilled,
+      })
+      : opened;
+    const kv = withAbilityChecks(checked);
+    for (const part of [opened, checked, kv]) unsharedFiles?.attachTo(part);
     this.#outbox.opened(kv);
     return this.#kv = kv;
   }

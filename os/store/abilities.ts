@@ -5,11 +5,23 @@
  */
 
 import { MuonError } from "../../runtime/model/errors.ts";
+import { unsharedFilesOf } from "../../runtime/system/unshared_files.ts";
 import { type Db, DB_METHODS } from "./db.ts";
 import type { Kv, KvAbilities } from "./kv.ts";
 
-/** The built-in stores with servers or files that have all abilities. */
-export const COMPLETE = "sqlite, postgres, mysql, redis, etcd, consul or nats";
+/**
+ * Returns the built-in stores that have all abilities, for advice.
+ *
+ * @param kv The store in use. SQLite is named only if its process is known to be meant for one host.
+ */
+export function completeStores(kv?: object): string {
+  return `${sqliteFor(kv)}postgres, mysql, redis, etcd, consul or nats`;
+}
+
+/** Returns `sqlite, ` to begin a list of stores, or nothing if the process of a store may be meant for several hosts. */
+export function sqliteFor(kv: object | undefined): string {
+  return kv !== undefined && unsharedFilesOf(kv) === undefined ? "sqlite, " : "";
+}
 
 /** The methods that only some stores have. */
 const OPTIONAL = ["dump", "migrate", "ready", "addUnique", "listUnique", "dropUnique", ...DB_METHODS];
@@ -40,7 +52,7 @@ const PARTS: Readonly<Record<string, string>> = {
  */
 export function cannot(store: string, ability: keyof typeof LACKS | "steps"): MuonError {
   const lack = ability === "steps" ? "cannot change several keys at once" : LACKS[ability];
-  return unimplemented(`The store ${store} ${lack}. Choose ${COMPLETE}`);
+  return unimplemented(`The store ${store} ${lack}. Choose ${completeStores()}`);
 }
 
 /** Returns why a store cannot keep muon's own buckets, or `undefined` if it can. */
@@ -59,14 +71,17 @@ export function weaknessOf(can: KvAbilities): string | undefined {
  * @param key A key or a prefix.
  * @throws {MuonError} `unimplemented`, if it is in one of muon's own buckets, and the store is not fit for those.
  */
-export function checkKeeps({ name, can }: Pick<Kv, "name" | "can">, key: string): void {
+export function checkKeeps(kv: Pick<Kv, "name" | "can">, key: string): void {
+  const { name, can } = kv;
   if (keeps({ can }, key)) return;
   const bucket = partOf(key)!;
   const weakness = weaknessOf(can);
   const chosenBy = bucket === "muon.jobs" ? "muon.locks" : bucket;
   const how = bucket === "muon.outbox" ? "the bucket that publishes" : `them: --kv ${chosenBy}=URL`;
   throw unimplemented(
-    `The store ${name} ${weakness}, so it cannot keep ${PARTS[bucket]}. Choose ${COMPLETE} for ${how}`,
+    `The store ${name} ${weakness}, so it cannot keep ${PARTS[bucket]}. Choose ${
+      completeStores(kv)
+    } for ${how}`,
   );
 }
 

@@ -9,7 +9,7 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { iterateUntil, untilAborted } from "../../runtime/util/async.ts";
 import { concat, text, utf8 } from "../../runtime/util/bytes.ts";
-import { cannot, refused } from "./abilities.ts";
+import { cannot, completeStores, refused } from "./abilities.ts";
 import {
   bucketOf,
   byUtf8,
@@ -24,7 +24,6 @@ import {
   type KvWatchOptions,
 } from "./kv.ts";
 import { Watches, type WatchSession } from "./watches.ts";
-import { COMPLETE } from "./abilities.ts";
 
 /** Maximum size of what {@link VersionedKv} adds to a value, in bytes. */
 export const HEADER = 64;
@@ -130,7 +129,9 @@ export class VersionedKv implements Kv {
     if (steps.length > this.can.steps) {
       throw new MuonError(
         "unimplemented",
-        `The store ${this.name} cannot change ${steps.length} keys at once. Choose ${COMPLETE} with --kv`,
+        `The store ${this.name} cannot change ${steps.length} keys at once. Choose ${
+          completeStores(this)
+        } with --kv`,
         { id: "muon.kv" },
       );
     }

@@ -120,7 +120,7 @@ export function mayAcceptPattern({ name, can }: Pick<Broker, "name" | "can">): b
  *
  * @param ability The ability that is needed.
  * @param others Names of plugins that have it.
- * @param part The broker or the registry in use. If the files of its process are not shared, `sqlite` is left out.
+ * @param part The broker or the registry in use. If its process is meant for several hosts, brokers for one host are left out.
  *
  * @example
  * ```ts
@@ -132,9 +132,11 @@ export function brokersThat(
   others: readonly string[] = [],
   part?: object,
 ): string {
-  const sharesFiles = part === undefined || unsharedFilesOf(part) === undefined;
+  const isOnOneHost = part === undefined || unsharedFilesOf(part) === undefined;
   const own = Object.keys(BROKER_ABILITIES)
-    .filter((name) => BROKER_ABILITIES[name]![ability] && (sharesFiles || name !== "sqlite"));
+    .filter((name) =>
+      BROKER_ABILITIES[name]![ability] && (isOnOneHost || (name !== "sqlite" && name !== "memory"))
+    );
   const able = [...own, ...others].map((name) => `${name} (--broker ${name})`);
   return able.length === 0 ? "" : `; these brokers can: ${able.join(", ")}`;
 }

@@ -35,6 +35,8 @@ export interface Routes {
   find(topic: string): Broker | undefined;
   /** Returns the topics and patterns that are listed for an external broker. No pattern covers `muon.>`. */
   topicsOf(broker: Broker): readonly string[];
+  /** Loads the packages that the brokers of some topics need. It connects to none of them. */
+  loadClientsOf(topics: readonly string[]): Promise<void>;
   /** Returns the dead letters of some of these brokers as one list. */
   lettersOf(brokers: readonly Broker[]): DeadLetters;
   /** Asks the process's own broker what it still has of external topics. */

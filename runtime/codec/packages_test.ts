@@ -40,7 +40,7 @@ for (const [name, codec] of Object.entries({ msgpack, bson })) {
       const create = name === "msgpack" ? createMsgpackCodec : createBsonCodec;
       await assert.rejects(
         create({ load }),
-        /needs the package (\S+)\. Run: npm install \1 \(or bun add \1,/,
+        /needs the package (\S+)\. Run: (?:npm install|bun add) \1 /,
       );
     });
 

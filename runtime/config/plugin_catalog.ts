@@ -24,6 +24,7 @@ import {
   pluginProblem,
   splitUrl,
 } from "../plugin/plugin.ts";
+import { installCommand } from "../system/installer.ts";
 import { failedImport } from "../system/system_error.ts";
 
 const loaded = new WeakMap<PluginLoader, PluginDefinition>();
@@ -54,6 +55,8 @@ export interface BuiltIn {
   readonly reserved?: Readonly<Partial<Record<PluginKind, readonly string[]>>>;
   /** Names that still work and are not listed. A program's own plugin wins over them. @default {none} */
   readonly deprecated?: Readonly<Partial<Record<PluginKind, Readonly<Record<string, PluginLoader>>>>>;
+  /** Load the packages of the brokers that external topics can use, without connecting. @default {none} */
+  readonly clientLoaders?: Readonly<Record<string, ClientLoader>>;
   /** Names of the load balancing strategies. They are not plugins, because a single call can choose one, too. */
   readonly strategies: readonly string[];
   /** Default names. The default broker depends on the registry: see `brokerFor`. */
@@ -63,6 +66,11 @@ export interface BuiltIn {
   /** Transports that share a service's port, in the order in which callers prefer them. A service has all or none. */
   readonly sharedPort: readonly string[];
 }
+
+/** Loads the packages that a broker needs for an address. */
+type ClientLoader = (
+  options: { readonly address: string | undefined; readonly platform: Platform },
+) => Promise<unknown>;
 
 /** All kinds of plugin that are chosen by name. */
 export const CHOICE_KINDS: readonly ChoiceKind[] = ["registry", "broker", "transport", "selector"];
@@ -293,7 +301,7 @@ function unknown(
 ): TypeError {
   const meant = didYouMean(name, names);
   // A plain word, such as "consul", is most likely an unrelated package on npm.
-  const install = /^@|muon/.test(name) ? `: npm install ${name}` : "";
+  const install = /^@|muon/.test(name) ? `: ${installCommand([name])}` : "";
   const hint = name === "https"
     ? `. "https:" is reserved: muon loads no code from the network`
     : PACKAGE.test(name)

@@ -36,7 +36,7 @@ import { TRACE_PAYLOADS } from "../model/span.ts";
 import { Payloads } from "../tracing/payloads.ts";
 import { Recorder } from "../tracing/recorder.ts";
 import { scopeRunner } from "../system/scopes.ts";
-import { hasUnsharedFiles, UnsharedFiles } from "../system/unshared_files.ts";
+import { hasUnsharedFiles, spansHosts, UnsharedFiles } from "../system/unshared_files.ts";
 
 const loadResolvedName = loadOnce(() => import("./resolved_name.ts"));
 
@@ -104,8 +104,9 @@ export async function assemble(
     const transports = await createTransports(transport, { parts, builtIn });
     const made = await parts.create("broker", broker, { chosen: options.broker !== undefined });
     const routed = await withExternalTopics(made, { options, parts, context });
-    const unsharedFiles = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn })
-      ? new UnsharedFiles(log, system.platform)
+    const isUnshared = hasUnsharedFiles(system.platform, { registry, listensOn: context.listensOn });
+    const unsharedFiles = isUnshared || spansHosts(registry)
+      ? new UnsharedFiles(isUnshared ? log : undefined, system.platform)
       : undefined;
     for (const part of [registry, made, routed, ...brokersIn(routed)]) unsharedFiles?.attachTo(part);
     // Earlier releases in the same process keep objects with other members under other names.
@@ -181,9 +182,13 @@ async function withExternalTopics(
       const settings = { address, [EXTERNAL]: external };
       return await parts.open({ plugin, settings } as ConfiguredPlugin<"broker">, { chosen: true, signal });
     });
+  const loadClient: RouteOptions["loadClient"] = ({ name, address }) =>
+    importApart(async () => await builtIn.clientLoaders?.[name]?.({ address, platform }), clock);
   const isTest = sandbox !== undefined || platform.runtime === "virtual";
   try {
-    return parts.own(routeTopics(own, { urls, clock, connect: isTest ? undefined : connect }));
+    return parts.own(
+      routeTopics(own, { urls, clock, ...isTest ? { connect: undefined } : { connect, loadClient } }),
+    );
   } catch (error) {
     throw origins.wrong(["externalTopics"], messageOf(error));
   }

@@ -8,6 +8,7 @@ import { messageOf, MuonError } from "../model/errors.ts";
 import type { Timer } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
+import { PackageError } from "../system/packages.ts";
 import { StartError } from "../system/start_error.ts";
 import { METHODS } from "../config/check_options.ts";
 import type {
@@ -18,7 +19,7 @@ import type {
   PluginKinds,
 } from "../plugin/plugin.ts";
 import { isPromise } from "../util/async.ts";
-import { type Deadline, deadlineIn, until } from "./phases.ts";
+import { type Deadline, deadlineAfterLoads, deadlineIn, until } from "./phases.ts";
 
 /** How long a plugin may take to create its implementation, in ms. */
 const CREATE_TIMEOUT = 30_000;
@@ -118,7 +119,7 @@ export async function createPart<K extends PluginKind>(
     // On the edge, each request creates its parts, and most of them need no timers.
     if (!isPromise(creating)) part = creating as PluginKinds[K];
     else {
-      deadline = deadlineIn(clock, CREATE_TIMEOUT);
+      deadline = deadlineAfterLoads(clock, CREATE_TIMEOUT);
       silence = clock.after(
         CREATE_SILENCE,
         () => log.warn(`still waiting for ${what.replace("The", "the")} to start`),
@@ -132,6 +133,10 @@ export async function createPart<K extends PluginKind>(
       throw new StartError(`${what} did not start within ${CREATE_TIMEOUT / 1_000} seconds`);
     }
     log.debug("plugin failed to start", { plugin: plugin.name, error: cause });
+    // Deno KV's error begins with its cure.
+    if (cause instanceof MuonError && cause.cause instanceof PackageError && plugin.kind === "registry") {
+      throw cause;
+    }
     throw new StartError(`${what} failed to start: ${messageOf(cause)}`, { cause });
   } finally {
     deadline?.[Symbol.dispose]();

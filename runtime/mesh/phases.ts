@@ -7,6 +7,7 @@
 import { untilAborted } from "../util/async.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Logger } from "../system/log.ts";
+import { PackageLoads } from "../system/package_loads.ts";
 
 /** Time after which a phase logs what it is still waiting for, in ms. */
 const SILENCE = 3_000;
@@ -35,6 +36,24 @@ export function deadlineIn(clock: Clock, ms: number): Deadline {
   const controller = new AbortController();
   const timer = clock.after(ms, () => controller.abort(), { background: false });
   return { signal: controller.signal, [Symbol.dispose]: () => timer.cancel() };
+}
+
+/** As {@link deadlineIn}, for work that may load an optional package. The time counts from the end of that load. */
+export function deadlineAfterLoads(clock: Clock, ms: number): Deadline {
+  const controller = new AbortController();
+  const loads = new PackageLoads(clock);
+  let timer = clock.after(ms, function check(): void {
+    const left = loads.lastActive + ms - clock.now();
+    if (left > 0) timer = clock.after(left, check, { background: false });
+    else controller.abort();
+  }, { background: false });
+  return {
+    signal: controller.signal,
+    [Symbol.dispose](): void {
+      timer.cancel();
+      loads[Symbol.dispose]();
+    },
+  };
 }
 
 /**

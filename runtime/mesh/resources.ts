@@ -18,11 +18,12 @@ import { IGNORED_CHANGES, isOnlyBound, REPLACES, resourceProblem } from "../mode
 import type { PluginLoader } from "../config/plugin_catalog.ts";
 import { captureContext, type RunInContext } from "../system/async_context.ts";
 import { neverConnected } from "../system/fetch.ts";
+import { hideQueryValues } from "../system/error_texts.ts";
 import { StartError } from "../system/start_error.ts";
 import { isPromise } from "../util/async.ts";
 import { createPart, type PartContext } from "./create_plugin.ts";
 import { OWN_PARTS, type OwnParts } from "./own_parts.ts";
-import { deadlineIn, until } from "./phases.ts";
+import { deadlineAfterLoads, until } from "./phases.ts";
 import { RunningChecks } from "./running_checks.ts";
 import { outsideOfTime } from "../system/clock.ts";
 
@@ -126,7 +127,7 @@ export class Resources implements AsyncDisposable {
     const { system: { clock }, log } = this.#options.plugins;
     this.#isStarting = true;
     await Promise.all(resources.map(async (resource) => {
-      using deadline = deadlineIn(clock, READY_TIMEOUT);
+      using deadline = deadlineAfterLoads(clock, READY_TIMEOUT);
       try {
         await until(AbortSignal.any([signal, deadline.signal]), this.check(resource));
       } catch (error) {
@@ -134,7 +135,9 @@ export class Resources implements AsyncDisposable {
         const late = deadline.signal.aborted;
         if (!late && isMistake(error)) {
           log.debug("resource failed to open", { resource: resource.name, error });
-          throw new StartError(`The resource "${resource.name}" cannot be used: ${reasonOf(error)}`, {
+          // muon's own advice may show the form of a query.
+          const reason = error instanceof StartError ? reasonOf(error) : hideQueryValues(reasonOf(error));
+          throw new StartError(`The resource "${resource.name}" cannot be used: ${reason}`, {
             cause: error,
           });
         }

@@ -267,3 +267,17 @@ describe("use", () => {
     await service.stop();
   });
 });
+
+test("the error of a resource that ends the start has no value of a URL's query", async () => {
+  const open = () => Promise.reject(new TypeError("GET https://maps.example/v1?key=SECRET failed"));
+  await using service = createService({
+    name: "shop",
+    registry: "memory",
+    log: SILENT,
+    uses: [{ name: "maps", open }],
+  });
+  await assert.rejects(
+    service.start(),
+    /"maps" cannot be used: GET https:\/\/maps\.example\/v1\?key=\[redacted\] failed/,
+  );
+});

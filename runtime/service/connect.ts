@@ -18,6 +18,7 @@ import { warnOfProject } from "./project_warning.ts";
 import { checkTls } from "./tls.ts";
 import { renewTls, tlsReader } from "./tls_renewal.ts";
 import { checkWaiting, waitForServices } from "./wait_for.ts";
+import { failedStart } from "../system/deno_permissions.ts";
 import { warnOfMisspelt } from "./variable_reports.ts";
 
 /**
@@ -71,7 +72,7 @@ export async function openMesh(
     system,
     origins,
     openedRegistry,
-  });
+  }).catch(failedStart);
   for (const note of notes) components.log.info(note);
   for (const warning of warnings) components.log.warn(warning);
   warnOfMisspelt(how.settings.variables, components.log);

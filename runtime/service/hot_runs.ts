@@ -5,6 +5,7 @@
  * @module
  */
 
+import type { Logger } from "../system/log.ts";
 import type { System } from "../system/platform.ts";
 import { sharedBy } from "../util/shared.ts";
 
@@ -20,6 +21,17 @@ export interface HotRun {
   isInterrupted(): boolean;
   /** Stops it. Never rejects. */
   stop(): Promise<unknown>;
+}
+
+/** Warns once in a process. A `run` cannot see whether its caller awaits it. */
+export function warnOfHeldChanges({ clock }: System, log: Logger): void {
+  sharedBy(clock, "hot warning", () => {
+    log.warn(
+      "under bun --hot, changes will not be loaded while await run(…) waits at the top level of a module; " +
+        "use bun --watch or muon dev",
+    );
+    return {};
+  });
 }
 
 /** Stops the runs that a new run replaces. */

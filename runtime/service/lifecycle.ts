@@ -6,6 +6,7 @@
 
 import { MuonError } from "../model/errors.ts";
 import { warnOfMistakes } from "../server/edition_rows.ts";
+import { failedStart } from "../system/deno_permissions.ts";
 import { formatFor } from "../system/log.ts";
 import type { Platform } from "../system/platform.ts";
 import { bannerOf } from "./banner.ts";
@@ -105,7 +106,7 @@ export class Lifecycle {
     this.#state = "starting";
     return this.#starting = this.#start(line).catch((error) => {
       if (this.#state === "starting") this.#state = "stopped";
-      throw error;
+      failedStart(error);
     });
   }
 

@@ -24,7 +24,7 @@ import { MuonError } from "../model/errors.ts";
 import { checkMergeable, mergeDefinitions } from "../model/merge_definitions.ts";
 import { openRowsOf } from "../server/edition_rows.ts";
 import { importApart } from "../system/async_context.ts";
-import { loggerFor } from "../system/log.ts";
+import { type Logger, loggerFor } from "../system/log.ts";
 import type { ModuleLoading, System } from "../system/platform.ts";
 import type { Registry } from "../registry/registry.ts";
 import type { Resource } from "../model/resource.ts";
@@ -335,7 +335,8 @@ export class ServiceCore implements Service {
       calls: () => this.#life.parts?.server.inflight ?? 0,
     });
     if ((platform as ModuleLoading).reloadsInPlace) {
-      await this.#replaceEarlierRuns(system, signals);
+      const { log, logLevel: level } = withSettings(this.#options, settings);
+      await this.#replaceEarlierRuns(system, { signals, log: loggerFor(system, { log, level, format }) });
       if (this.#life.state === "stopped") return;
     }
     try {
@@ -352,14 +353,19 @@ export class ServiceCore implements Service {
     }
   }
 
-  async #replaceEarlierRuns(system: System, signals: StopSignals): Promise<void> {
+  async #replaceEarlierRuns(
+    system: System,
+    { signals, log }: { readonly signals: StopSignals; readonly log: Logger },
+  ): Promise<void> {
     const services = this.#handled.length > 0
       ? this.#handled.map(({ definition }) => definition.name)
       : [this.#options.name];
     const stop = (): Promise<void> =>
       this.stop().catch((error) => this.#life.parts?.components.log.warn("failed while stopping", { error }));
     this.#hotRun = { evaluation: ServiceCore, services, stop, isInterrupted: () => signals.hasArrived };
-    await (await import("./hot_runs.ts")).replaceEarlierRuns(system, this.#hotRun);
+    const { replaceEarlierRuns, warnOfHeldChanges } = await import("./hot_runs.ts");
+    warnOfHeldChanges(system, log);
+    await replaceEarlierRuns(system, this.#hotRun);
   }
 
   async #act(system: System, settings: Settings): Promise<unknown> {

@@ -27,7 +27,7 @@ import { type OpsOptions, scrape } from "../server/ops.ts";
 import { Neighbour } from "../mesh/neighbours.ts";
 import { SERVICE_DEFAULTS } from "../config/options.ts";
 import { renewTls } from "./tls_renewal.ts";
-import { closeAll, type Deadline, deadlineIn, Phases } from "../mesh/phases.ts";
+import { closeAll, type Deadline, deadlineIn, Phases, until } from "../mesh/phases.ts";
 import { warnOfMesh } from "./mesh_warnings.ts";
 import { debugInfoOf, readinessOf, wasReady } from "./node_report.ts";
 import type { ServiceRuntimeOptions } from "./start_options.ts";
@@ -234,6 +234,12 @@ export class ServiceRuntime implements ServiceParts {
         this.how.handled.map(({ definition }) => definition),
       );
     }
+    const routes = routesOf(this.components.broker);
+    // The broker of an external topic connects only after the port has opened. A missing package must fail before.
+    const topics = this.how.handled.flatMap(({ definition }) =>
+      definition.subscriptions.map(({ topic }) => topic)
+    );
+    if (routes !== undefined) await until(signal, routes.loadClientsOf(topics));
     // The first request may call another service of this process, which the registry does not know yet.
     this.components.within?.neighbours.started.add(this.#asNeighbour(this.components.within));
     await phases.do("listening", () => this.ports.listen(signal));
@@ -276,7 +282,7 @@ export class ServiceRuntime implements ServiceParts {
       signal: this.#stopping.signal,
     });
     const { system, options: { tls }, origins, readTls } = this.how;
-    void routesOf(broker)?.warnOfLeftEvents({ log: this.components.log, files: system.platform.files });
+    void routes?.warnOfLeftEvents({ log: this.components.log, files: system.platform.files });
     if (tls === undefined || readTls === undefined) return;
     const hosts = () => this.ports.hosts;
     this.#closing.push(renewTls({ system, log: this.components.log, origins, tls, read: readTls, hosts }));

@@ -7,6 +7,8 @@
 import { messageOf, valueText } from "../model/errors.ts";
 import { unknownName } from "../util/suggest.ts";
 import { importApart } from "./async_context.ts";
+import { installCommand } from "./installer.ts";
+import { trackLoad } from "./package_loads.ts";
 import { StartError } from "./start_error.ts";
 
 /** The packages that {@link loadPackage} loads. Each is an optional peer dependency. */
@@ -106,7 +108,7 @@ export async function loadPackage<T>(
   },
 ): Promise<T> {
   try {
-    const module = await (provided.get(name) ?? importApart(() => load(name)));
+    const module = await trackLoad(Promise.resolve(provided.get(name) ?? importApart(() => load(name))));
     if (isPlaceholder(module)) throw new Error(`The bundler has not found the package "${name}"`);
     return module as T;
   } catch (cause) {
@@ -115,8 +117,7 @@ export async function loadPackage<T>(
     const wanted = version === undefined ? name : `${name}@${version}`;
     throw new PackageError(
       `${neededBy} needs the package ${name}${isAbsent ? "" : `, which cannot be loaded (${reason})`}. ` +
-        `Run: npm install ${wanted} (or bun add ${wanted}, or deno add npm:${wanted}) where muon is installed, with -g for a global command. ` +
-        "If this program is a binary or a bundle, then build it again",
+        `Run: ${installCommand([wanted])} (for a binary or a bundle, then build it again)`,
       { cause },
     );
   }

@@ -431,6 +431,8 @@ export interface ModuleLoading {
   readonly reloadsInPlace?: boolean;
   /** Loads the code that opens connections, on a runtime that never repeats an import that has failed. @default {none} */
   readonly loadDialers?: (() => Promise<unknown> | "later") | undefined;
+  /** Loads the package that `openDenoKv` needs, and fails as that function does. @default {it needs no package} */
+  readonly loadDenoKv?: (() => Promise<unknown>) | undefined;
 }
 
 /** What muon's own platforms say about a file that is open. Its `identity` changes with each write on some volumes. */

@@ -1,6 +1,6 @@
 /**
- * What a process does if its own settings show that other processes cannot read its files: it warns when it uses a
- * default file, and its errors advise no SQLite.
+ * What a process does if its own settings show that it is meant for several hosts: its errors advise no SQLite. If other
+ * hosts can reach it already, it also warns when it uses a default file.
  *
  * @module
  */
@@ -27,17 +27,18 @@ export const UNSHARED_WARNINGS: ReadonlyMap<string, string> = new Map([
 export class UnsharedFiles {
   /** Keys of {@link UNSHARED_WARNINGS}. */
   readonly used: Set<string> = new Set();
-  readonly #log: Logger;
+  readonly #log: Logger | undefined;
   readonly #platform: Pick<Platform, "env">;
 
-  constructor(log: Logger, platform: Pick<Platform, "env">) {
+  /** @param log `undefined` if the files are still shared, so that their use is no problem. */
+  constructor(log: Logger | undefined, platform: Pick<Platform, "env">) {
     this.#log = log;
     this.#platform = platform;
   }
 
   /** Reports the use of a default file. The first use logs a warning. */
   use(file: "store" | "broker"): void {
-    if (this.used.has(file)) return;
+    if (this.#log === undefined || this.used.has(file)) return;
     this.used.add(file);
     this.#log.warn(isOnDenoDeploy(this.#platform) ? warningOnDenoDeploy(file) : UNSHARED_WARNINGS.get(file)!);
   }
@@ -60,7 +61,7 @@ function warningOnDenoDeploy(file: "store" | "broker"): string {
 
 const BY_PART = /* @__PURE__ */ new WeakMap<object, UnsharedFiles>();
 
-/** Returns the unshared files of the process that has a part; `undefined` if its files may be shared. */
+/** Returns the unshared files of the process that has a part; `undefined` if it is meant for one host. */
 export function unsharedFilesOf(part: object): UnsharedFiles | undefined {
   return BY_PART.get(part);
 }
@@ -72,13 +73,19 @@ export function unsharedFilesOf(part: object): UnsharedFiles | undefined {
  */
 export function hasUnsharedFiles(
   platform: Pick<Platform, "env">,
-  { registry: { name, address = "" }, listensOn }: {
+  { registry, listensOn }: {
     readonly registry: { readonly name: string; readonly address?: string | undefined };
     readonly listensOn: string | undefined;
   },
 ): boolean {
   // The kubelet sets its variable in every container.
   if (platform.env("KUBERNETES_SERVICE_HOST") || isOnDenoDeploy(platform)) return true;
-  const isForOneHost = name === "file" || name === "memory" || name === "denokv" && !/^https?:/.test(address);
-  return !isForOneHost && listensOn !== undefined && !isLoopback(listensOn);
+  return spansHosts(registry) && listensOn !== undefined && !isLoopback(listensOn);
+}
+
+/** Whether a registry is meant for several hosts. */
+export function spansHosts(
+  { name, address = "" }: { readonly name: string; readonly address?: string | undefined },
+): boolean {
+  return name !== "file" && name !== "memory" && (name !== "denokv" || /^https?:/.test(address));
 }

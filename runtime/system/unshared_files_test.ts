@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { after, test } from "node:test";
 import { z } from "zod";
 import { connect, createService, jsonLogger, system } from "../../mod.ts";
-import { kv, table } from "../../os/mod.ts";
+import { kv, lock, table } from "../../os/mod.ts";
 import { runMuon } from "../../tests/support/command.ts";
 import { createMemoryRegistry } from "../registry/memory.ts";
 import { hasUnsharedFiles } from "./unshared_files.ts";
@@ -111,9 +111,16 @@ test("an explicit path silences the warnings", async () => {
   assert.deepEqual(warned(), []);
 });
 
-test("errors advise sqlite only where files may be shared", async () => {
-  for (const variables of [{}, POD]) {
+test("errors advise sqlite only in a process that is meant for one host", async () => {
+  for (
+    const [variables, registry, isForOneHost] of [[{}, "memory", true], [POD, "memory", false], [
+      {},
+      "gossip",
+      false,
+    ]]
+  ) {
     const { options } = await processWith({ ...variables, MUON_BROKER: "http", MUON_KV: "ring:" });
+    Object.defineProperty(options.registry, "name", { value: registry });
     await using service = createService({ ...options, name: "stock" })
       .subscribe("a", () => {}, { queue: "stock", durable: true });
     await using mesh = await connect(options);
@@ -123,11 +130,13 @@ test("errors advise sqlite only where files may be shared", async () => {
       () => Array.fromAsync(mesh.read("a")),
       () => mesh.broker.subscribe("a", () => {}, { durable: true }),
       () => Array.fromAsync(mesh.use(table("books", z.object({ title: z.string() }))).find({})),
+      () => mesh.use(lock("stock")).acquire(),
     ];
     for (const fail of failures) {
       const message = await Promise.resolve().then(fail).then(() => "no error", (error) => error.message);
       assert.match(message, /postgres/);
-      assert.equal(message.includes("sqlite"), variables !== POD, message);
+      assert.equal(message.includes("sqlite"), isForOneHost, message);
+      if (!isForOneHost) assert.doesNotMatch(message, /memory/);
     }
   }
 });

@@ -44,7 +44,10 @@ for (const [bundler, { build, run, outside }] of Object.entries(BUNDLERS)) {
       const failed: Record<string, string> = JSON.parse(output);
       assert.deepEqual(Object.keys(failed), installed ? outside : USED, output);
       for (const [name, error] of Object.entries(failed)) {
-        assert.ok(error.includes(`needs the package ${name}. Run: npm install ${name}`), error);
+        const advice = bundler === "deno" && name === "@deno/kv"
+          ? "Run Deno with --unstable-kv"
+          : `needs the package ${name}. Run: ${bundler === "bun" ? "bun add" : "npm install"} ${name}`;
+        assert.ok(error.includes(advice), error);
       }
     });
   }

@@ -81,6 +81,72 @@ for (const port of [${ports}]) createService({ name: "hot", address: ":" + port,
   }
   assert.equal(await bun.stop("SIGINT"), 0);
   assert.deepEqual([count("down"), count("ended")], [count("up"), 2]);
+  assert.equal(
+    bun.stderr.match(/changes will not be loaded.*bun --watch or muon dev/g)?.length,
+    1,
+    bun.stderr,
+  );
+});
+
+test("without a permission, Deno's first error has all flags that the start needs", async () => {
+  await project.write(
+    "denied.js",
+    `import { createService } from "@muon/muon";
+await createService({ name: "shop" }).subscribe("a", () => {}, { queue: "q" }).run();`,
+  );
+  const flags = [];
+  for (const granted of ["", "-SERW", "-NSE"]) {
+    const output = await project.sh(`! deno run --no-prompt ${granted} denied.js 2>&1`);
+    assert.equal(output.trim().split("\n").length, 1, output);
+    flags.push(/Run Deno with -A, .*: ((?:--allow-\w+ )+)/.exec(output)[1]);
+  }
+  await using service = project.start(`deno run --no-prompt ${flags[0]} denied.js`);
+  await service.ready(/muon: shop/);
+  assert.equal(new Set(flags).size, 1);
+});
+
+for (
+  const [runtime, advice] of [["deno run -A", /^Run Deno with --unstable-kv/], [
+    "node",
+    /Run: npm install @deno\/kv@/,
+  ]]
+) {
+  test(`${runtime}: without Deno KV, a start fails with one line and opens no port, and a caller connects`, async () => {
+    await project.write(
+      "denokv.js",
+      `import { connect, createService } from "@muon/muon";
+await (await connect({ registry: "denokv", logLevel: "error" }))[Symbol.asyncDispose]();
+console.log("connected");
+await createService({ name: "shop", registry: "denokv", logFormat: "text", beforeStart: () => console.log("next") }).run();`,
+    );
+    await using service = project.start(`${runtime} denokv.js`);
+    assert.equal(await service.exited, 1);
+    assert.equal(service.stdout, "connected\n");
+    assert.match(service.stderr, /^.*\n$/);
+    assert.match(service.stderr, advice);
+  });
+}
+
+test("without the client of an external topic, a subscriber fails before its port opens", async () => {
+  const clients = {
+    kafka: "@platformatic/kafka",
+    rabbitmq: "amqplib",
+    nats: "@nats-io/transport-node",
+    jetstream: "@nats-io/transport-node",
+  };
+  await project.write(
+    "external.js",
+    `import { createService, SILENT } from "@muon/muon";
+for (const broker of ${JSON.stringify(Object.keys(clients))}) {
+  const options = { name: "shop", log: SILENT, externalTopics: { a: broker + "://127.0.0.1:1" } };
+  await using unused = createService(options);
+  await unused.start();
+  // A start that reached this address would fail for that.
+  const service = createService({ ...options, address: unused.address }).subscribe("a", () => {}, { queue: "q" });
+  console.log(await service.start().catch(({ message }) => /needs the package (\\S+)\\./.exec(message)?.[1] ?? message));
+}`,
+  );
+  assert.deepEqual((await project.sh("node external.js")).trim().split("\n"), Object.values(clients));
 });
 
 const hotService = (code, prefix = "") => `

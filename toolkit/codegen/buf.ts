@@ -8,6 +8,7 @@ import { execFile } from "node:child_process";
 import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import process from "node:process";
+import { installCommand } from "../../runtime/system/installer.ts";
 import { CommandError } from "../cli/command.ts";
 import { argumentsFor, RUNTIME_VARIABLES } from "../cli/dev/program.ts";
 
@@ -31,7 +32,7 @@ export function findTool(name: Tool): string {
     }
   }
   throw new CommandError(`The package @bufbuild/${name} is not installed`, {
-    next: "npm install --save-dev @bufbuild/buf @bufbuild/protoc-gen-es",
+    next: installCommand(["@bufbuild/buf", "@bufbuild/protoc-gen-es"], { isDev: true }),
   });
 }
 

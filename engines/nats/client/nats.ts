@@ -125,8 +125,7 @@ export interface NatsOptions {
  * ```
  */
 export async function connectNats(options: NatsOptions): Promise<Nats> {
-  const written = options.address ?? (options.platform?.env("NATS_URL") || DEFAULT_SERVER);
-  const over = /(^|,)\s*wss?:\/\//i.test(written) ? "WebSocket" : "TCP";
+  const { written, over } = serversOf(options);
   const address = parseAddress(written, over === "TCP" ? FORM : WEB_SOCKET);
   // Another release in this process may share its connections, too. The number is that of the shape of `Shared`.
   const name = `nats 4 ${written}`;
@@ -304,6 +303,18 @@ async function openOver(over: keyof typeof OPEN, address: Address, options: Nats
     closed();
     throw error;
   }
+}
+
+function serversOf(
+  { address, platform }: Pick<NatsOptions, "address" | "platform">,
+): { readonly written: string; readonly over: keyof typeof OPEN } {
+  const written = address ?? (platform?.env("NATS_URL") || DEFAULT_SERVER);
+  return { written, over: /(^|,)\s*wss?:\/\//i.test(written) ? "WebSocket" : "TCP" };
+}
+
+/** Loads the package that {@link connectNats} needs for an address. */
+export async function loadNats(options: Pick<NatsOptions, "address" | "platform">): Promise<void> {
+  await loadLibrary(serversOf(options).over);
 }
 
 function loadLibrary(over: keyof typeof OPEN): Promise<Library> {

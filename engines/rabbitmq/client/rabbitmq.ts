@@ -93,14 +93,9 @@ export interface RabbitMqOptions {
   readonly silence?: number | undefined;
 }
 
-/**
- * Connects to RabbitMQ.
- *
- * @throws {StartError} If the package is not installed, the server refuses, or none responds within 15 seconds.
- */
-export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitMq> {
-  const { address, clock } = options;
-  const library = await loadPackage<Library>("amqplib", {
+/** Loads the package `amqplib`. */
+export function loadAmqp(): Promise<Library> {
+  return loadPackage<Library>("amqplib", {
     neededBy: "RabbitMQ",
     load: async () => {
       try {
@@ -110,6 +105,16 @@ export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitM
       }
     },
   });
+}
+
+/**
+ * Connects to RabbitMQ.
+ *
+ * @throws {StartError} If the package is not installed, the server refuses, or none responds within 15 seconds.
+ */
+export async function connectRabbitMq(options: RabbitMqOptions): Promise<RabbitMq> {
+  const { address, clock } = options;
+  const library = await loadAmqp();
   const rabbit = new RabbitMq(library, options);
   for (const deadline = clock.now() + START;; await sleep(clock, RECONNECT)) {
     try {

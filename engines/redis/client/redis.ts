@@ -4,6 +4,7 @@
  * @module
  */
 
+import { installCommand } from "../../../runtime/system/installer.ts";
 import type { Redis, RedisOptions } from "ioredis";
 import { messageOf, MuonError } from "../../../runtime/model/errors.ts";
 import { type Clock, sleep } from "../../../runtime/system/clock.ts";
@@ -152,7 +153,9 @@ export class RedisLink implements AsyncDisposable {
     // npm accepts version 5, so that a project that uses it for other things can install muon.
     if (new library.Redis({ lazyConnect: true }).options.protocol === undefined) {
       throw new PackageError(
-        "Redis needs ioredis 6 or later, for RESP3. Run: npm install ioredis@6. To keep your version, install ioredis6@npm:ioredis@6 " +
+        `Redis needs ioredis 6 or later, for RESP3. Run: ${
+          installCommand(["ioredis@6"])
+        }. To keep your version, install ioredis6@npm:ioredis@6 ` +
           "and pass it in the option packages: { ioredis }",
       );
     }

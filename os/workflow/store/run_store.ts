@@ -7,7 +7,7 @@
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { hasAt } from "../../../runtime/util/bytes.ts";
 import type { Store, StoreCall } from "../../kv/stores.ts";
-import { weaknessOf } from "../../store/abilities.ts";
+import { sqliteFor, weaknessOf } from "../../store/abilities.ts";
 import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";
 import { decode, encode, ERROR_ID, type Fact } from "../replay/facts.ts";
 import { decodeHead, encodeHead, type Head, indexValue, type StoredHead } from "./head.ts";
@@ -56,13 +56,16 @@ const NEEDS = { steps: 100, maxValue: 900_000 } as const;
 const JOURNAL_PAGE = 256;
 
 /** @throws {MuonError} `unimplemented`, if a store cannot keep workflows. */
-export function checkAbilities({ name, can }: Kv): void {
+export function checkAbilities(kv: Kv): void {
+  const { name, can } = kv;
   const weakness = weaknessOf(can) ?? (can.ranges !== true ? "cannot list ranges of keys" : undefined) ??
     (can.steps < NEEDS.steps || can.maxValue < NEEDS.maxValue ? "allows only small commits" : undefined);
   if (weakness === undefined) return;
   throw new MuonError(
     "unimplemented",
-    `The store ${name} ${weakness}, so it cannot keep workflows. Choose sqlite, postgres, mysql, redis or etcd for them: ` +
+    `The store ${name} ${weakness}, so it cannot keep workflows. Choose ${
+      sqliteFor(kv)
+    }postgres, mysql, redis or etcd for them: ` +
       "--kv muon.flow=URL",
     { id: ERROR_ID },
   );

@@ -19,6 +19,8 @@ export interface RouteOptions {
   readonly urls: Readonly<Record<string, string | undefined>>;
   /** Connects to a broker. `undefined`: the process's own broker carries all topics, as in a test. */
   readonly connect: ((destination: Destination, signal: AbortSignal) => Promise<Connected>) | undefined;
+  /** Loads the packages that `connect` needs. @default {it needs none} */
+  readonly loadClient?: ((destination: Destination) => Promise<unknown>) | undefined;
   /** Clock. */
   readonly clock: Pick<Clock, "wall">;
 }
@@ -28,7 +30,7 @@ export interface RouteOptions {
  *
  * @throws {TypeError} If a topic or a URL is invalid.
  */
-export function routeTopics(own: Broker, { urls, connect, clock }: RouteOptions): Broker {
+export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: RouteOptions): Broker {
   const table = new TopicTable(urls);
   const external = new Map(table.destinations.map((destination): [Destination | undefined, Broker] => [
     destination,
@@ -60,6 +62,11 @@ export function routeTopics(own: Broker, { urls, connect, clock }: RouteOptions)
     find,
     topicsOf: (broker) =>
       Object.keys(urls).filter((topic) => urls[topic] !== undefined && find(topic) === broker),
+    async loadClientsOf(topics) {
+      for (const destination of new Set(topics.map((topic) => table.find(topic)))) {
+        if (destination !== undefined) await loadClient?.(destination);
+      }
+    },
     lettersOf: (brokers) => new JoinedLetters(brokers, brokerOf),
     findLeftEvents: () => findLeftEvents(own, find),
     warnOfLeftEvents: (process) => warnOfLeftEvents(own, find, process),

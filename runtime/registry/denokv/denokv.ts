@@ -4,6 +4,7 @@
  * @module
  */
 
+import type { ModuleLoading, Platform } from "../../system/platform.ts";
 import { concat } from "../../util/bytes.ts";
 import { SILENT } from "../../system/log.ts";
 import type { DenoKvEntry, DenoKvKey } from "../../system/kv_store.ts";
@@ -184,15 +185,19 @@ export default definePlugin({
   kind: "registry",
   name: "denokv",
   namespaces: true,
-  create({ address, namespace, system, log }) {
-    const { openDenoKv } = system.platform;
+  create({ address, namespace, system, log, service }) {
+    const { openDenoKv, loadDenoKv } = system.platform as Platform & ModuleLoading;
     if (openDenoKv === undefined) throw new Error("this runtime has no Deno KV");
-    return createDenoKvRegistry({
-      system,
-      log,
-      namespace,
-      kv: openDenoKv,
-      ...(address === undefined ? {} : { address }),
-    });
+    const create = (): Registry =>
+      createDenoKvRegistry({
+        system,
+        log,
+        namespace,
+        kv: openDenoKv,
+        ...(address === undefined ? {} : { address }),
+      });
+    // A service cannot register without the package. A process that only calls may never ask its registry.
+    return loadDenoKv?.().then(create, (error) => service === undefined ? create() : Promise.reject(error)) ??
+      create();
   },
 }) as Plugin<"registry", Record<never, never>>;

@@ -419,7 +419,9 @@ test("a missing package causes an error that says how to install it", async () =
     registry.getService("greeter"),
     saying(
       "failed_precondition",
-      /needs the package @deno\/kv\. Run: npm install @deno\/kv@0\.14\.0 .* Deno with --unstable-kv needs no package/,
+      "Deno" in globalThis
+        ? /^Run Deno with --unstable-kv, [^@]*$/
+        : /needs the package @deno\/kv\. Run: (?:npm install|bun add) @deno\/kv@0\.14\.0 /,
     ),
   );
 });

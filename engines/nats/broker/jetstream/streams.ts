@@ -96,6 +96,20 @@ export interface JetStream {
   readonly layout: Layout;
 }
 
+/** Loads the package of JetStream. */
+export function loadJetStream(): Promise<typeof import("@nats-io/jetstream")> {
+  return loadPackage<typeof import("@nats-io/jetstream")>("@nats-io/jetstream", {
+    neededBy: "NATS",
+    load: async () => {
+      try {
+        return await import("@nats-io/jetstream");
+      } catch (error) {
+        rethrow(error);
+      }
+    },
+  });
+}
+
 /**
  * Opens JetStream on a connection.
  *
@@ -106,16 +120,7 @@ export async function openJetStream(
   namespace?: string,
   { isExternal = false }: { readonly isExternal?: boolean } = {},
 ): Promise<JetStream> {
-  const library = await loadPackage<typeof import("@nats-io/jetstream")>("@nats-io/jetstream", {
-    neededBy: "NATS",
-    load: async () => {
-      try {
-        return await import("@nats-io/jetstream");
-      } catch (error) {
-        rethrow(error);
-      }
-    },
-  });
+  const library = await loadJetStream();
   try {
     const manager = await patiently(() => library.jetstreamManager(nats.connection));
     return { layout: layoutOf(namespace, isExternal), client: library.jetstream(nats.connection), manager };

@@ -10,7 +10,7 @@ import { isLocked, LOCKED } from "../../../../runtime/registry/denokv/access.ts"
 import { sleep } from "../../../../runtime/system/clock.ts";
 import { type DenoKvStore, isRemoteKv } from "../../../../runtime/system/kv_store.ts";
 import type { Logger } from "../../../../runtime/system/log.ts";
-import type { System } from "../../../../runtime/system/platform.ts";
+import type { ModuleLoading, System } from "../../../../runtime/system/platform.ts";
 import type { KvChange, KvWatchOptions } from "../../kv.ts";
 import { HEADER, RANGE, type RangedBackend, type Versioned, VersionedKv } from "../../versioned.ts";
 import { Absences } from "./absences.ts";
@@ -113,7 +113,9 @@ export default definePlugin({
     const isFile = address !== undefined && !isRemote && address !== ":memory:";
     const isMissing = isFile && platform.files !== undefined &&
       await platform.files.stat(address) === undefined;
-    if (!isMissing) await connection.open();
+    // A missing file is opened by the first operation, whose time limit is not meant for loading a package.
+    if (isMissing) await (platform as ModuleLoading).loadDenoKv?.().catch(() => {});
+    else await connection.open();
     return new PatientKv(backendOf(connection, { namespace, system, log }), clock);
   },
 });
