@@ -9,8 +9,9 @@ import { resolve } from "node:path";
 import process from "node:process";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { CommandError } from "./command.ts";
-import { argumentsForWorker } from "./describe_worker.ts";
-import { argumentsFor, RUNTIME_VARIABLES } from "./dev/program.ts";
+import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
+import { runtimeFor } from "./dev/file_runtime.ts";
+import { argumentsFor, evalArguments, RUNTIME_VARIABLES, runtimeHint } from "./dev/program.ts";
 import { clean } from "./view/style.ts";
 
 /** How long a file has at least to describe its services, in ms. */
@@ -48,12 +49,15 @@ export async function describeFile<T>(
     MUON_BROKER: "memory",
     NO_COLOR: "1",
   };
+  const runtime = await runtimeFor(path, { signal, prelude: isWorker ? WORKER_PRELUDE : undefined });
   const patience = Math.max(PATIENCE, Math.ceil(timeout));
   const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
-    const args = isWorker ? argumentsForWorker(path) : [...argumentsFor(path), path, flag];
+    const args = isWorker
+      ? evalArguments(workerScript(path), { file: path, runtime })
+      : [...argumentsFor(path, runtime), path, flag];
     const options = { env, signal, killSignal: "SIGKILL", maxBuffer: Infinity } as const;
     let isOver = false;
-    const child = execFile(process.execPath, args, options, (_error, out, err) => {
+    const child = execFile(runtime.path, args, options, (_error, out, err) => {
       timer.cancel();
       done([out, err, isOver]);
     });
@@ -83,7 +87,9 @@ export async function describeFile<T>(
     ?.[1];
   if (reason !== undefined) {
     throw new CommandError(`${file} failed before it described its services: ${clean(reason)}`, {
-      next: `run ${file} with ${flag} to see the whole error`,
+      next: [runtimeHint(path, runtime) ?? [], `run ${file} with ${flag} to see the whole error`].flat().join(
+        ", or ",
+      ),
       status: "failed_precondition",
     });
   }

@@ -5,7 +5,6 @@
  */
 
 import { pathToFileURL } from "node:url";
-import { argumentsFor } from "./dev/program.ts";
 
 /** Stands in for the modules of workerd. The Worker gets no request, so its code needs only the names. */
 const PLATFORM =
@@ -23,9 +22,8 @@ ${
       .map((name) => `export class ${name} {}`).join("\n")
   }`;
 
-/** Returns the runtime's arguments for a script that prints the services of each `edge` that a file creates. */
-export function argumentsForWorker(path: string): readonly string[] {
-  const script = `const source = ${JSON.stringify(PLATFORM)};
+/** Code that lets a runtime import the modules of workerd. */
+export const WORKER_PRELUDE = `const source = ${JSON.stringify(PLATFORM)};
 const names = ["workers", "workflows", "sockets", "email"].map((name) => "cloudflare:" + name);
 globalThis.Bun?.plugin({
   name: "workerd",
@@ -34,11 +32,13 @@ globalThis.Bun?.plugin({
 process.getBuiltinModule("node:module").registerHooks?.({
   resolve: (name, context, next) =>
     names.includes(name) ? { url: "data:text/javascript," + encodeURIComponent(source), shortCircuit: true } : next(name, context),
-});
+});`;
+
+/** Returns a script that prints the services of each `edge` that a file creates. */
+export function workerScript(path: string): string {
+  return `${WORKER_PRELUDE}
 const edges = globalThis.muonDescribedEdges = [];
 await import(${JSON.stringify(pathToFileURL(path).href)});
 const services = edges.flatMap((describe) => describe());
 process.stdout.write("\\n" + JSON.stringify(services.length === 0 ? null : services) + "\\n", () => process.exit());`;
-  if ("Deno" in globalThis) return ["eval", script];
-  return [...argumentsFor(path), ..."Bun" in globalThis ? [] : ["--input-type=module"], "--eval", script];
 }

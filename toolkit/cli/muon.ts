@@ -17,7 +17,11 @@ if (isNode && (major < 22 || (major === 22 && minor < 18) || (major === 24 && mi
   );
   process.exit(2);
 }
-const [{ main }, { terminal }] = await Promise.all([import("./main.ts"), import("./terminal.ts")]);
+const [{ main }, { terminal }, { commandSystem }] = await Promise.all([
+  import("./main.ts"),
+  import("./terminal.ts"),
+  import("./command_system.ts"),
+]);
 // A registry's watch does not keep a process alive: Node would end it while it waits.
 setInterval(() => {}, 2 ** 30);
-process.exit(await main(process.argv.slice(2), terminal()));
+process.exit(await main(process.argv.slice(2), terminal(), { system: await commandSystem() }));

@@ -15,7 +15,7 @@ import { projectFiles } from "../project_defaults.ts";
 import { jsonLine } from "../view/json.ts";
 import { clean, styleOf } from "../view/style.ts";
 import { API_FLAGS } from "../api/flags.ts";
-import { runtimeHint } from "../dev/program.ts";
+import { FileRuntimes } from "../dev/file_runtime.ts";
 
 /** Pause after the files could not be read, in ms. */
 const RETRY = 100;
@@ -64,13 +64,19 @@ export default defineCommand({
     const files = await requireEntries(named, note);
     using watcher = new Watcher();
     await watcher.add({ files, folders: [process.cwd()] });
-    const workspace = new Workspace(watcher, { folder: process.cwd(), runtimeArgs: line.afterDashes });
+    const runtimes = new FileRuntimes({ runtimeArgs: line.afterDashes, signal: io.signal });
+    const workspace = new Workspace(watcher, {
+      folder: process.cwd(),
+      runtimeArgs: line.afterDashes,
+      runtimes,
+    });
     const editionHint = new EditionHint(io, line);
     await using supervisor = new Supervisor({
       registry,
       clock: line.system.clock,
       signal: io.signal,
       env: line.variables,
+      runtimes,
       runtimeArgs: line.afterDashes,
       output: io.json ? 2 : 1,
       brokenFile: (file) => workspace.brokenFile(file),
@@ -86,6 +92,7 @@ export default defineCommand({
       ? undefined
       : await (await import("../dev/servers.ts")).startDevServers(line, {
         web: addresses.web,
+        runtimes,
         note: (text) => writeNote(io, text),
         write: (text) => io.json ? io.err(text) : io.out(text),
         report: (event) => void (io.signal.aborted || report(io, event, { isGuess: false })),
@@ -129,7 +136,7 @@ function reportServers(io: Io, { web, api, paths }: DevServers): void {
 function report(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolean }): void {
   const file = relative("", event.file);
   const broken = event.event === "failed" && event.broken ? relative("", event.broken) : undefined;
-  if (io.json) return io.out(`${jsonLine({ ...event, file, ...broken && { broken } })}\n`);
+  if (io.json) return io.out(`${jsonLine({ ...event, hint: undefined, file, ...broken && { broken } })}\n`);
   const { green, red, yellow } = styleOf(io);
   const name = clean(file);
   if (event.event === "waiting") {
@@ -153,6 +160,5 @@ function report(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolea
   const rest = event.event === "failed" && event.running ? "; the old process keeps running" : "";
   io.err(`${red(event.event)}  ${name}: ${clean(event.detail)}${rest}\n`);
   io.err(`    → fix ${clean(broken ?? file)} and save it to start it again\n`);
-  const hint = event.event === "failed" && broken === undefined ? runtimeHint(event.file) : undefined;
-  if (hint !== undefined) io.err(`    → ${clean(hint)}\n`);
+  if (event.event === "failed" && event.hint !== undefined) io.err(`    → ${clean(event.hint)}\n`);
 }

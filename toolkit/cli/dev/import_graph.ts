@@ -15,7 +15,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import type { BuildFailure, Plugin } from "esbuild";
 import { isInside, isInstalled, realPath } from "./paths.ts";
-import { findPackage, RUNTIME_VARIABLES, tsconfigOfTsx } from "./program.ts";
+import { findPackage, OWN_RUNTIME, type Runtime, RUNTIME_VARIABLES, tsconfigOfTsx } from "./program.ts";
 
 /** What an entry file imports, also indirectly. */
 export interface ImportGraph {
@@ -30,6 +30,7 @@ export interface ImportGraph {
 /** One search for imports. */
 interface Search {
   readonly entry: string;
+  readonly runtime: Runtime;
   readonly runtimeArgs: readonly string[];
   /** Notes an imported file, and returns whether its own imports matter. */
   visit(file: string): boolean;
@@ -48,7 +49,11 @@ const ANY_EXPORTS = 'export * from "node:fs"; export default 0;';
  *
  * @param runtimeArgs The arguments with which the runtime runs the file, such as `--conditions` or Deno's `--config`.
  */
-export async function importGraph(file: string, runtimeArgs: readonly string[] = []): Promise<ImportGraph> {
+export async function importGraph(
+  file: string,
+  runtimeArgs: readonly string[] = [],
+  runtime: Runtime = OWN_RUNTIME,
+): Promise<ImportGraph> {
   const entry = realPath(resolve(file));
   const files = new Set([entry]);
   // A project may import a clone of muon by its path.
@@ -63,8 +68,12 @@ export async function importGraph(file: string, runtimeArgs: readonly string[] =
     files.add(path);
     return true;
   };
-  const ask = "Deno" in globalThis ? askDeno : "Bun" in globalThis ? askBun : askEsbuild;
-  return { files, ...await ask({ entry, runtimeArgs, visit }).catch(() => ({ isComplete: false })) };
+  const ask = {
+    deno: clone === undefined ? askDeno : askDenoOffline,
+    bun: runtime === OWN_RUNTIME ? askBun : askNewBun,
+    node: askEsbuild,
+  }[runtime.name];
+  return { files, ...await ask({ entry, runtime, runtimeArgs, visit }).catch(() => ({ isComplete: false })) };
 }
 
 /** A module in the output of `deno info --json`. */
@@ -78,15 +87,25 @@ interface DenoModule {
   }[];
 }
 
-async function askDeno({ entry, runtimeArgs, visit }: Search): Promise<Outcome> {
+/** Asks without npm first, because `deno info` downloads all optional packages of a linked clone. */
+async function askDenoOffline(search: Search): Promise<Outcome> {
+  const outcome = await askDeno(search, ["--no-npm"]).catch(() => undefined);
+  return outcome?.isComplete || outcome?.broken ? outcome : await askDeno(search);
+}
+
+async function askDeno(
+  { entry, runtime, runtimeArgs, visit }: Search,
+  more: readonly string[] = [],
+): Promise<Outcome> {
   const flags = ["--config", "-c", "--import-map"].flatMap((flag) =>
     valuesOf(runtimeArgs, flag).flatMap((value) => [flag, value])
   );
-  const { stdout } = await promisify(execFile)(process.execPath, [
+  const { stdout } = await promisify(execFile)(runtime.path, [
     "info",
     "--json",
     "--no-lock",
     ...flags,
+    ...more,
     entry,
   ], {
     maxBuffer: 2 ** 28,
@@ -139,13 +158,13 @@ async function askBun(search: Search): Promise<Outcome> {
 }
 
 /** A process of Bun remembers that a package was missing, even after the package has been built or installed. */
-async function askNewBun({ entry, runtimeArgs, visit }: Search): Promise<Outcome> {
+async function askNewBun({ entry, runtime, runtimeArgs, visit }: Search): Promise<Outcome> {
   const folder = await mkdtemp(join(tmpdir(), "muon-imports-"));
   const metafile = join(folder, "imports.json");
   const conditions = valuesOf(runtimeArgs, "--conditions").map((name) => `--conditions=${name}`);
   const flags = ["--target=bun", "--external=@muon/muon", `--outdir=${folder}`, `--metafile=${metafile}`];
   try {
-    await promisify(execFile)(process.execPath, ["build", entry, ...flags, ...conditions], {
+    await promisify(execFile)(runtime.path, ["build", entry, ...flags, ...conditions], {
       env: { ...process.env, ...RUNTIME_VARIABLES },
     });
     for (const file of Object.keys(JSON.parse(await readFile(metafile, "utf8")).inputs)) visit(resolve(file));

@@ -31,7 +31,7 @@ export interface DevServers extends AsyncDisposable {
 }
 
 /** Options of {@link startDevServers}. */
-export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "report"> {
+export interface DevServersOptions extends Pick<SiteProcessOptions, "write" | "report" | "runtimes"> {
   /** Address of the page. */
   readonly web: string;
   /** Tells the user about a setting that is ignored. */

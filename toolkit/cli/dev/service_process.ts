@@ -11,7 +11,7 @@ import { isatty } from "node:tty";
 import { TRACE_PAYLOADS } from "../../../runtime/model/span.ts";
 import { PARENT_TERMINAL } from "../../../runtime/system/log.ts";
 import { askToStop, killProcess, stoppable } from "../../process/child_process.ts";
-import { argumentsFor, RUNTIME_VARIABLES } from "./program.ts";
+import { argumentsFor, type Runtime, RUNTIME_VARIABLES } from "./program.ts";
 import { inheritedVariables } from "./env_files.ts";
 import { UNDER_DEV } from "../../../runtime/system/under_dev.ts";
 import { endWithThisProcess } from "./watchdog.ts";
@@ -29,6 +29,8 @@ const LAST_OUTPUT = 200;
 export interface ProcessOptions {
   /** Variables beside those of this process. */
   readonly env: Readonly<Record<string, string>>;
+  /** The runtime that runs the file. */
+  readonly runtime: Runtime;
   /** Arguments of the runtime. */
   readonly runtimeArgs: readonly string[];
   /** Where its stdout goes: 1, 2 for stderr, or to {@link ServiceProcess.stdout}. */
@@ -37,7 +39,7 @@ export interface ProcessOptions {
   readonly args?: readonly string[];
 }
 
-/** Runs an entry file on the runtime of this process. */
+/** Runs an entry file. */
 export class ServiceProcess {
   /** The entry file. */
   readonly file: string;
@@ -52,7 +54,7 @@ export class ServiceProcess {
   readonly #child: ChildProcess;
   #isStopping = false;
 
-  constructor(file: string, { env, runtimeArgs, output, args = [] }: ProcessOptions) {
+  constructor(file: string, { env, runtime, runtimeArgs, output, args = [] }: ProcessOptions) {
     this.file = file;
     const own = {
       MUON_SERVER_ID: this.id,
@@ -60,7 +62,7 @@ export class ServiceProcess {
       ...isatty(2) && { [PARENT_TERMINAL]: String(process.pid) },
     };
     const child = this.#child = stoppable((variables) =>
-      spawn(process.execPath, [...argumentsFor(file), ...runtimeArgs, file, ...args], {
+      spawn(runtime.path, [...argumentsFor(file, runtime), ...runtimeArgs, file, ...args], {
         env: {
           [TRACE_PAYLOADS]: "true",
           ...inheritedVariables(),

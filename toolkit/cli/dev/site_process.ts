@@ -5,10 +5,6 @@
  * @module
  */
 
-import { existsSync } from "node:fs";
-import { createRequire } from "node:module";
-import { join } from "node:path";
-import process from "node:process";
 import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
 import { hostAndPort } from "../../../runtime/engine_support/address.ts";
@@ -19,12 +15,15 @@ import type { ApiLine } from "../api/serve.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 import { SitePort } from "./site_port.ts";
 import type { DevEvent } from "./supervisor.ts";
-import { isInstalled } from "./paths.ts";
-import { findPackage } from "./program.ts";
+import { commandArguments, commandFor } from "./own_command.ts";
+import type { FileRuntimes } from "./file_runtime.ts";
+import { type Runtime, runtimeHint } from "./program.ts";
 import { type GatewayNews, HANDOVER, NEWS_MARK, WITH_REQUESTS } from "../api/handover.ts";
 
 /** Options of {@link SiteProcess}. */
 export interface SiteProcessOptions extends Pick<ProcessOptions, "env" | "runtimeArgs"> {
+  /** Chooses the runtime of the site. */
+  readonly runtimes: FileRuntimes;
   /** The flags of the gateway, with a fixed port. */
   readonly flags: ApiLine["flags"];
   /** Gets what the site itself prints. */
@@ -70,23 +69,25 @@ export class SiteProcess implements AsyncDisposable {
     const start = this.#latestStart = Symbol();
     for (const one of this.#processes) if (one !== this.#serving) void one.endWithin(LAST_CALLS.replaced);
     try {
+      const runtime = await this.#options.runtimes.of(this.file);
       const port = await this.#port.freePort();
-      if (this.#latestStart === start) await this.#run(port);
+      if (this.#latestStart === start) await this.#run(port, runtime);
     } catch (error) {
       const running = this.#serving !== undefined;
       this.#options.report({ event: "failed", file: this.file, detail: messageOf(error), running });
     }
   }
 
-  async #run(port: number): Promise<void> {
+  async #run(port: number, runtime: Runtime): Promise<void> {
     const { file } = this;
     const { env, runtimeArgs, write, report, record } = this.#options;
     const flags = { ...this.#options.flags, api_address: hostAndPort({ host: this.#port.hostname, port }) };
     const given = Object.entries(flags).filter(([name, value]) => name in API_FLAGS && value !== undefined);
-    const started = new ServiceProcess(commandFor(file), {
+    const started = new ServiceProcess(commandFor(file, runtime), {
       env: { ...UNSET, ...env, [HANDOVER]: WITH_REQUESTS },
       args: ["api", ...given.map(([name, value]) => `--${name}=${value}`)],
-      runtimeArgs: forCommand(runtimeArgs),
+      runtime,
+      runtimeArgs: commandArguments(runtimeArgs, runtime),
       output: "pipe",
     });
     this.#processes.add(started);
@@ -110,7 +111,9 @@ export class SiteProcess implements AsyncDisposable {
         this.#processes.delete(started);
         if (this.#serving === started) this.#serving = this.#port.target = undefined;
         if (!started.isStopping) {
-          report({ event: "failed", file, detail, running: this.#serving !== undefined });
+          this.#options.runtimes.forget(file);
+          const hint = runtimeHint(file, runtime);
+          report({ event: "failed", file, detail, running: this.#serving !== undefined, hint });
         }
         resolve();
       });
@@ -132,23 +135,4 @@ export class SiteProcess implements AsyncDisposable {
     await Promise.all([...this.#processes].map((one) => one.endWithin(LAST_CALLS.interrupted)));
     this.#port[Symbol.dispose]();
   }
-}
-
-/** Returns the file of the command. The site needs the copy of muon that it imports, even if a global `muon` runs. */
-function commandFor(site: string): string {
-  const { Deno: deno } = globalThis as { readonly Deno?: { readonly mainModule: string } };
-  if (deno !== undefined) return deno.mainModule;
-  const manifest = findPackage("@muon/muon/package.json", site);
-  if (manifest === undefined || !isInstalled(manifest)) return process.argv[1]!;
-  return join(manifest, "..", createRequire(site)(manifest).bin.muon);
-}
-
-/** A debugger's port belongs to a service. Deno would look for its configuration beside muon, and not in the project. */
-function forCommand(runtimeArgs: readonly string[]): readonly string[] {
-  const needsConfig = "Deno" in globalThis && !runtimeArgs.some((one) => /^(?:-c|--config)\b/.test(one));
-  const config = needsConfig ? ["deno.json", "deno.jsonc"].find((name) => existsSync(name)) : undefined;
-  return [
-    ...runtimeArgs.filter((one) => !one.startsWith("--inspect")),
-    ...config ? [`--config=${config}`] : [],
-  ];
 }

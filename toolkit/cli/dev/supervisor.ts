@@ -11,6 +11,8 @@ import type { Clock, Registry } from "../../../plugin.ts";
 import { isReady, UNREADY } from "../../../runtime/model/record/readiness.ts";
 import { placeOf } from "../services.ts";
 import { DebugPorts } from "./debug_ports.ts";
+import type { FileRuntimes } from "./file_runtime.ts";
+import { runtimeHint } from "./program.ts";
 import { type NodeOf, untilNodes } from "./registered.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 
@@ -43,12 +45,16 @@ export type DevEvent =
     readonly running: boolean;
     /** The file with a syntax error. */
     readonly broken?: string;
+    /** Why the runtime may fail to start a correct file. */
+    readonly hint?: string | undefined;
   }
   | { readonly event: "stopped"; readonly file: string }
   | { readonly event: "ended"; readonly file: string; readonly detail: string };
 
 /** What processes are started with. */
-export interface SupervisorOptions extends ProcessOptions {
+export interface SupervisorOptions extends Omit<ProcessOptions, "runtime"> {
+  /** Chooses the runtime of each file. */
+  readonly runtimes: FileRuntimes;
   /** Where they register. */
   readonly registry: Registry;
   /** Measures how long they take. */
@@ -134,6 +140,9 @@ export class Supervisor implements AsyncDisposable {
   /** Runs one process of a file, from its start to its end. */
   async #run(file: string, start: Start): Promise<void> {
     const { signal, report } = start;
+    const { runtimes } = this.#options;
+    const runtime = await runtimes.of(file);
+    signal.throwIfAborted();
     if (this.#debugPorts.areFixed || this.#withFixedPort.has(file)) {
       this.#current.delete(file);
       await Promise.all(this.#processesOf(file).map((old) => old.endWithin(RELEASE_TIMEOUT)));
@@ -142,7 +151,8 @@ export class Supervisor implements AsyncDisposable {
     const overlaps = this.#processesOf(file).length > 0;
     const next = new ServiceProcess(file, {
       ...this.#options,
-      runtimeArgs: this.#debugPorts.argumentsFor(file),
+      runtime,
+      runtimeArgs: this.#debugPorts.argumentsFor(file, runtime),
     });
     this.#alive.add(next);
     void next.ended.then(() => this.#alive.delete(next));
@@ -156,7 +166,13 @@ export class Supervisor implements AsyncDisposable {
     if (nodeOf !== undefined) return await this.#serve(next, nodeOf, start);
     const detail = next.hasSucceeded ? NO_SERVICE : await next.ended;
     const broken = await this.#options.brokenFile(file);
-    report({ event: "failed", file, detail, running: this.#current.has(file), ...broken && { broken } });
+    // The change may need another runtime, as the first decorator of a file does.
+    const other = next.hasSucceeded ? runtime : await runtimes.chooseAgain(file);
+    if (other.name !== runtime.name && !start.isSecondTry) {
+      return await this.#run(file, { ...start, isSecondTry: true });
+    }
+    const cause = broken ? { broken } : { hint: runtimeHint(file, runtime) };
+    report({ event: "failed", file, detail, running: this.#current.has(file), ...cause });
   }
 
   #replaceWithoutOverlap(file: string): Promise<void> {
@@ -234,4 +250,4 @@ export class Supervisor implements AsyncDisposable {
 }
 
 /** One start of a file. The next start aborts its signal, and silences its reports. */
-type Start = Pick<SupervisorOptions, "signal" | "report">;
+type Start = Pick<SupervisorOptions, "signal" | "report"> & { readonly isSecondTry?: boolean };

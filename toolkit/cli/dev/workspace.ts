@@ -7,6 +7,7 @@
 import { readFile } from "node:fs/promises";
 import { basename, resolve } from "node:path";
 import { type ImportGraph, importGraph, SCRIPT } from "./import_graph.ts";
+import type { FileRuntimes } from "./file_runtime.ts";
 import { PAGE_MARKER, withoutPages } from "./pages.ts";
 import { isInside, linkedPackages, packageOf, realPath } from "./paths.ts";
 import type { Watcher } from "./watcher.ts";
@@ -29,6 +30,8 @@ export interface WorkspaceOptions {
   readonly folder: string;
   /** Arguments of the runtime. */
   readonly runtimeArgs: readonly string[];
+  /** Chooses the runtime of each entry. @default {the runtime of this process} */
+  readonly runtimes?: FileRuntimes;
 }
 
 /** Knows what entry files import, and has those files watched. */
@@ -48,9 +51,9 @@ export class Workspace {
    * @throws {CommandError} If the system fails.
    */
   async track(entries: readonly string[]): Promise<void> {
-    const { folder, runtimeArgs } = this.#options;
+    const { folder } = this.#options;
     const readAt = Date.now();
-    for (const entry of entries) this.#dependencies.set(entry, dependenciesOf(entry, runtimeArgs));
+    for (const entry of entries) this.#dependencies.set(entry, dependenciesOf(entry, this.#options));
     const all = await Promise.all(entries.map((entry) => this.#dependencies.get(entry)!));
     const isSibling = (other: string): boolean => !isInside(other, folder) && !isInside(folder, other);
     await this.#watcher.add({
@@ -101,8 +104,11 @@ export class Workspace {
   }
 }
 
-async function dependenciesOf(entry: string, runtimeArgs: readonly string[]): Promise<Dependencies> {
-  const graph = await importGraph(entry, runtimeArgs);
+async function dependenciesOf(
+  entry: string,
+  { runtimeArgs, runtimes }: WorkspaceOptions,
+): Promise<Dependencies> {
+  const graph = await importGraph(entry, runtimeArgs, await runtimes?.of(entry));
   let mayLoadMore = false;
   for (const file of graph.files) {
     mayLoadMore ||= SCRIPT.test(file) && LOADS_CODE.test(await readFile(file, "utf8").catch(() => ""));

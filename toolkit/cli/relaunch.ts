@@ -1,0 +1,40 @@
+/**
+ * Runs this command again, on the runtime that a user's file needs.
+ *
+ * @module
+ */
+
+import { spawnSync } from "node:child_process";
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+import process from "node:process";
+import { nodeCanLoad, runtimeFor } from "./dev/file_runtime.ts";
+import { commandArguments, commandFor } from "./dev/own_command.ts";
+import { argumentsFor, OWN_RUNTIME } from "./dev/program.ts";
+
+/**
+ * Replaces this process, whose import of a file has failed. Returns if no other runtime can do better.
+ *
+ * @param options `hasTsx`: whether this process has loaded tsx.
+ */
+export async function relaunchFor(
+  specifier: string,
+  { hasTsx }: { readonly hasTsx: boolean },
+): Promise<void> {
+  const file = resolve(specifier);
+  if (!existsSync(file)) return;
+  const runtime = await runtimeFor(file);
+  const before = argumentsFor(file, runtime);
+  if (runtime === OWN_RUNTIME) {
+    const wouldAddTsx = runtime.name === "node" && !hasTsx &&
+      before.some((word) => !process.execArgv.includes(word));
+    if (!wouldAddTsx || await nodeCanLoad(file)) return;
+  }
+  const command = commandFor(file, runtime);
+  // A compiled binary has no file that another runtime could run.
+  if (/\$bunfs|~BUN/.test(command)) return;
+  const args = [...before, ...commandArguments([], runtime), command, ...process.argv.slice(2)];
+  // With `execve`, the process keeps its id, so signals reach the new runtime. Windows and Deno lack that function.
+  if (process.platform !== "win32") process.execve?.(runtime.path, [runtime.path, ...args], process.env);
+  process.exit(spawnSync(runtime.path, args, { stdio: "inherit" }).status ?? 1);
+}
