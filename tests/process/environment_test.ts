@@ -138,9 +138,9 @@ test(
   },
 );
 
-/** The permissions of Deno in the row of `docs/guides/docker.md` that begins with a text. */
+/** The permissions of Deno in the row of `docs/guides/install.md` that begins with a text. */
 async function permissions(row: string): Promise<string[]> {
-  const page = await readFile(join(ROOT, "docs/guides/docker.md"), "utf8");
+  const page = await readFile(join(ROOT, "docs/guides/install.md"), "utf8");
   const line = page.split("\n").find((line) => line.startsWith(`| ${row} `));
   return /`(--allow-[^`]*)`/.exec(line ?? "")![1]!.split(" ");
 }

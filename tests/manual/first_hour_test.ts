@@ -1,0 +1,101 @@
+/** The README and docs/start.md, followed word for word by a reader who has only one runtime. */
+// test: installs
+// test: once
+// test: posix
+// test: very heavy
+import assert from "node:assert/strict";
+import { readFile, writeFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { without } from "../../tools/programs.ts";
+import { ROOT, RUNTIMES } from "../../tools/runtimes.ts";
+import { OneRuntime } from "../support/one_runtime.ts";
+import { repository } from "../support/package.ts";
+
+const skip = without("git");
+const NAMES = { deno: "Deno", bun: "Bun", node: "Node" };
+
+async function pageOf(path) {
+  const text = (await readFile(join(ROOT, path), "utf8")).replaceAll("/path/to/muon", await repository());
+  const blocks = [...text.matchAll(/^```(\w+)\n([\s\S]*?)^```$/gm)];
+  const of = (wanted) => blocks.filter(([, language]) => language === wanted).map(([, , code]) => code);
+  return { text, sh: of("sh"), printed: of("text"), ts: of("ts") };
+}
+
+async function saveFiles(machine, blocks) {
+  for (const code of blocks) {
+    const name = /^\/\/ (\w+\.ts)\b/.exec(code)?.[1];
+    if (name !== undefined) await writeFile(join(machine.folder, name), code);
+  }
+}
+
+async function assertFewDownloads(machine) {
+  const packages = await machine.denoPackages();
+  assert.ok(packages.length > 0 && packages.length <= 10, packages.join(" "));
+}
+
+for (const runtime of RUNTIMES) {
+  const name = NAMES[runtime];
+
+  test(`the README works with only ${name}`, { skip }, async () => {
+    const { text, sh, printed: [greeted, checked], ts } = await pageOf("README.md");
+    const row = text.split("\n").find((line) => line.startsWith(`| ${name} `));
+    const [serve, call, muon] = [...row.matchAll(/`(.*?)`/g)].map(([, command]) => command);
+    await using machine = await OneRuntime.of(runtime);
+    const created = await machine.sh(sh.find((code) => code.startsWith(`# ${name}`)));
+    await saveFiles(machine, ts);
+    {
+      await using service = machine.start(serve);
+      await service.ready(/greeter 1\.0\.0/);
+      assert.equal(await machine.sh(call), greeted);
+      await saveFiles(machine, [ts[0].replaceAll("greeting", "text").replace("1.0.0", "1.1.0")]);
+      const output = await machine.sh(`${muon} check main.ts 2>&1`, { code: 1 });
+      assert.equal(output.replace(/^.*Task.*\n/, ""), checked);
+    }
+    if (runtime === "deno") {
+      await using dev = machine.start(`${muon} dev main.ts --no_web`);
+      await dev.ready(/ready +main\.ts/);
+      // `muon dev` reads the imports of a file beside its start.
+      await saveFiles(machine, [ts[0]]);
+      await dev.ready(/ready +main\.ts[^]*ready +main\.ts/);
+      await assertFewDownloads(machine);
+    }
+
+    const [, install, start] = /^Next: +(cd hello && .*) && (.* dev)$/m.exec(created);
+    await machine.sh(install);
+    const cwd = join(machine.folder, "hello");
+    await using dev = machine.start(`${start} --web_address 127.0.0.1:0 --api_address 127.0.0.1:0`, {
+      cwd,
+    });
+    await dev.ready(/^web +http/m);
+    assert.match(await machine.sh(/^Then .*or: +(.*)$/m.exec(created)[1], { cwd }), /Hello John/);
+    if (runtime === "deno") await machine.sh("deno fmt --check && deno lint", { cwd });
+  });
+
+  test(`docs/start.md works with only ${name}`, { skip }, async () => {
+    const { sh, printed: [greeted, called], ts } = await pageOf("docs/start.md");
+    const [serve, call, look] = sh.flatMap((code) => code.split("\n")).filter((line) =>
+      line.endsWith(` # ${name}`)
+    );
+    await using machine = await OneRuntime.of(runtime);
+    await machine.sh(sh.find((code) => code.startsWith(`# ${name}\n`)));
+    await saveFiles(machine, ts);
+    await using service = machine.start(serve);
+    await service.ready(/greeter latest/);
+    assert.equal(await machine.sh(call), greeted);
+    assert.equal(await machine.sh(look), called);
+    if (runtime === "deno") await assertFewDownloads(machine);
+  });
+}
+
+test("Deno alone runs the greeter in a fresh clone, and leaves the clone as it is", { skip }, async () => {
+  const [serve, call] = (await pageOf("examples/README.md")).sh[0].trim().split("\n");
+  await using machine = await OneRuntime.of("deno");
+  await machine.sh(`git clone -q "${await repository()}" .`);
+  await using service = machine.start(serve);
+  await service.ready(/greeter 1\.0\.0/);
+  assert.equal(await machine.sh(call), "Hello John\n1\n2\n3\npublished, accepted by 1\n");
+  assert.doesNotMatch(service.stderr, /Warning/);
+  assert.equal(await machine.sh("git status --short --ignored"), "");
+  await assertFewDownloads(machine);
+});
