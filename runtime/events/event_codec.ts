@@ -15,6 +15,7 @@ import type { RecordOptions } from "../model/event.ts";
 import { messageOf, MuonError, withReason } from "../model/errors.ts";
 import { isKey, isValue, Metadata } from "../model/metadata.ts";
 import { LIMITS } from "../model/policy.ts";
+import { asksForText, inputShapeOf } from "../model/schema/json_input.ts";
 import type { AnySchema } from "../model/schema/schema.ts";
 import { fromBase64, toBase64 } from "../util/bytes.ts";
 import { fnv1a64 } from "../util/fnv.ts";
@@ -162,12 +163,16 @@ export function decodeEvent(message: Message, codecs: Codecs, schema?: AnySchema
   const exact = message.header[EXACT];
   const cbor = exact === undefined ? undefined : codecs.find("application/cbor");
   if (cbor === undefined) return decodeBody(message, codecs, schema);
+  const event = cbor.decode(fromBase64(exact!));
+  // A schema that asks for the text of a date or a bigint gets what the publisher's own `toJSON` has written.
+  const isExactWanted = message.header[BODY_HASH] === fnv1a64(message.body) &&
+    (schema === undefined || !asksForText(inputShapeOf(schema), event));
   // Another program may have written the same value in another way, and earlier releases send no hash.
-  const isUnchanged = message.header[BODY_HASH] === fnv1a64(message.body) ||
-    isSameAsJson(cbor.decode(fromBase64(exact!)), decodeBody(message, codecs));
-  return isUnchanged
-    ? codecs.find("application/cbor", schema)!.decode(fromBase64(exact!))
-    : decodeBody(message, codecs, schema);
+  if (!isExactWanted && !isSameAsJson(event, decodeBody(message, codecs))) {
+    return decodeBody(message, codecs, schema);
+  }
+  const typed = codecs.find("application/cbor", schema)!;
+  return typed === cbor ? event : typed.decode(fromBase64(exact!));
 }
 
 function decodeBody(message: Message, codecs: Codecs, schema?: AnySchema): unknown {

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { z } from "zod";
 import { createCodecs } from "../codec/default_codecs.ts";
 import { LIMITS } from "../model/policy.ts";
 import { seeded } from "../system/random.ts";
@@ -112,4 +113,14 @@ test("the hash of the body is no metadata, and the events of earlier releases ne
   assert.deepEqual([metadataOf(header).toJSON(), Object.keys(headersOf({ header }))], [{}, ["Content-Type"]]);
   assert.deepEqual(decodeEvent({ header: earlier, body }, codecs), { at });
   assert.deepEqual(decodeEvent({ header: earlier, body: utf8('{"at":1}') }, codecs), { at: 1 });
+});
+
+test("a schema that asks for a text gets what a date's own toJSON has written, and any other schema the date", () => {
+  const day = Object.assign(new Date(at), { toJSON: () => "2027-01-02" });
+  const { header, body } = encodeEvent({ days: [day] }, codecs, { name: "orders" });
+  const dayFor = (schema) =>
+    decodeEvent({ header, body }, codecs, z.object({ days: z.array(schema) })).days[0];
+  for (const schema of [z.iso.date(), z.string().nullable()]) assert.equal(dayFor(schema), "2027-01-02");
+  for (const schema of [z.date(), z.any(), z.date().or(z.string())]) assert.deepEqual(dayFor(schema), at);
+  assert.deepEqual(decodeEvent({ header, body }, codecs, z.looseObject({})).days, [at]);
 });

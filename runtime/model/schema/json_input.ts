@@ -123,6 +123,22 @@ export function isStoredDate(text: string): boolean {
   return /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/.test(text);
 }
 
+/** Whether a value has a date or a bigint at a place where a schema takes a text or a number instead. */
+export function asksForText(shape: Shape, value: unknown): boolean {
+  if (shape.isAny) return false;
+  const type = value instanceof Date ? "Date" : typeof value;
+  if (type === "Date" || type === "bigint") {
+    return !shape.types.has(type) && ["string", "number", "integer"].some((other) => shape.types.has(other));
+  }
+  if (typeof value !== "object" || value === null || ArrayBuffer.isView(value)) return false;
+  const parts: [string | number, unknown][] = Array.isArray(value)
+    ? [...value.entries()]
+    : Object.entries(value);
+  return parts.some(([key, part]) =>
+    (typeof part === "object" || typeof part === "bigint") && asksForText(shape.part(key), part)
+  );
+}
+
 /** Whether {@link withNativeTypes} changes any value of this shape. */
 export function needsNativeTypes(shape: Shape): boolean {
   return shape.contains(NATIVE_TYPES.where) || shape.contains(LARGE_NUMBERS.where);
