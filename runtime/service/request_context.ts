@@ -36,7 +36,8 @@ async function withBodyIn(
   response: Response,
   platform: ContextPlatform,
 ): Promise<Response> {
-  if (response.body === null) return response;
+  // A response of `fetch` runs none of the program's code. On Deno, its copy would claim an encoding that the body has lost.
+  if (response.body === null || response.url) return response;
   const reader = response.body.getReader();
   const read = (): ReturnType<typeof reader.read> => run(() => reader.read());
   // A body of text or bytes must keep its `Content-Length`. A `Response` does not tell what its body was, but such a body

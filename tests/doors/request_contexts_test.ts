@@ -9,6 +9,7 @@ import process from "node:process";
 import { test as testAnywhere } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { gzipSync } from "node:zlib";
 import { Hono } from "hono";
 import { WebSocket } from "ws";
 import { createService, fetchHandler, Method, Service, SILENT } from "../../mod.ts";
@@ -204,6 +205,19 @@ denoTest(
     }
   },
 );
+
+denoTest("behind fetchHandler, a route passes a compressed response of fetch on", async () => {
+  const listen = { hostname: "127.0.0.1", port: 0, onListen() {} };
+  await using upstream = Deno.serve(
+    listen,
+    () => new Response(gzipSync("price"), { headers: { "content-encoding": "gzip" } }),
+  );
+  await using guest = await guestWith((app) =>
+    app.get("/price", () => fetch(`http://127.0.0.1:${upstream.addr.port}`))
+  );
+  await using server = Deno.serve(listen, () => guest.send("/price?tenant=ann"));
+  assert.equal(await (await fetch(`http://127.0.0.1:${server.addr.port}`)).text(), "price");
+});
 
 denoTest("a native site does not give the values of its start to another server's requests", async () => {
   assert.equal(await outputOf("deno_two_servers.ts"), "nobody");
