@@ -7,6 +7,7 @@
 import { until } from "../mesh/phases.ts";
 import { RunningChecks } from "../mesh/running_checks.ts";
 import { plainReason } from "../model/record/readiness.ts";
+import { redactError } from "../system/redact.ts";
 import { CHECK_TIMEOUT, type OpsOptions, runChecks } from "../server/ops.ts";
 import { captureContext } from "../system/async_context.ts";
 import { savesStatements } from "../system/beat.ts";
@@ -155,7 +156,9 @@ export class Readiness {
 
   #failed(failing: Readonly<Record<string, string>>): void {
     if (this.#failing === undefined) {
-      const reasons = Object.entries(failing).map(([name, reason]) => [name, plainReason(reason)]);
+      const reasons = Object.entries(failing).map((
+        [name, reason],
+      ) => [name, redactError(plainReason(reason))]);
       this.#options.log.warn("this node is not ready; nodes that are ready get its work", {
         failing: Object.fromEntries(reasons),
       });

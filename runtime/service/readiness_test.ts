@@ -3,7 +3,15 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
 import { edge, type EdgeOptions } from "../../edge.ts";
-import { byLabel, type Context, type Decision, Method, Service } from "../../mod.ts";
+import {
+  byLabel,
+  type Context,
+  createService,
+  type Decision,
+  jsonLogger,
+  Method,
+  Service,
+} from "../../mod.ts";
 import { BillingNodes, broken, working } from "../../tests/support/worlds/billing_nodes.ts";
 import { registryThat } from "../../tests/support/worlds/service_world.ts";
 
@@ -224,4 +232,18 @@ test("checkTimeout gives a slow check more time, for callers and for /readyz", a
   await nodes.pass(2_000);
   assert.deepEqual((await Promise.all(asked)).map(({ status }) => status), [503, 200]);
   await assert.rejects(nodes.start("c", working, { checkTimeout: 0 }), /checkTimeout must be more than 0/);
+});
+
+test("the warning of a failing check has no value of a URL's query", async () => {
+  const lines = [];
+  const checks = { maps: () => Promise.reject(new Error("GET https://maps.example/v1?key=SECRET failed")) };
+  await using service = createService({
+    name: "shop",
+    registry: "memory",
+    checks,
+    log: jsonLogger((line) => lines.push(line)),
+  });
+  await service.start();
+  assert.match(lines.join(""), /not ready.*v1\?key=\[redacted\] failed/);
+  assert.doesNotMatch(lines.join(""), /SECRET/);
 });
