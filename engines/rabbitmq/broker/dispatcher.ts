@@ -98,10 +98,11 @@ export class Dispatcher {
     if (this.#clock.now() < this.#settledAt) return delivered.dispatchAfter(LOOK);
     const isKnown = (topic: string): boolean => this.#topics.values().some((matches) => matches(topic));
     if (delivered.claim(isKnown)) return delivered.defer(ABSENT);
-    // Only now, so that the routing key that it has wins over those that it had.
-    if (delivered.restoreTopic(isKnown)) return this.dispatch(delivered, receiver);
     // A message that names no topic goes to the queue's only topic, if there is just one.
-    if (delivered.hasTopic || this.#topics.size > 1) delivered.markAsStray();
+    const isStray = (): boolean => delivered.hasTopic || this.#topics.size > 1;
+    // A former routing key changes the message's id, so it only saves a message from becoming a dead letter.
+    if (isStray() && delivered.restoreTopic(isKnown)) return this.dispatch(delivered, receiver);
+    if (isStray()) delivered.markAsStray();
     receiver.accept(delivered);
   }
 }

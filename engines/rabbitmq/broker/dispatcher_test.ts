@@ -64,6 +64,15 @@ test("the only topic of a queue gets a message back that had no topic there, and
   assert.equal(deliver("refund", { delay: "" }).by, "nobody");
 });
 
+test("a message that reaches the only topic of a queue without its former key does not get that key back", () => {
+  const deliver = queueWith(["order.*"]);
+  for (const key of ["billing", ""]) {
+    const { by, delivered } = deliver(key, { delay: "order.paid" });
+    assert.deepEqual([by, delivered.topic], ["order.*", key]);
+    assert.equal(delivered.message.id, deliver(key, {}).delivered.message.id);
+  }
+});
+
 test("a message that comes back keeps the id of its own topic, and no copied id", () => {
   const deliver = queueWith(["invoice"]);
   const idFor = (named) =>
