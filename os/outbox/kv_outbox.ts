@@ -273,7 +273,9 @@ export class KvOutbox implements OutboxStore, BrokerNotes {
       skip.has(topic) || page?.skippedBrokers?.has(topic) === true;
     const known = this.#lanes.get(lane);
     const left = known === undefined ? [] : await read(kv, known, this.#unwanted(isSkipped));
-    if (left.length > 0 || (known?.entries.size && this.#clock.now() < known.stale)) return left;
+    if ((left.length > 0 && !page?.holdsBack) || (known?.entries.size && this.#clock.now() < known.stale)) {
+      return left;
+    }
     return await read(kv, await this.#list(kv, lane, known), this.#unwanted(isSkipped));
   }
 

@@ -113,6 +113,8 @@ export interface PageOptions {
   readonly except?: readonly OutboxEntry[] | undefined;
   /** The brokers whose events are left out. @default {none} */
   readonly skippedBrokers?: SkippedBrokers | undefined;
+  /** Whether the relay may leave some entries in their lane. They must not hide newer entries then. @default {false} */
+  readonly holdsBack?: boolean | undefined;
   /**
    * Gets the entries that wait for earlier events of their keys in other lanes. Returns those that have waited long enough,
    * with the brokers whose events they may pass.

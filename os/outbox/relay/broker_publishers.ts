@@ -2,7 +2,8 @@
  * Publishes the pages of a process that has external topics, so that no broker waits for the outage of another broker.
  *
  * Each broker has a {@link PagePublisher}, which gets that broker's part of a page. If a broker is late, its part goes on in
- * the background. If it fails, it pauses. In both cases, the relay reads the next pages without that broker's events.
+ * the background. If it fails, it pauses. In both cases, the events of other brokers go on, except those that must follow
+ * one of its events because of their keys. These go on only when the broker counts as away.
  *
  * @module
  */
@@ -11,8 +12,9 @@ import type { Broker } from "../../../runtime/broker/broker.ts";
 import type { Routes } from "../../../runtime/broker/routes.ts";
 import { placeName } from "../../../runtime/events/broker_name.ts";
 import type { OutboxEntry, Overdue, Relayed, SkippedBrokers } from "../outbox_store.ts";
-import { PAUSE } from "./failing_topics.ts";
+import { GRACE, PAUSE } from "./failing_topics.ts";
 import { PagePublisher, type PageResult, type PublisherParts } from "./page_publisher.ts";
+import { PUBLISH_TIMEOUT } from "./publications.ts";
 import { TURN_TIMEOUT, Turns } from "./turns.ts";
 
 /** What a relay knows of one broker. */
@@ -24,6 +26,10 @@ interface BrokerState {
   part?: { readonly ended: Promise<void>; result?: PageResult } | undefined;
   /** Its last pause, in ms; 0 if it takes events. */
   pause: number;
+  /** When its first pause in a row began, on the steady clock. */
+  failedAt: number;
+  /** Whether it has timed out, or has failed for {@link GRACE}. No key waits for its events then. */
+  isAway: boolean;
   /** When its pause ends, on the steady clock. */
   retryAt?: number | undefined;
   /** For each lane, its first entry that waits for an event in another lane, and since when on the steady clock. */
@@ -44,19 +50,36 @@ export class BrokerPublishers {
     this.#wake = wake;
     this.#states = new Map([undefined, routes.own, ...routes.external].map((broker) => [
       broker,
-      { broker, publisher: new PagePublisher(parts), pause: 0, blocked: new Map() },
+      {
+        broker,
+        publisher: new PagePublisher(parts),
+        pause: 0,
+        failedAt: 0,
+        isAway: false,
+        blocked: new Map(),
+      },
     ]));
   }
 
   /** The topics that wait, while their broker takes other topics. */
   get skip(): ReadonlySet<string> {
-    return new Set(this.#ready.flatMap(({ publisher }) => [...publisher.failing.skip]));
+    return new Set(this.#listed.flatMap(({ publisher }) => [...publisher.failing.skip]));
   }
 
   /** The brokers whose events the next page must leave out; `undefined` if there is none. */
   get skipped(): SkippedBrokers | undefined {
-    const ready = this.#ready;
-    return ready.length === this.#states.size ? undefined : this.#allBut(ready);
+    const listed = this.#listed;
+    return listed.length === this.#states.size ? undefined : this.#allBut(listed);
+  }
+
+  /** Whether no broker is late or pauses. */
+  get areReady(): boolean {
+    return this.#states.values().every(isReady);
+  }
+
+  /** Whether a page may have events that {@link BrokerPublishers.publishable} leaves out. */
+  get holdsBack(): boolean {
+    return !this.#listed.every(isReady);
   }
 
   /** Whether a part is not settled yet. The relay must keep its leases, or another process would repeat that part. */
@@ -72,11 +95,68 @@ export class BrokerPublishers {
   }
 
   get #ready(): readonly BrokerState[] {
-    return [...this.#states.values()].filter(({ part, retryAt }) => (part ?? retryAt) === undefined);
+    return [...this.#states.values()].filter(isReady);
   }
 
-  /** Publishes entries. The result lacks those of the brokers that are late, or that have failed before. */
+  /** The brokers whose events a page has: to publish them, or to learn which keys wait for them. */
+  get #listed(): readonly BrokerState[] {
+    return [...this.#states.values()].filter((state) => isReady(state) || !state.isAway);
+  }
+
+  /** Returns a page without the entries of brokers that are not ready, and without those that follow them in a key or topic. */
+  publishable(entries: readonly OutboxEntry[]): readonly OutboxEntry[] {
+    const keys = new Set<string | undefined>();
+    const topics = new Set<string>();
+    return entries.filter((entry) => {
+      const { event } = entry;
+      const follows = event !== undefined && (keys.has(event.key) || topics.has(event.topic));
+      if (!follows && isReady(this.#stateOf(entry))) return true;
+      if (event?.key !== undefined) keys.add(event.key);
+      if (event !== undefined) topics.add(event.topic);
+      return false;
+    });
+  }
+
+  /** Publishes entries. The result lacks those of brokers that are late or have failed, and may lack the later entries. */
   async publish(entries: readonly OutboxEntry[], mayGoOn: () => boolean): Promise<PageResult> {
+    const results: Relayed[] = [];
+    for (const section of this.#sections(entries)) {
+      const some = await this.#publishSection(section, mayGoOn);
+      results.push(...some);
+      const done = some.reduce(
+        (sum, { published, postponed }) => sum + published.length + postponed.length,
+        0,
+      );
+      if (done < section.length || !mayGoOn()) break;
+    }
+    const relayed = {
+      published: results.flatMap(({ published }) => published),
+      refused: new Map(results.flatMap(({ refused }) => [...refused])),
+      postponed: results.flatMap(({ postponed }) => postponed),
+    };
+    return { relayed, mustWait: false };
+  }
+
+  /** Cuts a page wherever a key changes its broker, because within a section the brokers may pass each other. */
+  #sections(entries: readonly OutboxEntry[]): readonly (readonly OutboxEntry[])[] {
+    const sections: OutboxEntry[][] = [[]];
+    const brokerOfKey = new Map<string | undefined, BrokerState>();
+    for (const entry of entries) {
+      const [key, state] = [entry.event?.key, this.#stateOf(entry)];
+      if ((brokerOfKey.get(key) ?? state) !== state) {
+        sections.push([]);
+        brokerOfKey.clear();
+      }
+      if (key !== undefined) brokerOfKey.set(key, state);
+      sections.at(-1)!.push(entry);
+    }
+    return sections;
+  }
+
+  async #publishSection(
+    entries: readonly OutboxEntry[],
+    mayGoOn: () => boolean,
+  ): Promise<readonly Relayed[]> {
     const { clock } = this.#parts.context.system;
     const indexes = new Map(entries.map((entry, index) => [entry, index]));
     const byBroker = this.#byBroker(entries);
@@ -97,13 +177,7 @@ export class BrokerPublishers {
       clock.track?.(ended);
     }
     await turns.over;
-    const results = [...byBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
-    const relayed = {
-      published: results.flatMap(({ published }) => published),
-      refused: new Map(results.flatMap(({ refused }) => [...refused])),
-      postponed: results.flatMap(({ postponed }) => postponed),
-    };
-    return { relayed, mustWait: false };
+    return [...byBroker.keys()].flatMap((state) => this.#takeResult(state) ?? []);
   }
 
   /**
@@ -115,7 +189,7 @@ export class BrokerPublishers {
     return [...this.#byBroker(waiting)].flatMap(([state, entries]) => {
       const { position } = entries[0]!;
       if (state.blocked.get(lane)?.position !== position) state.blocked.set(lane, { position, since: now });
-      const isOverdue = now - state.blocked.get(lane)!.since >= TURN_TIMEOUT;
+      const isOverdue = now - state.blocked.get(lane)!.since >= PUBLISH_TIMEOUT;
       return isOverdue ? { entries, skippedBrokers: this.#allBut([state]) } : [];
     });
   }
@@ -155,8 +229,12 @@ export class BrokerPublishers {
   }
 
   #byBroker(entries: readonly OutboxEntry[]): ReadonlyMap<BrokerState, readonly OutboxEntry[]> {
+    return Map.groupBy(entries, (entry) => this.#stateOf(entry));
+  }
+
+  #stateOf({ event }: OutboxEntry): BrokerState {
     const { own, find } = this.#routes;
-    return Map.groupBy(entries, ({ event }) => this.#states.get(event && (find(event.topic) ?? own))!);
+    return this.#states.get(event && (find(event.topic) ?? own))!;
   }
 
   #allBut(states: readonly BrokerState[]): SkippedBrokers {
@@ -182,11 +260,14 @@ export class BrokerPublishers {
   #pause(state: BrokerState): void {
     const { log, system: { clock } } = this.#parts.context;
     if (state.pause === 0) {
+      state.failedAt = clock.now();
       log.warn("events wait in the outbox until they can be published", {
         broker: this.#nameOf(state),
         error: state.publisher.failure,
       });
     }
+    state.isAway ||= state.publisher.failure?.status === "deadline_exceeded" ||
+      clock.now() - state.failedAt >= GRACE;
     state.pause = Math.min(2 * state.pause || PAUSE.first, PAUSE.longest);
     state.retryAt = clock.now() + state.pause;
     if (state.pause < PAUSE.longest) return;
@@ -199,6 +280,7 @@ export class BrokerPublishers {
   #worked(state: BrokerState): void {
     if (state.pause === 0) return;
     state.pause = 0;
+    state.isAway = false;
     this.#parts.context.log.info("the events of the outbox are published again", {
       broker: this.#nameOf(state),
     });
@@ -208,4 +290,8 @@ export class BrokerPublishers {
     const isOwn = broker === undefined || broker === this.#routes.own;
     return isOwn ? this.#parts.context.brokerName() : placeName(broker.name, broker.address);
   }
+}
+
+function isReady({ part, retryAt }: BrokerState): boolean {
+  return (part ?? retryAt) === undefined;
 }

@@ -24,7 +24,7 @@ import { splitForm } from "../record_form.ts";
 import type { WaitingEvent } from "../waiting_event.ts";
 
 /** How long a broker may take for its next response, in ms. Large events also get time to reach the broker. */
-const PUBLISH_TIMEOUT = 5_000;
+export const PUBLISH_TIMEOUT = 5_000;
 
 /** How old the records may be that show an event's subscribers on another broker, in ms. */
 const RECORD_AGE = 5_000;

@@ -211,11 +211,12 @@ export class Relay implements AsyncDisposable {
       lanes.every((lane) => this.#leases.holds(lane));
     const held = await this.#leases.hold(lanes);
     // Read after the leases were taken, so that nobody else publishes the same ones.
-    const entries = ahead !== undefined && isUninterrupted ? ahead.entries : await this.#read(held);
+    const page = ahead !== undefined && isUninterrupted ? ahead.entries : await this.#read(held);
+    const entries = this.#brokers?.publishable(page) ?? page;
     if (entries.length > 0) return await this.#publish(entries, held);
     failing.prune();
     // Without the leases, nothing was read, and the events of a broker that is away may still wait.
-    if (held.length === lanes.length) this.#brokers?.prune();
+    if (held.length === lanes.length && page.length === 0) this.#brokers?.prune();
     if (lanes.length === 0) this.#stall.emptied();
     if (failing.brokerIsAway) return { state: "failed", error: this.#publisher.failure };
     if (hasMoreDue) return { state: "more" };
@@ -226,7 +227,12 @@ export class Relay implements AsyncDisposable {
 
   async #read(lanes: readonly string[], except?: readonly OutboxEntry[]): Promise<readonly OutboxEntry[]> {
     const brokers = this.#brokers;
-    const page = { limit: this.#pageSize(), except, skippedBrokers: brokers?.skipped };
+    const page = {
+      limit: this.#pageSize(),
+      except,
+      skippedBrokers: brokers?.skipped,
+      holdsBack: brokers?.holdsBack,
+    };
     const skip = this.#skip;
     const found = await Promise.all(
       lanes.map((lane) =>
@@ -252,7 +258,7 @@ export class Relay implements AsyncDisposable {
       clock.now() <= this.#end && lanes.every((lane) => this.#leases.holds(lane));
     // During a backlog, the server reads the next page meanwhile. After a failure, the next round reads it.
     const readsAhead = store.wait !== undefined && entries.length >= BATCH && this.#skip.size === 0 &&
-      this.#brokers?.skipped === undefined;
+      this.#brokers?.areReady !== false;
     const reading = readsAhead ? this.#read(lanes, entries).catch((): never[] => []) : undefined;
     const { relayed, mustWait } = await (this.#brokers ?? this.#publisher).publish(entries, mayGoOn);
     const events = relayed.published.length;

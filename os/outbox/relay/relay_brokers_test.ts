@@ -36,6 +36,41 @@ for (const [name, storage] of Object.entries({ "a store": inKv, SQLite: inSqlite
       assert.equal(world.logged(/published again/), 1);
     });
   }
+
+  test(`in ${name}, a slow broker keeps the order of a key, and of the topics that wait for that key`, async () => {
+    await using world = await start(storage);
+    const slow = (topic) => isOrder(topic) ? sleep(world.clock, 1_000) : undefined;
+    const shop = await world.process("a", slow, options);
+    await shop.write("order.1", "a1", { key: "a" });
+    await shop.write("mail", "a2", { key: "a" });
+    await shop.write("order.1", "a3", { key: "a" });
+    await world.clock.advance(500);
+    // The relay meets these events when the broker is late already.
+    await shop.write("order.2", "b1", { key: "b" });
+    await shop.write("stock", "b2", { key: "b" });
+    await shop.write("mail", "after a2");
+    await shop.write("bell", "other", { key: "c" });
+    await world.clock.advance(250);
+    assert.deepEqual(shop.heard, ["other"]);
+    await world.until(() => shop.heard.length === 7);
+    const heard = (pattern) => shop.heard.filter((word) => pattern.test(word));
+    assert.deepEqual([/^a\d/, /^b/, /a2/].map(heard), [["a1", "a2", "a3"], ["b1", "b2"], ["a2", "after a2"]]);
+  });
+
+  for (const [how, fail, first] of [["refuses", down, 3_100], ["is silent", silent, 5_000]]) {
+    test(`in ${name}, a broker that ${how} holds up its keys for ${first} ms, and then never again`, async () => {
+      await using world = await start(storage);
+      const shop = await world.process("a", (topic) => isOrder(topic) ? fail() : undefined, options);
+      const delays = [];
+      for (const n of numbers(5)) {
+        const written = world.clock.wall();
+        for (const topic of [`order.${n}`, "mail"]) await shop.write(topic, n, { key: n });
+        await world.clock.advance(7_000);
+        delays.push(shop.times[n] - written);
+      }
+      assert.deepEqual(delays, [first, 0, 0, 0, 0]);
+    });
+  }
 }
 
 test("while all brokers respond, events keep their order across them", async () => {

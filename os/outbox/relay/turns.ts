@@ -1,5 +1,5 @@
 /**
- * Keeps the order of a page's events between several brokers, as long as each broker responds.
+ * Keeps the order of a page's events between several brokers, as long as each broker responds in time.
  *
  * @module
  */

@@ -90,7 +90,7 @@ async function startWorld(create: CreateStorage<SqlStorage>) {
 
 /** Adds the tests for one database. */
 export function laneTests(create: CreateStorage<SqlStorage>): void {
-  test("an event waits only briefly for another service's event of its key on another broker", async () => {
+  test("an event waits only 5 seconds for another service's event of its key on another broker", async () => {
     await using world = await startWorld(create);
     const externalTopics = { orders: "kafka://company.invalid", bills: "kafka://company.invalid" };
     let isAway = true;
@@ -99,9 +99,9 @@ export function laneTests(create: CreateStorage<SqlStorage>): void {
       await (await world.service(name, { externalTopics, fails })).write([`k:${name}`]);
     }
     const written = world.clock.now();
-    await world.until(() => world.heard.length > 0, 10);
+    await world.until(() => world.heard.length > 0);
     assert.deepEqual(world.heard, ["k:mail"]);
-    assert.ok(world.clock.now() - written >= 250);
+    assert.ok(world.clock.now() - written >= 5_000);
     isAway = false;
     await world.until(() => world.heard.length === 3);
     assert.deepEqual(world.heard, ["k:mail", "k:orders", "k:bills"]);
