@@ -35,7 +35,7 @@ export const again: Action<Chosen> = async (io, line, how) => {
     how,
   );
   const isPartial = reportUnchanged(io, unchanged, { ...how, flag: "again" });
-  if (again + skipped === 0 && how.id !== "all") throw noLetter(how.id);
+  if (again + skipped === 0 && how.id !== "all") throw noLetter(how.id, unchanged);
   for (const { id, letterId = id, topic, reason } of letters) {
     writeNote(io, `Skipped ${id} of ${topic}: ${reason}`, `muon events --discard ${letterId}`);
   }
@@ -53,10 +53,10 @@ export const again: Action<Chosen> = async (io, line, how) => {
 
 /** Deletes dead letters. Returns the exit code. */
 export const discard: Action<Chosen> = async (io, line, how) => {
-  if (how.id !== "all") await checkOneTopic(line, how);
-  const { removed, ...unchanged } = await discardDeadLetters(line, how);
+  const unreadBrokers = how.id === "all" ? [] : await checkOneTopic(line, how);
+  const { removed, ...unchanged } = await discardDeadLetters(line, { ...how, unreadBrokers });
   const isPartial = reportUnchanged(io, unchanged, { ...how, flag: "discard" });
-  if (removed === 0 && how.id !== "all") throw noLetter(how.id);
+  if (removed === 0 && how.id !== "all") throw noLetter(how.id, unchanged);
   print(io, { discarded: removed }, `Deleted ${removed} dead ${removed === 1 ? "letter" : "letters"}`);
   return how.id === "all" && isPartial ? 1 : 0;
 };
@@ -136,10 +136,11 @@ function reportUnchanged(
   return unread.length + unreadBrokers.length + otherQueues.size > 0;
 }
 
-/** Events of different topics can have the same id by chance, as Kafka's offsets do. */
-async function checkOneTopic(line: CommandLine, how: Asking & Chosen): Promise<void> {
-  const topics = (await readDeadLetters(line, { ...how, most: 1 })).topics.map(({ topic }) => topic);
-  if (topics.length < 2) return;
+/** Events of different topics can have the same id by chance, as Kafka's offsets do. Returns the brokers that it could not check. */
+async function checkOneTopic(line: CommandLine, how: Asking & Chosen): Promise<readonly UnreadBroker[]> {
+  const letters = await readDeadLetters(line, { ...how, most: 1 });
+  const topics = letters.topics.map(({ topic }) => topic);
+  if (topics.length < 2) return letters.unreadBrokers;
   throw new CommandError(
     `Events of several topics have the id ${how.id}: ${topics.join(", ")}. Nothing was deleted`,
     {
@@ -149,7 +150,16 @@ async function checkOneTopic(line: CommandLine, how: Asking & Chosen): Promise<v
   );
 }
 
-function noLetter(id: string): CommandError {
+function noLetter(id: string, { unreadBrokers }: Unchanged): CommandError {
+  if (unreadBrokers.length > 0) {
+    return new CommandError(
+      `The dead letter ${id} may be on a broker that cannot be read. Nothing was changed`,
+      {
+        status: "unavailable",
+        next: "try again when that broker responds",
+      },
+    );
+  }
   return new CommandError(`There is no dead letter ${id}`, { next: "muon events" });
 }
 

@@ -40,6 +40,8 @@ export interface Asking {
 type Choosing = Asking & LetterQuery & {
   /** How long an external broker may take to connect, in ms. @default {as long as its driver waits} */
   readonly connectTimeout?: number | undefined;
+  /** The brokers that have failed in this command already. They are not asked again. @default {none} */
+  readonly unreadBrokers?: readonly UnreadBroker[];
 };
 
 /** Whose letters are missing in a result. */
@@ -176,14 +178,15 @@ async function askKeepers<R, T>(
   const broker = await line.broker();
   const keepers = brokersFor(broker, how.topic);
   const durable = keepers.filter(({ can }) => can.durable);
-  const { signal, connectTimeout: timeout } = how;
+  const { signal, connectTimeout: timeout, unreadBrokers: known = [] } = how;
+  const asked = durable.filter((one) => !known.some(({ broker }) => broker === one));
   // All connect first: only then do two brokers know for sure whether they are one server, and have the same letters.
-  const connected = await askBrokers(line, durable, { ask: connect, signal, timeout });
+  const connected = await askBrokers(line, asked, { ask: connect, signal, timeout });
   const { results: ofBrokers, unreadBrokers: failed } = await askBrokers(line, connected.results, {
     ask: (one) => stored(lettersOf(broker, [one]), one),
     signal,
   });
-  const unreadBrokers = [...connected.unreadBrokers, ...failed];
+  const unreadBrokers = [...known, ...connected.unreadBrokers, ...failed];
   if (durable.length === keepers.length) return { results: ofBrokers, unread: [], unreadBrokers };
   const { results, unread } = await askNodes(line, { ...how, ...call });
   // A node whose brokers are all durable says so.
