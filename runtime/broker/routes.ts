@@ -17,6 +17,12 @@ export const EXTERNAL: unique symbol = Symbol("muon.broker.external");
 /** The key of an option of `read`, for a person who only looks: the read creates nothing, and fails for no body. */
 export const LOOKS: unique symbol = Symbol("muon.broker.looks");
 
+/** A queue, as the driver of external topics lists it. */
+export interface ExternalQueueState extends QueueState {
+  /** Whether the server's name for it is the one that a process's own broker gives, and not this driver's. @default {false} */
+  readonly hasDefaultName?: boolean;
+}
+
 /** The events that topics have left on the process's own broker when they became external. */
 export interface LeftEvents {
   /** The queues in which events wait. */

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { connect, createService, SILENT } from "../../mod.ts";
 import { routesOf } from "../../runtime/broker/routes.ts";
+import { ExternalBroker } from "../../runtime/events/external/external_broker.ts";
 import { system } from "../../preset.ts";
 import { lineLogger } from "../../runtime/system/log.ts";
 import { inMemory } from "../../testing.ts";
@@ -61,6 +62,30 @@ test("the commands show the broker that responds, and name the broker that fails
   assert.doesNotMatch(list + doctor + discarded, /s3cret/);
 });
 
+test("during an outage, no command says that a letter does not exist, or waits twice for a broker", async () => {
+  await using world = await setUp();
+  const shop = world.service().subscribe("mail", fail, { queue: "mailer" });
+  await shop.start();
+  await shop.publish("mail", 1, { id: "m1" });
+  await until(() => shop.deadLetters.total === 1);
+  const options = { externalTopics: { orders: "amqp://company.invalid" } };
+  const { connect } = ExternalBroker.prototype;
+  let tries = 0;
+  using cleanUp = new DisposableStack();
+  cleanUp.defer(() => ExternalBroker.prototype.connect = connect);
+  ExternalBroker.prototype.connect = function () {
+    tries++;
+    return connect.call(this);
+  };
+  let transcript = "";
+  for (const line of ["events --again abc", "events --discard abc", "events --discard m1"]) {
+    transcript += `$ muon ${line}\n${await world.muon(line, options)}\n`;
+  }
+  assert.equal(tries, 3);
+  assert.doesNotMatch(transcript, /There is no dead letter/);
+  assertGolden("real/letter_in_outage", transcript.trimEnd() + "\n");
+});
+
 test("the start, the list and the doctor name the events that a topic has left on the own broker", async () => {
   await using world = await setUp();
   const before = world.service();
@@ -79,8 +104,13 @@ test("the start, the list and the doctor name the events that a topic has left o
     "topic=bell queue=q events=2 broker=sqlite",
     "topic=bell eventsForLater=1 broker=sqlite",
   ]);
-  const { queues } = JSON.parse(await world.muon("events --json", options));
-  assert.deepEqual(queues.map(({ topic, waiting }) => [topic, waiting]), [["bell", 2], ["mail", 1]]);
+  const { queues, scheduled, stranded } = JSON.parse(await world.muon("events --json", options));
+  const counts = (all) => all.map(({ topic, waiting, count }) => `${topic} ${waiting ?? count}`).sort();
+  assert.deepEqual([queues, scheduled].map(counts), [["mail 1"], ["bell 1", "mail 1"]]);
+  assert.deepEqual([stranded.queues, stranded.scheduled].map(counts), [["bell 2"], ["bell 1"]]);
+  for (const time of [stranded.queues[0].oldest, stranded.scheduled[0].next]) {
+    assert.match(time, /^\d{4}-.*Z$/);
+  }
   assert.match(
     await world.muon("events", options),
     /OLDEST\nmail .*\n\nLeft on muon's own broker.*\n.*\nbell +q +0 +2 /,

@@ -6,6 +6,7 @@
 
 import type { Message as AmqpMessage } from "amqplib";
 import type { QueueState } from "../../../runtime/broker/broker.ts";
+import type { ExternalQueueState } from "../../../runtime/broker/routes.ts";
 import { EMPTY } from "../../../runtime/util/bytes.ts";
 import type { Browsed, Browser } from "./browser.ts";
 import { copyOf } from "./message.ts";
@@ -68,8 +69,8 @@ export class Directory {
   }
 
   /** Returns the queues. The server counts neither running events nor retries, and does not know the oldest. */
-  async list(): Promise<readonly QueueState[]> {
-    const states: QueueState[] = [];
+  async list(): Promise<readonly ExternalQueueState[]> {
+    const states: ExternalQueueState[] = [];
     await this.#read(async (entry) => {
       if ("source" in entry) return true;
       const { topic, queue, name } = entry;
@@ -81,6 +82,7 @@ export class Directory {
         members: found.consumerCount,
         waiting: found.messageCount,
         oldest: undefined,
+        ...this.#site.names.isFormerQueue(name, entry) && { hasDefaultName: true },
       });
       return true;
     });
@@ -90,14 +92,19 @@ export class Directory {
   /** Deletes a queue, and its retries. A queue that other topics share only loses its binding, if muon binds it. */
   async delete(topic: string, queue: string): Promise<void> {
     const { rabbit, names, leavesBindings } = this.#site;
-    const isMeant = (entry: Entry): boolean =>
+    const isNamed = (entry: Entry): boolean =>
       "topic" in entry && entry.topic === topic && entry.queue === queue;
-    const meant = new Set<string>();
+    const named = new Set<string>();
     const others = new Set<string>();
     await this.#read((entry) => {
-      (isMeant(entry) ? meant : others).add(entry.name);
+      (isNamed(entry) ? named : others).add(entry.name);
       return true;
     });
+    // Beside an external topic's queue, the queue from before the topic was external keeps its events.
+    const meant = new Set(
+      [...named].filter((name) => named.size === 1 || !names.isFormerQueue(name, { topic, queue })),
+    );
+    const isMeant = (entry: Entry): boolean => isNamed(entry) && meant.has(entry.name);
     for (const name of leavesBindings ? [] : meant.intersection(others)) {
       await rabbit.use((channel) => channel.unbindQueue(name, names.exchange, bindingKey(topic)));
     }

@@ -4,6 +4,7 @@ import { Buffer } from "node:buffer";
 import { describe, test } from "node:test";
 import { connect, createService } from "../../../mod.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
+import { runMuon } from "../../../tests/support/command.ts";
 import { python, shopOptions, testExternalTopics, unusedName } from "../../../tests/support/company.ts";
 import { serverOrSkip } from "../../../tests/support/server.ts";
 import { without } from "../../../tools/programs.ts";
@@ -225,6 +226,31 @@ describe("external topics on RabbitMQ", { skip: skip || without("python") }, () 
       assert.doesNotMatch(lines.join(), /became a dead letter/);
     });
   }
+
+  test("on one virtual host, the queue from before a topic was external is listed once, and is not deleted", async () => {
+    const { topic, queue, url: at } = await create();
+    const { service, mesh } = shopOptions({ [topic]: at });
+    for (const [events, more] of [[3, { externalTopics: {} }], [1, {}]]) {
+      const options = { broker: url, ...more };
+      await using stopped = createService({ ...service, ...options }).subscribe(topic, () => {}, { queue });
+      await stopped.start();
+      await stopped.stop();
+      await using publisher = await connect({ ...mesh, ...options });
+      for (let n = 0; n < events; n++) await publisher.publish(topic, n);
+    }
+    const muon = (line) => runMuon(`${line} --timeout 60s`, { code: { ...mesh, broker: url } });
+    const listed = async () => {
+      const { queues, stranded } = JSON.parse(await muon("events --json"));
+      return [queues, stranded?.queues].map((all) => all?.filter((one) => one.topic === topic));
+    };
+    const state = (waiting) => ({ topic, queue, members: 0, waiting });
+    assert.deepEqual(await listed(), [[state(1)], [state(3)]]);
+    assert.deepEqual((await muon("doctor")).match(new RegExp(`${topic} has 3 events.*`, "g")), [
+      `${topic} has 3 events in the queue ${queue} of muon's own broker, although the topic is external`,
+    ]);
+    assert.match(await muon(`events --delete_queue ${queue} --topic ${topic}`), /^Deleted .* with 1 event\n/);
+    assert.deepEqual(await listed(), [[], [state(3)]]);
+  });
 
   test("a URL without an exchange is refused", async () => {
     await using mesh = await connect(shopOptions({ orders: url }).mesh);

@@ -63,15 +63,28 @@ export class Names {
    * @throws {TypeError} If the server cannot have it.
    */
   queue(topic: string, queue: string): string {
-    const name =
-      this.#template?.replace(/\{(queue|topic)\}/g, (_, part) => part === "queue" ? queue : topic) ??
-        `${queue.replace(/[%~]/g, (sign) => sign === "%" ? "%25" : "%7E").replaceAll(".", "~")}.${topic}`;
+    const name = this.#unprefixed(topic, queue);
     if (!/^(amq|muon)\./.test(name) && isShort(this.#ownPrefix + name, MAX_QUEUE)) return this.#prefix + name;
     throw new TypeError(
       `On RabbitMQ, the name of a queue must have at most ${MAX_QUEUE} bytes, and not begin with "amq." or "muon.": ` +
         `current value is ${JSON.stringify(this.#prefix + name)}`,
     );
   }
+
+  /** Whether the server's queue `name` is from before its topic was external, so that no subscription here would use it. */
+  isFormerQueue(name: string, { topic, queue }: { readonly topic: string; readonly queue: string }): boolean {
+    return this.isExternal && name === this.#ownPrefix + defaultName(topic, queue) &&
+      name !== this.#unprefixed(topic, queue);
+  }
+
+  #unprefixed(topic: string, queue: string): string {
+    return this.#template?.replace(/\{(queue|topic)\}/g, (_, part) => part === "queue" ? queue : topic) ??
+      defaultName(topic, queue);
+  }
+}
+
+function defaultName(topic: string, queue: string): string {
+  return `${queue.replace(/[%~]/g, (sign) => sign === "%" ? "%25" : "%7E").replaceAll(".", "~")}.${topic}`;
 }
 
 /** @throws {TypeError} If a topic is too long for a routing key. */

@@ -21,6 +21,7 @@ import type {
   Subscription,
 } from "../../broker/broker.ts";
 import { isTrustedHeader, TIME_HEADER, withoutHeaders } from "../../broker/headers.ts";
+import type { ExternalQueueState } from "../../broker/routes.ts";
 import type { Destination } from "./table.ts";
 
 /** A broker that is connected. */
@@ -39,6 +40,8 @@ export interface ExternalBrokerOptions extends Destination {
   readonly connect: (signal: AbortSignal) => Promise<Connected>;
   /** Whether a topic is one of this broker. The server also has the queues of other topics. */
   readonly carries: (topic: string) => boolean;
+  /** Whether the process's own broker is on the same server, and so has some of the queues that the driver lists. */
+  readonly sharesServer: boolean;
   /** Names this broker in errors. */
   readonly firstTopic: string;
   /** Gives each message its time, for a broker in memory. @default {the server has the times} */
@@ -59,14 +62,27 @@ export class ExternalBroker implements Broker {
   #connecting: Promise<Connected> | undefined;
 
   constructor(options: ExternalBrokerOptions) {
-    const { name, address, can, carries } = this.#options = options;
+    const { name, address, can, sharesServer } = this.#options = options;
     this.name = name;
     this.address = address;
     // Events for later would need another place on the server, which the processes of all teams publish from.
     this.can = { ...can, schedule: false };
     if (!can.durable) return;
     this.queues = async () =>
-      (await (await this.connect()).queues?.() ?? []).filter(({ topic }) => carries(topic));
+      (await this.#listQueues()).flatMap(({ hasDefaultName, ...state }) =>
+        sharesServer && hasDefaultName ? [] : state
+      );
+  }
+
+  /** Returns the queues that the driver lists for these topics if the process's own broker may list them too. */
+  async sharedQueues(): Promise<readonly ExternalQueueState[]> {
+    return this.#options.sharesServer && this.can.durable ? await this.#listQueues() : [];
+  }
+
+  async #listQueues(): Promise<readonly ExternalQueueState[]> {
+    return (await (await this.connect()).queues?.() ?? []).filter(({ topic }) =>
+      this.#options.carries(topic)
+    );
   }
 
   /** Returns the driver's broker. After a failure, the next call tries again. */

@@ -7,29 +7,36 @@
 
 import { placeName } from "../broker_name.ts";
 import type { Broker, QueueState } from "../../broker/broker.ts";
-import type { LeftEvents, Routes } from "../../broker/routes.ts";
+import type { LeftEvents } from "../../broker/routes.ts";
 import type { Logger } from "../../system/log.ts";
 import type { Platform } from "../../system/platform.ts";
+import type { ExternalBroker } from "./external_broker.ts";
+
+/** Returns the broker of an external topic. */
+type Find = (topic: string) => ExternalBroker | undefined;
 
 /** The default ports of Kafka and RabbitMQ, which only their drivers add to an address. */
 const DEFAULT_PORT = /:(9092|567[12])(?=[,/]|$)/g;
 
 /** Returns what waits on `own` for the topics that `find` has a broker for. */
-export async function findLeftEvents(own: Broker, find: Routes["find"]): Promise<LeftEvents> {
+export async function findLeftEvents(own: Broker, find: Find): Promise<LeftEvents> {
   if (!own.can?.durable) return { queues: [], scheduled: [] };
   const [all = [], scheduled = []] = await Promise.all([own.queues?.(), own.scheduled?.()]);
   const queues: QueueState[] = [];
   for (const [external, some] of Map.groupBy(all, ({ topic }) => find(topic))) {
     const filled = some.filter(({ waiting }) => waiting > 0);
     if (external === undefined || filled.length === 0) continue;
-    // On one server, the own broker may also list the queues of the external broker.
-    const current = serverOf(external) === serverOf(own) ? await external.queues?.() ?? [] : [];
+    // On one server, each broker may also list the queues of the other broker.
+    const shared = await external.sharedQueues();
+    const marked = shared.flatMap(({ hasDefaultName, ...state }) => hasDefaultName ? state : []);
+    queues.push(...marked.filter(({ waiting }) => waiting > 0));
     queues.push(...filled.filter((state) => {
       const isNamesake = ({ topic, queue }: QueueState): boolean =>
         topic === state.topic && queue === state.queue;
+      if (marked.some(isNamesake)) return false;
       // If an old and a new queue have one name, the subscribers are members of the new queue.
       const isReplaced = state.members === 0 && some.some((other) => isNamesake(other) && other.members > 0);
-      return isReplaced || !current.some(isNamesake);
+      return isReplaced || !shared.some(isNamesake);
     }));
   }
   return { queues, scheduled: scheduled.filter(({ topic }) => find(topic) !== undefined) };
@@ -38,7 +45,7 @@ export async function findLeftEvents(own: Broker, find: Routes["find"]): Promise
 /** Logs a warning for each queue, and for the timers of each topic, that {@link findLeftEvents} finds. It never throws. */
 export async function warnOfLeftEvents(
   own: Broker,
-  find: Routes["find"],
+  find: Find,
   { log, files }: { readonly log: Logger; readonly files: Platform["files"] },
 ): Promise<void> {
   try {
@@ -62,6 +69,7 @@ export async function warnOfLeftEvents(
   }
 }
 
-function serverOf({ name, address }: Broker): string {
+/** Returns a text that is equal for brokers on one server. */
+export function serverOf({ name, address }: Pick<Broker, "name" | "address">): string {
   return placeName(name, address).replace(DEFAULT_PORT, "");
 }

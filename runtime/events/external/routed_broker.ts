@@ -10,7 +10,7 @@ import type { Broker } from "../../broker/broker.ts";
 import { ROUTES, type Routes } from "../../broker/routes.ts";
 import { type Connected, ExternalBroker } from "./external_broker.ts";
 import { JoinedLetters } from "./joined_letters.ts";
-import { findLeftEvents, warnOfLeftEvents } from "./left_events.ts";
+import { findLeftEvents, serverOf, warnOfLeftEvents } from "./left_events.ts";
 import { type Destination, TopicTable } from "./table.ts";
 
 /** Options of {@link routeTopics}. */
@@ -32,27 +32,30 @@ export interface RouteOptions {
  */
 export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: RouteOptions): Broker {
   const table = new TopicTable(urls);
-  const external = new Map(table.destinations.map((destination): [Destination | undefined, Broker] => [
-    destination,
-    new ExternalBroker({
-      carries: (topic) => table.find(topic) === destination,
-      firstTopic: Object.keys(urls).find((topic) => table.find(topic) === destination)!,
-      ...connect === undefined
-        ? {
-          name: own.name,
-          address: own.address,
-          can: own.can,
-          clock,
-          connect: () => Promise.resolve({ part: own }),
-        }
-        : {
-          ...destination,
-          can: BROKER_ABILITIES[destination.name]!,
-          connect: (signal) => connect(destination, signal),
-        },
-    }),
-  ]));
-  const find = (topic: string): Broker | undefined => external.get(table.find(topic));
+  const external = new Map(
+    table.destinations.map((destination): [Destination | undefined, ExternalBroker] => [
+      destination,
+      new ExternalBroker({
+        carries: (topic) => table.find(topic) === destination,
+        sharesServer: connect === undefined || serverOf(destination) === serverOf(own),
+        firstTopic: Object.keys(urls).find((topic) => table.find(topic) === destination)!,
+        ...connect === undefined
+          ? {
+            name: own.name,
+            address: own.address,
+            can: own.can,
+            clock,
+            connect: () => Promise.resolve({ part: own }),
+          }
+          : {
+            ...destination,
+            can: BROKER_ABILITIES[destination.name]!,
+            connect: (signal) => connect(destination, signal),
+          },
+      }),
+    ]),
+  );
+  const find = (topic: string): ExternalBroker | undefined => external.get(table.find(topic));
   const rest = withoutTopics(own, (topic) => find(topic) !== undefined);
   const brokerOf = (topic: string): Broker => find(topic) ?? rest;
   const all = [rest, ...external.values()];

@@ -39,6 +39,19 @@ test("on the server of the external topics, only the own broker's other queues c
   assert.deepEqual(await leftAt("mq:56720/?exchange=muon"), [...current, ...old]);
 });
 
+test("a queue that a driver marks as the own broker's counts only as left, and only on that broker's server", async () => {
+  const [old, current] = [{ ...state("order.paid", "billing"), waiting: 3 }, state("order.paid", "billing")];
+  const listedAt = async (address, queues) => {
+    const broker = route(
+      server("rabbitmq", address, { queues }),
+      server("rabbitmq", "mq:5672", { queues: [{ ...old, hasDefaultName: true }, current] }),
+    );
+    return [await broker.queues(), (await routesOf(broker).findLeftEvents()).queues];
+  };
+  assert.deepEqual(await listedAt("mq:5672", [old, current]), [[current], [old]]);
+  assert.deepEqual(await listedAt("other:5672", []), [[old, current], []]);
+});
+
 test("the dead letters are those of the listed topics and of their queues, each once", async () => {
   const ours = [["order.paid", "billing"], ["stray", "billing"]];
   const theirs = [["stock.low", "buyer"], ["stray", "buyer"]];

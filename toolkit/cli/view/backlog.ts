@@ -12,17 +12,20 @@ import { clean } from "./style.ts";
 import { table } from "./table.ts";
 
 /** Returns the backlog as `--json` prints it. */
-export function backlogJson({ queues, scheduled, outboxes, left }: Backlog): object {
+export function backlogJson({ queues, scheduled, outboxes, left, stranded }: Backlog): object {
   const iso = (time: number | undefined) => time === undefined ? undefined : new Date(time).toISOString();
   const ofQueue = (queue: ListedQueue) => ({ ...queue, oldest: iso(queue.oldest) });
+  const ofTimers = (topic: Backlog["scheduled"][number]) => ({ ...topic, next: iso(topic.next) });
   return {
-    queues: queues.map(ofQueue),
-    scheduled: scheduled.map((topic) => ({ ...topic, next: iso(topic.next) })),
+    queues: queues.filter((queue) => !stranded?.queues.includes(queue)).map(ofQueue),
+    scheduled: scheduled.map(ofTimers),
     outboxes: outboxes.map((outbox) => ({
       ...outbox,
       lanes: outbox.lanes.map((lane) => ({ ...lane, oldest: iso(lane.oldest), next: iso(lane.next) })),
     })),
     left: left && { ...left, queues: left.queues.map(ofQueue) },
+    stranded: stranded &&
+      { queues: stranded.queues.map(ofQueue), scheduled: stranded.scheduled.map(ofTimers) },
   };
 }
 
