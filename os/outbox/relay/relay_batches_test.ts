@@ -190,3 +190,26 @@ test("under random failures, no event is stored before all earlier events are", 
     assert.deepEqual([...new Set(shop.stored)], numbers(120), `seed ${seed}`);
   }
 });
+
+test("an event waits until another broker has confirmed the batch with its key", async () => {
+  await using world = await start(inSqlite);
+  const options = { externalTopics: { order: "kafka://company.invalid" } };
+  const writer = await world.process("a", down, options);
+  for (const key of numbers(2)) {
+    for (const name of ["order", "mail"]) await writer.write(name, name + key, { key });
+  }
+  await writer.stop();
+  const storedBefore = {};
+  const wrap = (broker) => {
+    const publish = broker.publish.bind(broker);
+    broker.publish = (topic, message, options) => {
+      storedBefore[JSON.parse(text(message.body))] = [...shop.stored];
+      return publish(topic, message, options);
+    };
+    return broker;
+  };
+  let shop = { stored: [] };
+  shop = await startShop(world, { ...options, wrap });
+  await world.until(() => shop.stored.length === 4, 5);
+  for (const key of numbers(2)) assert.ok(storedBefore[`mail${key}`].includes(`order${key}`));
+});

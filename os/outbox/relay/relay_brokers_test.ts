@@ -163,3 +163,26 @@ test("a stop tries a broker that pauses once more", async () => {
   await shop.stop();
   assert.deepEqual(shop.heard, ["1"]);
 });
+
+test("a broker does not count as working because a slow broker's backlog fills the pages", async () => {
+  await using world = await start(inSqlite);
+  let isBack = false;
+  const fails = (topic) => isBack && topic === "stock" ? sleep(world.clock, 1_000) : down();
+  const shop = await world.process("a", fails, options);
+  for (const n of numbers(250)) await shop.write("stock", n);
+  await shop.write("order.1", "order");
+  await world.clock.advance(20_000);
+  isBack = true;
+  await world.until(() => shop.heard.length > 120, 1_000);
+  assert.equal(world.logged(/published again/), 1);
+});
+
+test("a stop begins no further event after 2 seconds, also if a key changes its broker", async () => {
+  await using world = await start(inSqlite);
+  const writer = await world.process("a", down, options);
+  for (const n of numbers(40)) await writer.write(n % 2 ? "mail" : "stock", n, { key: "k" });
+  await writer.stop();
+  const shop = await world.process("a", () => sleep(world.clock, 200), options);
+  await Promise.all([shop.stop(), world.clock.advance(10_000)]);
+  assert.deepEqual(shop.heard, numbers(11));
+});
