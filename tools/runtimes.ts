@@ -163,7 +163,7 @@ function candidates(runtime: Runtime): string[] {
   }
 }
 
-/** `examples/deno.json` lets Deno download the packages of an example. Tasks and tests use the pinned packages instead. */
+/** The examples have a configuration of their own, which may download packages. Tasks and tests use that of the root. */
 function denoConfigFor(path: string): string[] {
   return path.startsWith(join(ROOT, "examples") + sep) ? [`--config=${join(ROOT, "deno.json")}`] : [];
 }

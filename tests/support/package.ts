@@ -15,7 +15,7 @@ import { runNpm } from "../../tools/npm/run.ts";
 const exec = promisify(execFile);
 /** What git ignores. */
 const IGNORED =
-  /(?:^|\/)(?:\.git|node_modules|\.scratch-.*|.*\.tgz)$|^dist\/.*\.(?!mts$|mjs$)\w+$|^llms\.txt$|^tools\/site\/dist$/;
+  /(?:^|\/)(?:\.git|node_modules|\.scratch-.*|.*\.tgz)$|^dist\/.*\.(?!mts$|mjs$)\w+$|^llms\.txt$|^examples\/deno\.json$|^tools\/site\/dist$/;
 
 /** Copies what a clone has, with the changes that are not committed yet. */
 export function copySources(to: string): Promise<void> {

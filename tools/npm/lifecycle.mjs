@@ -60,7 +60,10 @@ function prepare() {
     throw new Error("for a global install from git, add --install-links");
   }
   const ownCommand = realpathSync(env.npm_config_local_prefix ?? ROOT) === ROOT ? env.npm_command : undefined;
-  if (ownCommand === "ci") return installPrograms();
+  if (ownCommand === "ci") {
+    configureExamples();
+    return installPrograms();
+  }
   // For a git URL, npm first runs `npm install` in its clone, and then this script again.
   const runsAgain = ownCommand === "install" && env._PACOTE_NO_PREPARE_ !== undefined;
   if (!runsAgain && !existsSync(SET_ASIDE)) build();
@@ -82,6 +85,24 @@ function prepack() {
 /** Puts the checkout's package.json back. */
 function postpack() {
   if (existsSync(SET_ASIDE)) renameSync(SET_ASIDE, MANIFEST);
+}
+
+/** Lets Deno run the examples on the installed packages. Without this file, `examples/deno.jsonc` downloads them. */
+function configureExamples() {
+  const { hono, zod } = readManifest().devDependencies;
+  const config = {
+    links: [".."],
+    imports: { zod: `npm:zod@${zod}` },
+    // A linked clone asks for Hono 4.
+    scopes: Object.fromEntries(
+      ["../runtime/", "../web/"].map((folder) => [folder, { hono: `npm:hono@${hono}` }]),
+    ),
+    nodeModulesDir: "manual",
+    lock: false,
+    fmt: { lineWidth: 110 },
+    workspace: ["./legacy"],
+  };
+  writeFileSync(join(ROOT, "examples", "deno.json"), `${JSON.stringify(config, null, 2)}\n`);
 }
 
 /** The runtimes and other large programs are no dev dependencies, as npm downloads those for each install from git. */
