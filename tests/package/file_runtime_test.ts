@@ -61,6 +61,30 @@ for (const [what, runtime, files, packages] of CASES) {
   });
 }
 
+test("a file that runs on the command's runtime is not probed, and keeps the arguments of that runtime", async () => {
+  const entry =
+    `require("fs").appendFileSync("runs", "x"); require("@muon/muon").createService({ name: "a" }).run();`;
+  await using project = await projectWith({ "a.cjs": entry, "b.ts": DECORATED, "deno.json": "{}" });
+  await project.sh(`${MUON.replace("node", "bun")} check a.cjs --save saved.json`);
+  assert.equal(await readFile(join(project.folder, "runs"), "utf8"), "x");
+  await using dev = project.start(`${MUON} dev b.ts --no_web -- --no-warnings`);
+  await dev.ready(/only through tsx/);
+  assert.doesNotMatch(dev.stderr, /^runs on/m);
+  await dev.stop("SIGINT");
+});
+
+test("muon check takes the deno.json beside a file", async () => {
+  await using project = await projectWith({
+    "a.ts": serviceWith({ imports: 'import "mapped";' }),
+    "mapped.ts": "",
+  }, ["tsx"]);
+  await project.write("config", DENO_JSON.replace("{", '{ "nodeModulesDir": "manual",'));
+  await project.sh(
+    `mkdir shop && mv a.ts mapped.ts shop && mv config shop/deno.json && ${MUON} check shop/a.ts --save saved.json`,
+  );
+  assert.match(await readFile(join(project.folder, "saved.json"), "utf8"), /"name": ?"deno"/);
+});
+
 test("muon check names the real fault of a file, or tsx if there is only Node", async () => {
   await using project = await projectWith({ "a.ts": `${DECORATED}\nimport "./gone.ts";`, "b.ts": DECORATED });
   assert.match(await project.sh(`! ${MUON} check a.ts 2>&1`), /gone\.ts/);
@@ -90,6 +114,7 @@ test("muon dev gives each file its runtime, and follows a file that gets its fir
   );
   await dev.ready(/ready +web\.ts[^]*^web +http/m);
   assert.deepEqual(dev.stderr.match(/runs on .*/g).sort(), ["runs on bun true", "runs on node false"]);
+  assert.match(dev.stdout, /b\.ts +in \d+ ms, on bun/);
   assert.doesNotMatch(dev.stderr, /SyntaxError/);
   await project.write("a.ts", DECORATED);
   await dev.ready(/ready +a\.ts[^]*ready +a\.ts/);

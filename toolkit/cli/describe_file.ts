@@ -10,8 +10,8 @@ import process from "node:process";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { CommandError } from "./command.ts";
 import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
-import { runtimeFor } from "./dev/file_runtime.ts";
-import { argumentsFor, evalArguments, RUNTIME_VARIABLES, runtimeHint } from "./dev/program.ts";
+import { firstRuntime, nextRuntime } from "./dev/file_runtime.ts";
+import { argumentsFor, evalArguments, type Runtime, RUNTIME_VARIABLES, runtimeHint } from "./dev/program.ts";
 import { clean } from "./view/style.ts";
 
 /** How long a file has at least to describe its services, in ms. */
@@ -37,7 +37,21 @@ export interface DescribeOptions {
  *
  * @throws {CommandError} If it prints no services.
  */
-export async function describeFile<T>(
+export async function describeFile<T>(file: string, options: DescribeOptions): Promise<readonly T[]> {
+  const choice = { signal: options.signal, prelude: options.isWorker ? WORKER_PRELUDE : undefined };
+  const first = await firstRuntime(resolve(file), choice);
+  try {
+    return await describeOn<T>(first, file, options);
+  } catch (error) {
+    const hasCrashed = Object(error).status === "failed_precondition";
+    const next = hasCrashed ? await nextRuntime(resolve(file), { ...choice, failed: first }) : undefined;
+    if (next === undefined) throw error;
+    return await describeOn<T>(next, file, options);
+  }
+}
+
+async function describeOn<T>(
+  runtime: Runtime,
   file: string,
   { flag, signal, timeout = 0, clock, isWorker }: DescribeOptions,
 ): Promise<readonly T[]> {
@@ -49,7 +63,6 @@ export async function describeFile<T>(
     MUON_BROKER: "memory",
     NO_COLOR: "1",
   };
-  const runtime = await runtimeFor(path, { signal, prelude: isWorker ? WORKER_PRELUDE : undefined });
   const patience = Math.max(PATIENCE, Math.ceil(timeout));
   const [stdout, stderr, isLate] = await new Promise<[string, string, boolean]>((done) => {
     const args = isWorker
@@ -86,10 +99,10 @@ export async function describeFile<T>(
   const reason = /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+)/im.exec(stderr)
     ?.[1];
   if (reason !== undefined) {
+    const steps = [runtimeHint(path, runtime) ?? [], `run ${file} with ${flag} to see the whole error`]
+      .flat();
     throw new CommandError(`${file} failed before it described its services: ${clean(reason)}`, {
-      next: [runtimeHint(path, runtime) ?? [], `run ${file} with ${flag} to see the whole error`].flat().join(
-        ", or ",
-      ),
+      next: steps.join(", or "),
       status: "failed_precondition",
     });
   }

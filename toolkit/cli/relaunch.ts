@@ -8,7 +8,7 @@ import { spawnSync } from "node:child_process";
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
 import process from "node:process";
-import { nodeCanLoad, runtimeFor } from "./dev/file_runtime.ts";
+import { nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
 import { commandArguments, commandFor } from "./dev/own_command.ts";
 import { argumentsFor, OWN_RUNTIME } from "./dev/program.ts";
 
@@ -23,7 +23,7 @@ export async function relaunchFor(
 ): Promise<void> {
   const file = resolve(specifier);
   if (!existsSync(file)) return;
-  const runtime = await runtimeFor(file);
+  const runtime = await nextRuntime(file, { failed: OWN_RUNTIME }) ?? OWN_RUNTIME;
   const before = argumentsFor(file, runtime);
   if (runtime === OWN_RUNTIME) {
     const wouldAddTsx = runtime.name === "node" && !hasTsx &&
@@ -33,7 +33,7 @@ export async function relaunchFor(
   const command = commandFor(file, runtime);
   // A compiled binary has no file that another runtime could run.
   if (/\$bunfs|~BUN/.test(command)) return;
-  const args = [...before, ...commandArguments([], runtime), command, ...process.argv.slice(2)];
+  const args = [...before, ...commandArguments(file, { runtime }), command, ...process.argv.slice(2)];
   // With `execve`, the process keeps its id, so signals reach the new runtime. Windows and Deno lack that function.
   if (process.platform !== "win32") process.execve?.(runtime.path, [runtime.path, ...args], process.env);
   process.exit(spawnSync(runtime.path, args, { stdio: "inherit" }).status ?? 1);

@@ -67,7 +67,9 @@ export function settingsOf(web: Web): WebOptions {
   checkWeb(web);
   const settings = SETTINGS.get(web);
   if (settings !== undefined) return settings;
-  throw new TypeError("web comes from another copy of muon: run the project's own command, as with npx muon");
+  throw new TypeError(
+    "web comes from another copy of muon: run the project's own command, as with npx muon or deno task muon",
+  );
 }
 
 /** Returns what the port of a site has to know about it. */

@@ -148,7 +148,11 @@ function report(io: Io, event: DevEvent, { isGuess }: { readonly isGuess: boolea
       `${yellow("started")}  ${name}  in ${event.ms} ms, but is not ready (${clean(event.unready)})\n`,
     );
   }
-  if (event.event === "ready") return io.out(`${green("ready")}  ${name}  in ${event.ms} ms\n`);
+  if (event.event === "ready") {
+    return io.out(
+      `${green("ready")}  ${name}  in ${event.ms} ms${event.runtime ? `, on ${event.runtime}` : ""}\n`,
+    );
+  }
   if (event.event === "stopped") {
     return io.out(`stopped  ${name}  was removed, or no longer runs a service\n`);
   }

@@ -6,7 +6,7 @@
 
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
-import { join } from "node:path";
+import { dirname, join } from "node:path";
 import process from "node:process";
 import { pathToFileURL } from "node:url";
 import { foldersAbove } from "./paths.ts";
@@ -23,8 +23,11 @@ const PROJECT_FILES: Readonly<Record<string, "deno" | "bun">> = {
 /** A probe that takes longer than this, in ms, counts as passed. Deno may be downloading packages. */
 const PROBE_TIMEOUT = 15_000;
 
-/** Options of {@link runtimeFor}. */
-export interface ProbeOptions {
+/** Arguments that every runtime takes. Any other argument is meant for the runtime of this process. */
+const PORTABLE_ARGUMENT = /^--(?:env-file|inspect)|^[^-]/;
+
+/** What the choice of a runtime depends on, besides the file. */
+export interface ChoiceOptions {
   /** The arguments that the runtime will get before the file. @default {[]} */
   readonly runtimeArgs?: readonly string[];
   /** Code that provides modules which the file imports. @default {none} */
@@ -34,32 +37,45 @@ export interface ProbeOptions {
 }
 
 /**
- * Returns the first of these runtimes that is installed and can load a file: the runtime of this process, the runtime of
- * the file's project, and, if Node lacks tsx, Bun and Deno. None of the file's code runs.
- *
- * If no runtime can load the file, the result is the runtime that will report the file's fault best.
+ * Returns the runtime on which to start a file: that of this process, unless that is a Node without tsx and cannot load the
+ * file. Only this common case is probed in advance, because Bun evaluates CommonJS files while it links them.
  *
  * @param file An absolute path.
  */
-export async function runtimeFor(file: string, options: ProbeOptions = {}): Promise<Runtime> {
-  const names = new Set([projectRuntime(file), ...lacksTsx(file) ? ["bun", "deno"] as const : []]);
+export async function firstRuntime(file: string, options: ChoiceOptions = {}): Promise<Runtime> {
+  const [other] = lacksTsx(file) ? await otherRuntimes(file, options) : [];
+  return other === undefined || await canLoad(file, { ...options, runtime: OWN_RUNTIME })
+    ? OWN_RUNTIME
+    : other;
+}
+
+/** Returns a runtime that can load a file, if its start has failed because the runtime `failed` cannot. */
+export async function nextRuntime(
+  file: string,
+  { failed, ...options }: ChoiceOptions & { readonly failed: Runtime },
+): Promise<Runtime | undefined> {
+  const rest = [OWN_RUNTIME, ...await otherRuntimes(file, options)].filter(({ name }) =>
+    name !== failed.name
+  );
+  if (rest.length === 0 || await canLoad(file, { ...options, runtime: failed })) return undefined;
+  for (const runtime of rest) if (await canLoad(file, { ...options, runtime })) return runtime;
+  return undefined;
+}
+
+/** Returns those of these runtimes that are installed: the project's, and then Bun and Deno if Node lacks tsx. */
+async function otherRuntimes(file: string, { runtimeArgs = [] }: ChoiceOptions): Promise<readonly Runtime[]> {
+  if (!runtimeArgs.every((word) => PORTABLE_ARGUMENT.test(word))) return [];
   const others: Runtime[] = [];
-  for (const name of names) {
-    const path = name === undefined || name === OWN_RUNTIME.name ? undefined : await findRuntime(name);
-    if (path !== undefined) others.push({ name: name!, path });
+  for (const name of new Set([projectRuntime(file), ...lacksTsx(file) ? ["bun", "deno"] as const : []])) {
+    if (name === undefined || name === OWN_RUNTIME.name) continue;
+    const path = await findRuntime(name);
+    if (path !== undefined) others.push({ name, path });
   }
-  if (others.length === 0) return OWN_RUNTIME;
-  for (const runtime of [OWN_RUNTIME, ...others]) {
-    if (await canLoad(file, (script) => evalArguments(script, { file, runtime }), { ...options, runtime })) {
-      return runtime;
-    }
-  }
-  // Node would report the first decorator, and not the fault.
-  return lacksTsx(file) ? others[0]! : OWN_RUNTIME;
+  return others;
 }
 
 /** Returns the runtime that the nearest manifest or lock file above a file belongs to. */
-export function projectRuntime(file: string): "deno" | "bun" | undefined {
+function projectRuntime(file: string): "deno" | "bun" | undefined {
   for (const folder of foldersAbove(file)) {
     const found = Object.keys(PROJECT_FILES).find((name) => existsSync(join(folder, name)));
     if (found !== undefined) return PROJECT_FILES[found];
@@ -67,31 +83,44 @@ export function projectRuntime(file: string): "deno" | "bun" | undefined {
   return undefined;
 }
 
-/** Whether Node can load a file without tsx. */
+/** Whether Node can load a file with only the arguments of this process, and so perhaps without tsx. */
 export function nodeCanLoad(file: string): Promise<boolean> {
-  const argumentsOf = (
-    script: string,
-  ): string[] => [...process.execArgv, "--input-type=module", "--eval", script];
-  return canLoad(file, argumentsOf, { runtime: OWN_RUNTIME });
+  return passes(OWN_RUNTIME, [...process.execArgv, "--input-type=module", "--eval", probeOf(file)]);
 }
 
-/** Whether a runtime can parse a file and all that it imports, and finds all those modules. */
-async function canLoad(
+/** Whether a runtime can parse a file and its static imports, and finds all those modules. */
+function canLoad(
   file: string,
-  argumentsOf: (script: string) => readonly string[],
-  { runtime, runtimeArgs = [], prelude = "", signal }: ProbeOptions & { readonly runtime: Runtime },
+  { runtime, prelude = "", signal }: ChoiceOptions & { readonly runtime: Runtime },
 ): Promise<boolean> {
-  // A runtime links all modules before it evaluates the first, and the first module ends the process.
+  // `deno run` takes the configuration beside its file, and `deno eval` that of the working directory.
+  const cwd = runtime.name === "deno" ? dirname(file) : undefined;
+  return passes(runtime, evalArguments(`${prelude}\n${probeOf(file)}`, { file, runtime }), { cwd, signal });
+}
+
+/** A runtime links all modules of this script before it evaluates the first, and the first module ends the process. */
+function probeOf(file: string): string {
   const imports = [moduleOf("process.exit(0)"), pathToFileURL(file).href];
-  const graph = moduleOf(imports.map((url) => `import ${JSON.stringify(url)};`).join(""));
-  const args = argumentsOf(`${prelude}\nawait import(${JSON.stringify(graph)});`);
-  // Deno's first argument is its command.
-  const all = args.toSpliced(runtime.name === "deno" ? 1 : 0, 0, ...runtimeArgs)
-    .filter((word) => !/^--(?:inspect|watch|hot)/.test(word));
-  return await new Promise((resolve) => {
-    const env = { ...process.env, ...RUNTIME_VARIABLES };
-    const options = { env, signal, timeout: PROBE_TIMEOUT, killSignal: "SIGKILL" } as const;
-    execFile(runtime.path, all, options, (error) => resolve(error === null || error.killed === true));
+  return `await import(${
+    JSON.stringify(moduleOf(imports.map((url) => `import ${JSON.stringify(url)};`).join("")))
+  });`;
+}
+
+function passes(
+  runtime: Runtime,
+  args: readonly string[],
+  options: { readonly cwd?: string | undefined; readonly signal?: AbortSignal | undefined } = {},
+): Promise<boolean> {
+  // A CommonJS file that Bun evaluates must not reach the user's services.
+  const env = { ...process.env, ...RUNTIME_VARIABLES, MUON_REGISTRY: "memory", MUON_BROKER: "memory" };
+  return new Promise((resolve) => {
+    const limits = { timeout: PROBE_TIMEOUT, killSignal: "SIGKILL" } as const;
+    execFile(
+      runtime.path,
+      args,
+      { ...options, ...limits, env },
+      (error) => resolve(error === null || error.killed === true),
+    );
   });
 }
 
@@ -111,27 +140,25 @@ function findRuntime(name: "deno" | "bun"): Promise<string | undefined> {
 
 /** Remembers the runtime of each entry file of `muon dev`, so that a restart needs no probe. */
 export class FileRuntimes {
-  readonly #options: ProbeOptions;
+  readonly #options: ChoiceOptions;
   readonly #chosen = new Map<string, Promise<Runtime>>();
 
-  constructor(options: ProbeOptions) {
+  constructor(options: ChoiceOptions) {
     this.#options = options;
   }
 
   /** Returns the runtime of a file. */
   of(file: string): Promise<Runtime> {
-    if (!this.#chosen.has(file)) this.#chosen.set(file, runtimeFor(file, this.#options));
+    if (!this.#chosen.has(file)) this.#chosen.set(file, firstRuntime(file, this.#options));
     return this.#chosen.get(file)!;
   }
 
-  /** Chooses the runtime of a file again, and does not remember the result: the file may have a fault. */
-  chooseAgain(file: string): Promise<Runtime> {
-    this.forget(file);
-    return runtimeFor(file, this.#options);
-  }
-
-  /** Makes the next start of a file choose again. Call this when a start has failed. */
-  forget(file: string): void {
-    this.#chosen.delete(file);
+  /** Notes that a start has failed. Returns whether the file has another runtime now. */
+  async moveOn(file: string, failed: Runtime): Promise<boolean> {
+    const next = await nextRuntime(file, { ...this.#options, failed });
+    if (next !== undefined) this.#chosen.set(file, Promise.resolve(next));
+    // A typing error may be all that has kept the file from Node.
+    else if (lacksTsx(file)) this.#chosen.delete(file);
+    return next !== undefined;
   }
 }

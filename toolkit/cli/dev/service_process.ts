@@ -43,6 +43,8 @@ export interface ProcessOptions {
 export class ServiceProcess {
   /** The entry file. */
   readonly file: string;
+  /** The runtime that runs it. */
+  readonly runtime: Runtime;
   /** The ids of its nodes end with this id. */
   readonly id: string = randomUUID();
   /** When it was started, as `performance.now()`. */
@@ -56,6 +58,7 @@ export class ServiceProcess {
 
   constructor(file: string, { env, runtime, runtimeArgs, output, args = [] }: ProcessOptions) {
     this.file = file;
+    this.runtime = runtime;
     const own = {
       MUON_SERVER_ID: this.id,
       [UNDER_DEV]: "true",

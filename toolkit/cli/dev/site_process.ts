@@ -87,7 +87,7 @@ export class SiteProcess implements AsyncDisposable {
       env: { ...UNSET, ...env, [HANDOVER]: WITH_REQUESTS },
       args: ["api", ...given.map(([name, value]) => `--${name}=${value}`)],
       runtime,
-      runtimeArgs: commandArguments(runtimeArgs, runtime),
+      runtimeArgs: commandArguments(file, { runtime, runtimeArgs }),
       output: "pipe",
     });
     this.#processes.add(started);
@@ -107,11 +107,11 @@ export class SiteProcess implements AsyncDisposable {
           resolve();
         }, reject);
       });
-      void started.ended.then((detail) => {
+      void started.ended.then(async (detail) => {
         this.#processes.delete(started);
         if (this.#serving === started) this.#serving = this.#port.target = undefined;
         if (!started.isStopping) {
-          this.#options.runtimes.forget(file);
+          await this.#options.runtimes.moveOn(file, runtime);
           const hint = runtimeHint(file, runtime);
           report({ event: "failed", file, detail, running: this.#serving !== undefined, hint });
         }

@@ -12,7 +12,7 @@ import { isReady, UNREADY } from "../../../runtime/model/record/readiness.ts";
 import { placeOf } from "../services.ts";
 import { DebugPorts } from "./debug_ports.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
-import { runtimeHint } from "./program.ts";
+import { OWN_RUNTIME, runtimeHint } from "./program.ts";
 import { type NodeOf, untilNodes } from "./registered.ts";
 import { type ProcessOptions, ServiceProcess } from "./service_process.ts";
 
@@ -33,6 +33,8 @@ export type DevEvent =
     readonly id: string;
     readonly pid: number;
     readonly ms: number;
+    /** Its runtime, if that is not the runtime of the command. */
+    readonly runtime?: string;
     /** Its failing checks, if it serves only because there is no ready process. */
     readonly unready?: string;
   }
@@ -167,8 +169,8 @@ export class Supervisor implements AsyncDisposable {
     const detail = next.hasSucceeded ? NO_SERVICE : await next.ended;
     const broken = await this.#options.brokenFile(file);
     // The change may need another runtime, as the first decorator of a file does.
-    const other = next.hasSucceeded ? runtime : await runtimes.chooseAgain(file);
-    if (other.name !== runtime.name && !start.isSecondTry) {
+    const mayMove = !next.hasSucceeded && !start.isSecondTry;
+    if (mayMove && await runtimes.moveOn(file, runtime)) {
       return await this.#run(file, { ...start, isSecondTry: true });
     }
     const cause = broken ? { broken } : { hint: runtimeHint(file, runtime) };
@@ -227,7 +229,7 @@ export class Supervisor implements AsyncDisposable {
   }
 
   async #serve(next: ServiceProcess, nodeOf: NodeOf, { report }: Start): Promise<void> {
-    const { file, id, pid, ended, startedAt } = next;
+    const { file, id, pid, ended, startedAt, runtime } = next;
     const ms = Math.round(performance.now() - startedAt);
     const old = this.#current.get(file);
     this.#current.set(file, next);
@@ -236,7 +238,15 @@ export class Supervisor implements AsyncDisposable {
       old.stop();
     }
     const unready = nodeOf(id)!.metadata[UNREADY];
-    report({ event: "ready", file, id, pid, ms, ...unready !== undefined && { unready } });
+    report({
+      event: "ready",
+      file,
+      id,
+      pid,
+      ms,
+      ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
+      ...unready !== undefined && { unready },
+    });
     const detail = await ended;
     if (this.#current.get(file) !== next) return;
     this.#current.delete(file);
