@@ -5,7 +5,7 @@
  * @module
  */
 
-import { failedImport } from "./runtime/system/system_error.ts";
+import { failedFirstImport } from "./runtime/system/deno_permissions.ts";
 import { loadOnce } from "./runtime/util/async.ts";
 import { checkNode } from "./adapters/node/version.ts";
 import type { BuiltIn } from "./runtime/config/plugin_catalog.ts";
@@ -91,7 +91,7 @@ const runtime = globalThis as {
 const node = runtime.process?.versions?.node;
 if (runtime.Bun === undefined && runtime.Deno === undefined && node !== undefined) checkNode(node);
 
-const loadSystem = loadOnce(() => load().catch(failedImport));
+const loadSystem = loadOnce(() => load().catch(failedFirstImport));
 
 /** The system of the runtime this is. */
 export function system(): Promise<System> {

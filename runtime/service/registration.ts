@@ -4,6 +4,7 @@
  * @module
  */
 
+import { isForLackOfPermission } from "../system/deno_permissions.ts";
 import { type Clock, sleep } from "../system/clock.ts";
 import { messageOf, MuonError, type Status } from "../model/errors.ts";
 import type { Logger } from "../system/log.ts";
@@ -153,7 +154,7 @@ export class Registration {
         const refused = cause instanceof TypeError || cause instanceof RangeError;
         // A server that takes no writes is a wrong setting, and no bug of the program.
         const isReader = cause instanceof MuonError && cause.status === "unimplemented";
-        if (refused || isReader || attempt === TRIES) {
+        if (refused || isReader || isForLackOfPermission(cause) || attempt === TRIES) {
           await this.stop(AbortSignal.abort());
           if (refused) throw cause;
           const known = cause instanceof MuonError;

@@ -84,7 +84,12 @@ for (const runtime of RUNTIMES) {
     await service.ready(/greeter latest/);
     assert.equal(await machine.sh(call), greeted);
     assert.equal(await machine.sh(look), called);
-    if (runtime === "deno") await assertFewDownloads(machine);
+    if (runtime !== "deno") return;
+    await assertFewDownloads(machine);
+    assert.match(
+      await machine.sh("deno run --no-prompt greeter.ts 2>&1", { code: 1 }),
+      /Run Deno with -A, .*--allow-write/,
+    );
   });
 }
 
@@ -98,4 +103,13 @@ test("Deno alone runs the greeter in a fresh clone, and leaves the clone as it i
   assert.doesNotMatch(service.stderr, /Warning/);
   assert.equal(await machine.sh("git status --short --ignored"), "");
   await assertFewDownloads(machine);
+});
+
+test("after npm ci, Deno runs the examples on the clone's packages, with the permissions of the manual", async () => {
+  await using machine = await OneRuntime.of("deno");
+  const run =
+    `deno run --cached-only --no-prompt --allow-net "${ROOT}/examples/greeter/main.ts" --registry memory`;
+  await using service = machine.start(run);
+  await service.ready(/greeter 1\.0\.0/);
+  assert.deepEqual(await machine.denoPackages(), []);
 });

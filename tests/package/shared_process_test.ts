@@ -92,10 +92,10 @@ test("without a permission, Deno's first error has all flags that the start need
   await project.write(
     "denied.js",
     `import { createService } from "@muon/muon";
-await createService({ name: "shop" }).subscribe("a", () => {}, { queue: "q" }).run();`,
+await createService({ name: "shop" }).run();`,
   );
   const flags = [];
-  for (const granted of ["", "-SERW", "-NSE"]) {
+  for (const granted of ["", "-SERW", "-NSE", "-NSER"]) {
     const output = await project.sh(`! deno run --no-prompt ${granted} denied.js 2>&1`);
     assert.equal(output.trim().split("\n").length, 1, output);
     flags.push(/Run Deno with -A, .*: ((?:--allow-\w+ )+)/.exec(output)[1]);

@@ -8,6 +8,7 @@ import type { Clock } from "../../system/clock.ts";
 import { BROKER_ABILITIES } from "../../broker/abilities.ts";
 import type { Broker } from "../../broker/broker.ts";
 import { ROUTES, type Routes } from "../../broker/routes.ts";
+import { messageOf, MuonError } from "../../model/errors.ts";
 import { type Connected, ExternalBroker } from "./external_broker.ts";
 import { JoinedLetters } from "./joined_letters.ts";
 import { findLeftEvents, serverOf, warnOfLeftEvents } from "./left_events.ts";
@@ -66,8 +67,14 @@ export function routeTopics(own: Broker, { urls, connect, loadClient, clock }: R
     topicsOf: (broker) =>
       Object.keys(urls).filter((topic) => urls[topic] !== undefined && find(topic) === broker),
     async loadClientsOf(topics) {
-      for (const destination of new Set(topics.map((topic) => table.find(topic)))) {
-        if (destination !== undefined) await loadClient?.(destination);
+      for (const topic of topics) {
+        const destination = table.find(topic);
+        if (destination === undefined) continue;
+        // The status is that of a failed connection to this broker.
+        await loadClient?.(destination).catch((cause) => {
+          const detail = `${messageOf(cause)}. The external topic "${topic}" needs it`;
+          throw new MuonError("unavailable", detail, { id: "muon.broker", cause, notProcessed: true });
+        });
       }
     },
     lettersOf: (brokers) => new JoinedLetters(brokers, brokerOf),
