@@ -11,59 +11,86 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 
-/** How long turns may follow each other without a pause, in ms. A request needs two or three polls. */
-const LONGEST_CHAIN = 10;
+/** Length of a stretch: how long turns may follow each other without a pause, in ms. */
+const STRETCH = 10;
 /**
- * Number of empty turns in a pause: the `event_interval` that Deno gives to tokio. They take about 0.2 ms. A timer would take
+ * Number of empty turns for one poll: the `event_interval` that Deno gives to tokio. They take about 0.2 ms. A timer would take
  * 2 ms, and makes Deno poll only if no other timer is due.
  */
 const EMPTY_TURNS = 61;
+/** Most polls that a request needs. */
+const POLLS_OF_REQUEST = 3;
 /** Longest pause, in ms. Timers and sockets may fill its turns with work. */
 const LONGEST_PAUSE = 5;
 /** Least time between the end of a chain and the search for the next chain, in ms. Each search costs a further turn. */
 const SEARCH_INTERVAL = 2;
+/** A stretch of {@link STRETCH} ms is slow if it has fewer turns. With more, Deno polls often enough by itself. */
+const SLOW_STRETCH_TURNS = 30;
+/** Number of slow stretches in a row that make a chain a backlog. A stall of the machine causes only one. */
+const BACKLOG_STRETCHES = 2;
+/** Most turns in a row without a callback that a chain outlasts while a port is open. A handler may await `setImmediate`. */
+const LONGEST_GAP = 3;
 
 /**
  * Creates an `endOfTurn` that pauses a long chain of turns until Deno has polled its sockets. Callbacks keep their order and
  * their async context. A process needs a single such function, because a pause must hold back all chains.
  *
- * No pause begins while other code waits for a `setImmediate`. That code may count turns, as tests do, and expects that
- * earlier callbacks run before its own.
+ * Code that waits for a `setImmediate` may count turns, as tests do, and expects that earlier callbacks run before its own.
+ * So no pause begins while such code waits, unless a port is open and the chain is a backlog: handlers and their loggers
+ * call `setImmediate`, too.
+ *
+ * @param isListening Tells whether a port is open, at which requests may wait.
  */
-export function createEndOfTurn(clock: Pick<Clock, "now">): Platform["endOfTurn"] {
+export function createEndOfTurn(
+  clock: Pick<Clock, "now">,
+  isListening: () => boolean,
+): Platform["endOfTurn"] {
   let isInChain = false;
   let nextSearch = -Infinity;
+  /** Number of the chain's latest stretches that were all slow. */
+  let slowStretches = 0;
+  /** Number of the chain's latest turns that all had no callback. */
+  let gap = 0;
   /** Number of the chain's callbacks that are scheduled and have not run. */
   let scheduled = 0;
   /** During a pause: the functions that schedule the held callbacks again. */
   let held: (() => void)[] | undefined;
 
-  function beginChain(): void {
+  function beginStretch(): void {
     isInChain = true;
-    setImmediate(followChain, clock.now() + LONGEST_CHAIN);
+    setImmediate(followChain, clock.now() + STRETCH, 1);
   }
 
-  /** Runs in each turn of a chain. */
-  function followChain(pauseAt: number): void {
+  /** Runs in each turn of a chain. `turns` counts the turns of the current stretch. */
+  function followChain(pauseAt: number, turns: number): void {
     const now = clock.now();
-    if (scheduled === 0) {
+    gap = scheduled === 0 ? gap + 1 : 0;
+    if (gap > (isListening() ? LONGEST_GAP : 0)) {
       isInChain = false;
+      slowStretches = gap = 0;
       nextSearch = now + SEARCH_INTERVAL;
-    } else if (now < pauseAt) {
-      setImmediate(followChain, pauseAt);
-    } else if (countImmediates() !== scheduled) {
-      beginChain();
+    } else if (now < pauseAt || gap > 0) {
+      setImmediate(followChain, pauseAt, turns + 1);
     } else {
-      held = [];
-      setImmediate(pause, EMPTY_TURNS - 1, clock.now() + LONGEST_PAUSE);
+      endStretch(turns);
     }
+  }
+
+  function endStretch(turns: number): void {
+    slowStretches = turns < SLOW_STRETCH_TURNS ? slowStretches + 1 : 0;
+    const delaysRequests = slowStretches >= BACKLOG_STRETCHES && isListening();
+    if (!delaysRequests && countImmediates() !== scheduled) return beginStretch();
+    // The first pause of a backlog serves whole requests, because these may have waited since the backlog began.
+    const polls = delaysRequests && slowStretches === BACKLOG_STRETCHES ? POLLS_OF_REQUEST : 1;
+    held = [];
+    setImmediate(pause, polls * EMPTY_TURNS - 1, clock.now() + LONGEST_PAUSE);
   }
 
   function pause(turns: number, deadline: number): void {
     if (turns > 0 && clock.now() < deadline) return void setImmediate(pause, turns - 1, deadline);
     const due = held!;
     held = undefined;
-    beginChain();
+    beginStretch();
     for (const scheduleAgain of due) scheduleAgain();
   }
 
@@ -84,7 +111,7 @@ export function createEndOfTurn(clock: Pick<Clock, "now">): Platform["endOfTurn"
   }
 
   return (callback, ...args) => {
-    if (!isInChain && clock.now() >= nextSearch) beginChain();
+    if (!isInChain && clock.now() >= nextSearch) beginStretch();
     if (!isInChain) setImmediate(callback as Callback, ...args);
     // A callback must not pass those that are scheduled and will be held.
     else if (held === undefined || scheduled > 0) schedule(callback as Callback, args);
@@ -96,7 +123,7 @@ type Callback = (...args: readonly unknown[]) => void;
 
 /**
  * Counts the callbacks of `setImmediate` that have not begun. This takes time for each timer and socket of the process. Before
- * Deno 2.9.2, the result is 0, so no pause begins. Deno 2.5 lacks the function, and polls in each turn.
+ * Deno 2.9.2, the result is 0, so only a backlog gets pauses. Deno 2.5 lacks the function, and polls in each turn.
  */
 function countImmediates(): number {
   return process.getActiveResourcesInfo?.().filter((type) => type === "Immediate").length ?? 0;

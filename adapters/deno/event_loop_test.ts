@@ -8,12 +8,13 @@ import process from "node:process";
 import { test } from "node:test";
 import { setImmediate, setTimeout } from "node:timers/promises";
 import { ownSystem, runtime } from "../../tests/support/own_adapter.ts";
+import { VirtualClock } from "../../testing/virtual_clock.ts";
 import { createEndOfTurn } from "./event_loop.ts";
 
 /** Returns an `endOfTurn`, and a function that waits for it and then takes some ms of its clock. */
-function playedLoop() {
+function playedLoop({ isListening = false } = {}) {
   const clock = { time: 0, now: () => clock.time };
-  const endOfTurn = createEndOfTurn(clock);
+  const endOfTurn = createEndOfTurn(clock, () => isListening);
   const work = async (ms) => {
     await new Promise((resolve) => endOfTurn(resolve));
     clock.time += ms;
@@ -48,14 +49,42 @@ async function medianWait(work) {
   return waits.sort((a, b) => a - b)[10];
 }
 
-test("the platform reads its sockets between the long turns of a backlog", async () => {
-  const { clock, platform } = ownSystem();
-  const work = async () => {
-    await new Promise((resolve) => platform.endOfTurn(resolve));
-    // A slower machine only needs fewer turns.
-    for (const end = clock.now() + 1; clock.now() < end;);
+/** Keeps the thread busy for some real ms. A slower machine only needs fewer turns for a pause. */
+function spin(ms) {
+  for (const end = performance.now() + ms; performance.now() < end;);
+}
+
+/** Asserts that each callback of a chain runs before the next `setImmediate`. `work` gets the number of the turn. */
+async function assertNoPause(endOfTurn, { turns, work }) {
+  let ran = 0;
+  const count = () => {
+    work(ran);
+    if (++ran < turns) endOfTurn(count);
   };
-  const turns = await medianWait(work);
+  endOfTurn(count);
+  for (let expected = 1; expected <= turns; expected++) {
+    await setImmediate();
+    assert.equal(ran, expected);
+  }
+}
+
+test("the platform reads its sockets between the long turns of a backlog", async () => {
+  const { platform } = ownSystem();
+  const turns = await medianWait(async () => {
+    await new Promise((resolve) => platform.endOfTurn(resolve));
+    spin(1);
+  });
+  assert.ok(turns <= 30, `${turns} turns`);
+});
+
+test("a platform with an open port reads its sockets although the backlog calls setImmediate", async () => {
+  const { platform } = ownSystem();
+  await using _ = await platform.serve({});
+  const turns = await medianWait(async () => {
+    await new Promise((resolve) => platform.endOfTurn(resolve));
+    void setImmediate();
+    spin(1);
+  });
   assert.ok(turns <= 30, `${turns} turns`);
 });
 
@@ -86,21 +115,59 @@ if (runtime === "deno") {
     assert.deepEqual(ran, Array.from({ length: added }, (_, number) => ["number", number, number]));
   });
 
-  test("code that counts turns with setImmediate sees no pause", async () => {
-    const { clock, endOfTurn } = playedLoop();
-    let turns = 0;
-    const count = () => {
-      clock.time += 30;
-      if (++turns < 10) endOfTurn(count);
-    };
-    endOfTurn(count);
-    for (let expected = 1; expected <= 10; expected++) {
-      await setImmediate();
-      assert.equal(turns, expected);
+  for (const yields of [1, 3]) {
+    test(`with an open port, a socket waits no longer if the work awaits setImmediate ${yields} times`, async () => {
+      const { clock, work } = playedLoop({ isListening: true });
+      const turns = await medianWait(async () => {
+        await work(0);
+        for (let i = 0; i < yields; i++) await setImmediate();
+        clock.time += 2;
+      });
+      assert.ok(turns <= 3, `${turns} turns`);
+    });
+  }
+
+  test("with an open port, a Deno that cannot list its immediates reads its sockets, too", async () => {
+    const { getActiveResourcesInfo } = process;
+    using _ = { [Symbol.dispose]: () => Object.assign(process, { getActiveResourcesInfo }) };
+    for (const older of [undefined, () => []]) {
+      process.getActiveResourcesInfo = older;
+      const { work } = playedLoop({ isListening: true });
+      const turns = await medianWait(() => work(2));
+      assert.ok(turns <= 3, `${turns} turns`);
     }
   });
 
-  test("a Deno that cannot list its immediates gets no pause", async () => {
+  test("code that counts turns with setImmediate sees no pause", async () => {
+    const { clock, endOfTurn } = playedLoop();
+    await assertNoPause(endOfTurn, { turns: 10, work: () => clock.time += 30 });
+  });
+
+  test("with an open port, such code sees no pause in short turns, even if the machine stalls", async () => {
+    const { clock, endOfTurn } = playedLoop({ isListening: true });
+    const work = (turn) => clock.time += turn % 200 === 0 ? 5_000 : 0.25;
+    await assertNoPause(endOfTurn, { turns: 1_000, work });
+  });
+
+  test("with an open port, the long turns of separate chains do not add up to a backlog", async () => {
+    const { clock, endOfTurn } = playedLoop({ isListening: true });
+    for (let chain = 0; chain < 5; chain++) {
+      await assertNoPause(endOfTurn, { turns: 2, work: () => clock.time += 30 });
+      for (let turn = 0; turn < 10; turn++) await setImmediate();
+      clock.time += 30;
+    }
+  });
+
+  test("a port that is closed, or that belongs to a virtual clock, causes no pause", async () => {
+    const { createSystem } = await import("./mod.ts");
+    const closed = await createSystem().platform.serve({});
+    await closed[Symbol.asyncDispose]();
+    const { platform } = createSystem({ clock: new VirtualClock() });
+    await using _ = await platform.serve({});
+    await assertNoPause(platform.endOfTurn, { turns: 8, work: () => spin(11) });
+  });
+
+  test("without an open port, a Deno that cannot list its immediates gets no pause", async () => {
     const { getActiveResourcesInfo } = process;
     using _ = { [Symbol.dispose]: () => Object.assign(process, { getActiveResourcesInfo }) };
     for (const older of [undefined, () => []]) {
@@ -114,11 +181,29 @@ if (runtime === "deno") {
     }
   });
 
+  test("the first pause of a backlog lasts for three polls, and later pauses for one", async () => {
+    const { work } = playedLoop({ isListening: true });
+    let turns = 0;
+    let isDone = false;
+    const counting = (async () => {
+      for (; !isDone; turns++) await setImmediate();
+    })();
+    const polls = [];
+    for (let i = 0; i < 5; i++) {
+      turns = 0;
+      await work(30);
+      polls.push(Math.floor(turns / 61));
+    }
+    isDone = true;
+    await counting;
+    assert.deepEqual(polls, [0, 0, 3, 1, 1]);
+  });
+
   test("a pause ends early if other work fills its turns", async () => {
     let looks = 0;
     let step = 0;
     const clock = { time: 0, now: () => (looks++, clock.time += step) };
-    const endOfTurn = createEndOfTurn(clock);
+    const endOfTurn = createEndOfTurn(clock, () => false);
     // The function reads the clock in each turn.
     const turnsAfterLongWork = async () => {
       await new Promise((resolve) => endOfTurn(resolve));

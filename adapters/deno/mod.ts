@@ -5,7 +5,8 @@
  */
 
 import { messageOf } from "../../runtime/model/errors.ts";
-import { leftoversOf } from "../../runtime/system/clock.ts";
+import { type Clock, leftoversOf } from "../../runtime/system/clock.ts";
+import type { Host } from "../../runtime/system/host.ts";
 import type { SiteHostOptions } from "../../runtime/system/native_server.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import { captureContext, contextResetter, contextValues } from "./async_context.ts";
@@ -29,7 +30,9 @@ import { prepareWs } from "./ws_package.ts";
 
 export type { SystemOptions } from "../machine/machine.ts";
 
-const endOfTurn = createEndOfTurn(machineClock);
+/** The hosts that listen, except those with a virtual clock: such a clock counts turns to let work come to rest. */
+const openHosts = new Set<Host>();
+const endOfTurn = createEndOfTurn(machineClock, () => openHosts.size > 0);
 
 /**
  * Creates the system of this process on Deno: clock, random numbers and platform.
@@ -71,14 +74,9 @@ export function createSystem(options: SystemOptions = {}): System {
     // Makes single calls faster on Deno, but not on Bun and Node.
     prompt: true,
     serve: async (host: SiteHostOptions) => {
-      prepareSignals();
-      const resetContext = contextResetter();
-      if (!resetContext) host.report?.(MAY_LEAK, "this Deno lacks functions that muon needs: upgrade muon");
-      if (host.native) return new (await import("./native_host.ts")).DenoNativeHost(host, clock);
-      if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
-      await prepareWs();
-      const { serveNet } = await import("../net/net_host.ts");
-      return serveNet(host, { clock, captureContext, resetContext });
+      const opened = await openHost(host, clock);
+      if (!clock.virtual) trackUntilDisposed(opened);
+      return opened;
     },
     // The package `ws` is loaded after the start, to keep startup fast.
     dialWebSocket: async (url, dial) => {
@@ -93,6 +91,26 @@ export function createSystem(options: SystemOptions = {}): System {
     openDenoKv: async (address) => (await import("./kv.ts")).openDenoKv(address),
     ..."openKv" in Deno && { loadDenoKv: undefined },
   }, options);
+}
+
+async function openHost(host: SiteHostOptions, clock: Clock): Promise<Host> {
+  prepareSignals();
+  const resetContext = contextResetter();
+  if (!resetContext) host.report?.(MAY_LEAK, "this Deno lacks functions that muon needs: upgrade muon");
+  if (host.native) return new (await import("./native_host.ts")).DenoNativeHost(host, clock);
+  if (fitsOwnServer(host) && keepsConnections(Deno.version.deno)) return serveDeno(host, { clock });
+  await prepareWs();
+  const { serveNet } = await import("../net/net_host.ts");
+  return serveNet(host, { clock, captureContext, resetContext });
+}
+
+function trackUntilDisposed(host: Host): void {
+  const dispose = host[Symbol.asyncDispose];
+  openHosts.add(host);
+  host[Symbol.asyncDispose] = () => {
+    openHosts.delete(host);
+    return dispose.call(host);
+  };
 }
 
 function mayRead(path: string): boolean {
