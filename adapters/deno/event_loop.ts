@@ -11,7 +11,7 @@ import type { Clock } from "../../runtime/system/clock.ts";
 import type { Platform } from "../../runtime/system/platform.ts";
 import { captureContext } from "./async_context.ts";
 
-/** Length of a stretch: how long turns may follow each other without a pause, in ms. */
+/** Length of a stretch: how long the turns of a backlog may follow each other without a pause, in ms. */
 const STRETCH = 10;
 /**
  * Number of empty turns for one poll: the `event_interval` that Deno gives to tokio. They take about 0.2 ms. A timer would take
@@ -28,6 +28,8 @@ const SEARCH_INTERVAL = 2;
 const SLOW_STRETCH_TURNS = 30;
 /** Number of slow stretches in a row that make a chain a backlog. A stall of the machine causes only one. */
 const BACKLOG_STRETCHES = 2;
+/** The same while no port is open. Such a process is often a test, whose set-up may be slow. */
+const BACKLOG_STRETCHES_WITHOUT_PORT = 5;
 /** Most turns in a row without a callback that a chain outlasts while a port is open. A handler may await `setImmediate`. */
 const LONGEST_GAP = 3;
 
@@ -35,9 +37,9 @@ const LONGEST_GAP = 3;
  * Creates an `endOfTurn` that pauses a long chain of turns until Deno has polled its sockets. Callbacks keep their order and
  * their async context. A process needs a single such function, because a pause must hold back all chains.
  *
- * Code that waits for a `setImmediate` may count turns, as tests do, and expects that earlier callbacks run before its own.
- * So no pause begins while such code waits, unless a port is open and the chain is a backlog: handlers and their loggers
- * call `setImmediate`, too.
+ * Only a backlog gets pauses, because other code may count turns with `setImmediate`, as tests do, and expects that earlier
+ * callbacks run before its own. Without an open port, a chain is no backlog while such code waits. With an open port, that
+ * rule would delay requests, because handlers and their loggers call `setImmediate`, too.
  *
  * @param isListening Tells whether a port is open, at which requests may wait.
  */
@@ -77,11 +79,13 @@ export function createEndOfTurn(
   }
 
   function endStretch(turns: number): void {
-    slowStretches = turns < SLOW_STRETCH_TURNS ? slowStretches + 1 : 0;
-    const delaysRequests = slowStretches >= BACKLOG_STRETCHES && isListening();
-    if (!delaysRequests && countImmediates() !== scheduled) return beginStretch();
-    // The first pause of a backlog serves whole requests, because these may have waited since the backlog began.
-    const polls = delaysRequests && slowStretches === BACKLOG_STRETCHES ? POLLS_OF_REQUEST : 1;
+    const hasPort = isListening();
+    const isSlow = turns < SLOW_STRETCH_TURNS && (hasPort || countImmediates() === scheduled);
+    slowStretches = isSlow ? slowStretches + 1 : 0;
+    const needed = hasPort ? BACKLOG_STRETCHES : BACKLOG_STRETCHES_WITHOUT_PORT;
+    if (slowStretches < needed) return beginStretch();
+    // The first pause serves whole requests, because these may have waited since the backlog began.
+    const polls = slowStretches === needed ? POLLS_OF_REQUEST : 1;
     held = [];
     setImmediate(pause, polls * EMPTY_TURNS - 1, clock.now() + LONGEST_PAUSE);
   }
@@ -123,7 +127,7 @@ type Callback = (...args: readonly unknown[]) => void;
 
 /**
  * Counts the callbacks of `setImmediate` that have not begun. This takes time for each timer and socket of the process. Before
- * Deno 2.9.2, the result is 0, so only a backlog gets pauses. Deno 2.5 lacks the function, and polls in each turn.
+ * Deno 2.9.2, the result is 0, so pauses need an open port. Deno 2.5 lacks the function, and polls in each turn.
  */
 function countImmediates(): number {
   return process.getActiveResourcesInfo?.().filter((type) => type === "Immediate").length ?? 0;

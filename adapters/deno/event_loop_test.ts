@@ -143,6 +143,24 @@ if (runtime === "deno") {
     await assertNoPause(endOfTurn, { turns: 10, work: () => clock.time += 30 });
   });
 
+  test("code that begins to count turns after a few long ones finds no pause under way", async () => {
+    const { clock, endOfTurn, work } = playedLoop();
+    for (let round = 0; round < 3; round++) {
+      for (let turn = 0; turn < 3; turn++) await work(30);
+      // The count begins just after the decision about a pause, which reads the clock.
+      const resumed = Promise.withResolvers();
+      let hasRun = false;
+      endOfTurn(() => hasRun = true);
+      const { now } = clock;
+      clock.now = () => (resumed.resolve(), now());
+      await resumed.promise;
+      clock.now = now;
+      await setImmediate();
+      assert.ok(hasRun);
+      await assertNoPause(endOfTurn, { turns: 2, work: () => clock.time += 30 });
+    }
+  });
+
   test("with an open port, such code sees no pause in short turns, even if the machine stalls", async () => {
     const { clock, endOfTurn } = playedLoop({ isListening: true });
     const work = (turn) => clock.time += turn % 200 === 0 ? 5_000 : 0.25;
@@ -173,7 +191,7 @@ if (runtime === "deno") {
     for (const older of [undefined, () => []]) {
       process.getActiveResourcesInfo = older;
       const { clock, work } = playedLoop();
-      await work(30);
+      for (let turn = 0; turn < 10; turn++) await work(30);
       let looks = 0;
       clock.now = () => (looks++, clock.time);
       await work(30);
@@ -203,14 +221,15 @@ if (runtime === "deno") {
     let looks = 0;
     let step = 0;
     const clock = { time: 0, now: () => (looks++, clock.time += step) };
-    const endOfTurn = createEndOfTurn(clock, () => false);
+    const endOfTurn = createEndOfTurn(clock, () => true);
     // The function reads the clock in each turn.
     const turnsAfterLongWork = async () => {
-      await new Promise((resolve) => endOfTurn(resolve));
       [clock.time, looks] = [clock.time + 30, 0];
       await new Promise((resolve) => endOfTurn(resolve));
       return looks;
     };
+    await new Promise((resolve) => endOfTurn(resolve));
+    await turnsAfterLongWork();
     assert.ok(await turnsAfterLongWork() > 60);
     step = 2;
     assert.ok(await turnsAfterLongWork() < 10);
