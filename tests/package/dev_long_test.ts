@@ -85,7 +85,7 @@ test("a Python program is called after one command", async () => {
 test(`no call is lost in ${RELOADS} reloads, with 1,000 calls a second from each runtime`, async () => {
   const file = join(folder, "hello", "main.ts");
   // A retry of an idempotent method would hide a lost call.
-  const source = (await readFile(file, "utf8")).replace("readOnly: true, ", "");
+  const source = (await readFile(file, "utf8")).replace("readOnly: true,", "");
   assert.doesNotMatch(source, /readOnly|idempotent/);
   await using stack = new AsyncDisposableStack();
   // The callers are outside the project, whose muon.json names its namespace.

@@ -15,6 +15,9 @@ import { which } from "../../tools/programs.ts";
 import { binaryOf, type Runtime } from "../../tools/runtimes.ts";
 import { Spawned } from "./processes.ts";
 
+/** The variables with which the npx that starts the tests would tell Bun of a Node. */
+const OF_NPX = /^(?:NODE|npm_node_execpath|npm_execpath|npm_command|npm_config_(?:user_agent|local_prefix))$/;
+
 /** Runs commands in a folder of its own, with its own registry, data and cache of Deno. */
 export class OneRuntime implements AsyncDisposable {
   readonly #root: string;
@@ -64,7 +67,7 @@ export class OneRuntime implements AsyncDisposable {
   #shell(script: string, { cwd }: { readonly cwd: string }): Spawned {
     const root = this.#root;
     const env = {
-      ...process.env,
+      ...Object.fromEntries(Object.entries(process.env).filter(([name]) => !OF_NPX.test(name))),
       PATH: join(root, "bin"),
       DENO_DIR: join(root, "deno"),
       DENO_NO_UPDATE_CHECK: "1",
