@@ -73,6 +73,33 @@ test("a file that runs on the command's runtime is not probed, and keeps the arg
   await dev.stop("SIGINT");
 });
 
+test("muon dev lets Node take its options from an --env-file, and tries a site on a second runtime", async () => {
+  await using project = await projectWith({
+    "a.ts": serviceWith({ imports: "enum Sizes { Small }" }),
+    ".env": "NODE_OPTIONS=--experimental-transform-types",
+    "web.ts": `import { defineWeb } from "@muon/muon/web";\nimport "npm:zod";\nexport default defineWeb({});`,
+  });
+  const addresses = "--web_address 127.0.0.1:0 --api_address 127.0.0.1:0";
+  await using dev = project.start(`${MUON} dev a.ts --api_web web.ts ${addresses} -- --env-file=.env`);
+  await dev.ready(/^web +http/m);
+  assert.match(dev.stdout, /ready +a\.ts +in \d+ ms\n[^]*ready +web\.ts/);
+  assert.doesNotMatch(dev.stderr, /^failed/m);
+  await dev.stop("SIGINT");
+});
+
+test("two flags whose files need different runtimes fail, and do not move the command back and forth", async () => {
+  const plugin = (name) => `import "${name}";\nexport { default } from "@muon/muon/registry/memory";`;
+  await using project = await projectWith({
+    "b.ts": plugin("bun:sqlite"),
+    "d.ts": plugin("npm:zod").replace("registry", "broker"),
+  });
+  await project.sh("mkdir b d && mv b.ts b && mv d.ts d && echo {} | tee b/bun.lock > d/deno.json");
+  assert.match(
+    await project.sh(`! ${MUON} list --registry ./b/b.ts --broker ./d/d.ts 2>&1`),
+    /Cannot load the file/,
+  );
+});
+
 test("muon check takes the deno.json beside a file", async () => {
   await using project = await projectWith({
     "a.ts": serviceWith({ imports: 'import "mapped";' }),
@@ -88,6 +115,8 @@ test("muon check takes the deno.json beside a file", async () => {
 test("muon check names the real fault of a file, or tsx if there is only Node", async () => {
   await using project = await projectWith({ "a.ts": `${DECORATED}\nimport "./gone.ts";`, "b.ts": DECORATED });
   assert.match(await project.sh(`! ${MUON} check a.ts 2>&1`), /gone\.ts/);
+  await project.write("c.ts", 'const url: string = "";\nthrow new Error("no URL");');
+  assert.doesNotMatch(await project.sh(`! ${MUON} check c.ts 2>&1`), /tsx/);
   const onlyNode = `node=$(command -v node); ! PATH=/nowhere $${MUON} check b.ts 2>&1`;
   assert.match(await project.sh(onlyNode), /only through tsx: npm install tsx/);
 });
@@ -118,6 +147,9 @@ test("muon dev gives each file its runtime, and follows a file that gets its fir
   assert.doesNotMatch(dev.stderr, /SyntaxError/);
   await project.write("a.ts", DECORATED);
   await dev.ready(/ready +a\.ts[^]*ready +a\.ts/);
+  await project.write("a.ts", serviceWith({}));
+  await dev.ready(/(?:ready +a\.ts[^]*){3}/);
+  assert.equal(dev.stderr.match(/runs on .*/g).at(-1), "runs on node false");
   assert.doesNotMatch(dev.stderr, /^failed/m);
   assert.equal(await dev.stop("SIGINT"), 130);
 });

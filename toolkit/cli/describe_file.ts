@@ -10,7 +10,7 @@ import process from "node:process";
 import type { Clock } from "../../runtime/system/clock.ts";
 import { CommandError } from "./command.ts";
 import { WORKER_PRELUDE, workerScript } from "./describe_worker.ts";
-import { firstRuntime, nextRuntime } from "./dev/file_runtime.ts";
+import { firstRuntime, nextRuntime, nodeCanLoad } from "./dev/file_runtime.ts";
 import { argumentsFor, evalArguments, type Runtime, RUNTIME_VARIABLES, runtimeHint } from "./dev/program.ts";
 import { clean } from "./view/style.ts";
 
@@ -99,8 +99,9 @@ async function describeOn<T>(
   const reason = /^\s*(?:error: Uncaught (?:\(in promise\) )?)?\w*error\b(?: \[\w+\])?:? +(.+)/im.exec(stderr)
     ?.[1];
   if (reason !== undefined) {
-    const steps = [runtimeHint(path, runtime) ?? [], `run ${file} with ${flag} to see the whole error`]
-      .flat();
+    const hint = runtimeHint(path, runtime);
+    const hints = hint === undefined || await nodeCanLoad(path) ? [] : [hint];
+    const steps = [...hints, `run ${file} with ${flag} to see the whole error`];
     throw new CommandError(`${file} failed before it described its services: ${clean(reason)}`, {
       next: steps.join(", or "),
       status: "failed_precondition",

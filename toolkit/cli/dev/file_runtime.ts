@@ -91,11 +91,14 @@ export function nodeCanLoad(file: string): Promise<boolean> {
 /** Whether a runtime can parse a file and its static imports, and finds all those modules. */
 function canLoad(
   file: string,
-  { runtime, prelude = "", signal }: ChoiceOptions & { readonly runtime: Runtime },
+  { runtime, runtimeArgs = [], prelude = "", signal }: ChoiceOptions & { readonly runtime: Runtime },
 ): Promise<boolean> {
   // `deno run` takes the configuration beside its file, and `deno eval` that of the working directory.
   const cwd = runtime.name === "deno" ? dirname(file) : undefined;
-  return passes(runtime, evalArguments(`${prelude}\n${probeOf(file)}`, { file, runtime }), { cwd, signal });
+  // Node also takes NODE_OPTIONS from an `--env-file`.
+  const own = runtime.name === "node" ? runtimeArgs.filter((word) => !word.startsWith("--inspect")) : [];
+  const script = evalArguments(`${prelude}\n${probeOf(file)}`, { file, runtime });
+  return passes(runtime, [...own, ...script], { cwd, signal });
 }
 
 /** A runtime links all modules of this script before it evaluates the first, and the first module ends the process. */
@@ -138,7 +141,7 @@ function findRuntime(name: "deno" | "bun"): Promise<string | undefined> {
   });
 }
 
-/** Remembers the runtime of each entry file of `muon dev`, so that a restart needs no probe. */
+/** Remembers the runtime of each entry file of `muon dev`. A file that runs on the command's runtime is not probed again. */
 export class FileRuntimes {
   readonly #options: ChoiceOptions;
   readonly #chosen = new Map<string, Promise<Runtime>>();
@@ -147,18 +150,27 @@ export class FileRuntimes {
     this.#options = options;
   }
 
-  /** Returns the runtime of a file. */
+  /** Returns the runtime of a file's latest start. */
   of(file: string): Promise<Runtime> {
-    if (!this.#chosen.has(file)) this.#chosen.set(file, firstRuntime(file, this.#options));
-    return this.#chosen.get(file)!;
+    return this.#chosen.get(file) ?? this.choose(file);
+  }
+
+  /** Returns the runtime for a new start. A file returns to the command's runtime, as only a typing error may have kept it away. */
+  choose(file: string): Promise<Runtime> {
+    const own = { ...this.#options, runtime: OWN_RUNTIME };
+    const choice =
+      this.#chosen.get(file)?.then(async (last) =>
+        last === OWN_RUNTIME || await canLoad(file, own) ? OWN_RUNTIME : last
+      ) ??
+        firstRuntime(file, this.#options);
+    this.#chosen.set(file, choice);
+    return choice;
   }
 
   /** Notes that a start has failed. Returns whether the file has another runtime now. */
   async moveOn(file: string, failed: Runtime): Promise<boolean> {
     const next = await nextRuntime(file, { ...this.#options, failed });
     if (next !== undefined) this.#chosen.set(file, Promise.resolve(next));
-    // A typing error may be all that has kept the file from Node.
-    else if (lacksTsx(file)) this.#chosen.delete(file);
     return next !== undefined;
   }
 }

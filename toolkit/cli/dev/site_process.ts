@@ -17,7 +17,7 @@ import { SitePort } from "./site_port.ts";
 import type { DevEvent } from "./supervisor.ts";
 import { commandArguments, commandFor } from "./own_command.ts";
 import type { FileRuntimes } from "./file_runtime.ts";
-import { type Runtime, runtimeHint } from "./program.ts";
+import { OWN_RUNTIME, type Runtime, runtimeHint } from "./program.ts";
 import { type GatewayNews, HANDOVER, NEWS_MARK, WITH_REQUESTS } from "../api/handover.ts";
 
 /** Options of {@link SiteProcess}. */
@@ -69,7 +69,7 @@ export class SiteProcess implements AsyncDisposable {
     const start = this.#latestStart = Symbol();
     for (const one of this.#processes) if (one !== this.#serving) void one.endWithin(LAST_CALLS.replaced);
     try {
-      const runtime = await this.#options.runtimes.of(this.file);
+      const runtime = await this.#options.runtimes.choose(this.file);
       const port = await this.#port.freePort();
       if (this.#latestStart === start) await this.#run(port, runtime);
     } catch (error) {
@@ -103,15 +103,24 @@ export class SiteProcess implements AsyncDisposable {
         this.paths = news.paths;
         const ms = Math.round(performance.now() - started.startedAt);
         this.#serve(started, port).then(() => {
-          report({ event: "ready", file, id: started.id, pid: started.pid, ms });
+          report({
+            event: "ready",
+            file,
+            id: started.id,
+            pid: started.pid,
+            ms,
+            ...runtime !== OWN_RUNTIME && { runtime: runtime.name },
+          });
           resolve();
         }, reject);
       });
       void started.ended.then(async (detail) => {
         this.#processes.delete(started);
         if (this.#serving === started) this.#serving = this.#port.target = undefined;
+        const latest = this.#latestStart;
         if (!started.isStopping) {
-          await this.#options.runtimes.moveOn(file, runtime);
+          const hasMoved = await this.#options.runtimes.moveOn(file, runtime);
+          if (hasMoved && latest !== undefined && this.#latestStart === latest) return resolve(this.start());
           const hint = runtimeHint(file, runtime);
           report({ event: "failed", file, detail, running: this.#serving !== undefined, hint });
         }

@@ -143,7 +143,7 @@ export class Supervisor implements AsyncDisposable {
   async #run(file: string, start: Start): Promise<void> {
     const { signal, report } = start;
     const { runtimes } = this.#options;
-    const runtime = await runtimes.of(file);
+    const runtime = await (start.isSecondTry ? runtimes.of(file) : runtimes.choose(file));
     signal.throwIfAborted();
     if (this.#debugPorts.areFixed || this.#withFixedPort.has(file)) {
       this.#current.delete(file);
