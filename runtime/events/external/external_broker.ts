@@ -69,7 +69,7 @@ export class ExternalBroker implements Broker {
     this.can = { ...can, schedule: false };
     if (!can.durable) return;
     this.queues = async () =>
-      (await this.#listQueues()).flatMap(({ hasDefaultName, ...state }) =>
+      (await this.#listQueues()).flatMap(({ hasDefaultName, ...state }): QueueState | QueueState[] =>
         sharesServer && hasDefaultName ? [] : state
       );
   }

@@ -28,7 +28,9 @@ export async function findLeftEvents(own: Broker, find: Find): Promise<LeftEvent
     if (external === undefined || filled.length === 0) continue;
     // On one server, each broker may also list the queues of the other broker.
     const shared = await external.sharedQueues();
-    const marked = shared.flatMap(({ hasDefaultName, ...state }) => hasDefaultName ? state : []);
+    const marked = shared.flatMap(({ hasDefaultName, ...state }): QueueState | QueueState[] =>
+      hasDefaultName ? state : []
+    );
     queues.push(...marked.filter(({ waiting }) => waiting > 0));
     queues.push(...filled.filter((state) => {
       const isNamesake = ({ topic, queue }: QueueState): boolean =>
