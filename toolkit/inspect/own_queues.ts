@@ -7,13 +7,13 @@
 
 import { askEach, placesOf, toNode } from "../../os/nodes/places.ts";
 import type { Unread } from "../../os/nodes/recordings.ts";
+import type { ServiceRecord } from "../../plugin.ts";
 import type { Broker, DeadLetter } from "../../runtime/broker/broker.ts";
 import { overlap } from "../../runtime/broker/patterns.ts";
 import { externalBrokerOf } from "../../runtime/broker/routes.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import type { Stats } from "../../runtime/server/debug.ts";
 import type { CommandLine } from "../process/command_line.ts";
-import type { Asking } from "./dead_letters.ts";
 
 /** How long a node has to respond, in ms. */
 const TIMEOUT = 2_000;
@@ -25,7 +25,11 @@ const TIMEOUT = 2_000;
 export async function ownQueuesOn(
   line: Pick<CommandLine, "broker" | "caller">,
   external: Broker,
-  { records, signal, timeout = TIMEOUT }: Asking,
+  { records, signal, timeout = TIMEOUT }: {
+    readonly records: readonly ServiceRecord[];
+    readonly signal: AbortSignal;
+    readonly timeout?: number | undefined;
+  },
 ): Promise<{ readonly isOwn: (letter: DeadLetter) => boolean; readonly unread: readonly Unread[] }> {
   const [broker, mesh] = [await line.broker(), await line.caller()];
   const isThere = (topic: string | undefined): boolean =>
