@@ -12,6 +12,7 @@ import { isPostponement, type Message, type QueueState, verdictOf } from "./brok
 import { CrowdedRetries, isFullInbox } from "./inbox_retries.ts";
 import { retryDelay } from "./delivery_policy.ts";
 import { type Handed, type History, type InboxOptions, NEW } from "./inbox_options.ts";
+import { DeliveryQueue } from "./retry_share.ts";
 import { InboxWarnings } from "./inbox_warnings.ts";
 
 export * from "./inbox_options.ts";
@@ -64,7 +65,7 @@ export class Inbox {
   readonly #abort = new AbortController();
   readonly #late = new AbortController();
   readonly #closed = Promise.withResolvers<Error | undefined>();
-  readonly #waiting: Entry[] = [];
+  readonly #waiting = new DeliveryQueue<Entry>();
   readonly #retries = new Map<Entry, Timer>();
   readonly #running = new Set<Entry>();
   readonly #leaving: Entry[] = [];
@@ -88,7 +89,7 @@ export class Inbox {
     const counts = () => ({ waiting: this.#waiting.length, running: this.#running.size, ended: this.#ended });
     this.#warnings = new InboxWarnings({ topic, queue, log, clock, counts });
     this.#crowded = new CrowdedRetries(clock, (entry) => {
-      this.#waiting.push(entry);
+      this.#waiting.pushRetry(entry);
       this.#pump();
     });
   }
@@ -119,7 +120,7 @@ export class Inbox {
   /** The waiting messages. */
   get #entries(): readonly Entry[] {
     return [
-      ...this.#waiting,
+      ...this.#waiting.toArray(),
       ...this.#retries.keys(),
       ...this.#crowded.entries,
       ...this.#leaving,
@@ -247,7 +248,7 @@ export class Inbox {
 
   #takeWaiting(): Entry[] {
     for (const timer of this.#retries.values()) timer.cancel();
-    const waiting = [...this.#waiting.splice(0), ...this.#retries.keys(), ...this.#crowded.take()];
+    const waiting = [...this.#waiting.takeAll(), ...this.#retries.keys(), ...this.#crowded.take()];
     this.#retries.clear();
     return waiting;
   }
@@ -342,7 +343,8 @@ export class Inbox {
     const next = () => {
       this.#retries.delete(entry);
       if (entry.failed >= policy.attempts) this.#leave(entry);
-      else (entry.crowded ? this.#crowded.entries : this.#waiting).push(entry);
+      else if (entry.crowded) this.#crowded.entries.push(entry);
+      else this.#waiting.pushRetry(entry);
       this.#pump();
     };
     const wait = entry.due - system.clock.now();

@@ -9,6 +9,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { BrokerAbilities } from "../../runtime/broker/broker.ts";
 import { type BrokerSuite, testBroker } from "../../testing/conformance/broker.ts";
+import { testRetryShare } from "./retry_share.ts";
 
 /** The flags of a broker's suite and harness that excuse it from a guarantee. Without a flag, it has the guarantee. */
 const EXCUSES = [
@@ -32,6 +33,9 @@ export interface BrokerPin {
   /** The page in `docs/reference/` that has those words, unless `brokers.md` has them for several brokers. */
   readonly page: string;
 }
+
+/** The brokers in which muon chooses each next event, and knows all new events when it does. */
+const CHOOSE_NEXT_EVENT = ["http", "memory", "nats", "postgres", "redis", "sqlite"];
 
 const UNBOUNDED = [false, "`publish` does not fail just because a subscriber is behind"] as const;
 const UNCOUNTED = [false, "`accepted` is always 1"] as const;
@@ -286,5 +290,6 @@ export function testBuiltInBroker(suite: BrokerSuite): void {
       },
     );
   }
+  if (CHOOSE_NEXT_EVENT.includes(suite.name)) testRetryShare(suite);
   testBroker(suite);
 }

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { Pulled } from "./link.ts";
 
 /** Nothing is pulled while so many messages, or so many bytes of them, are held. */
@@ -27,6 +28,7 @@ export interface Item {
 export class Held {
   /** In the order of their arrival. */
   readonly #items = new Map<string, Item>();
+  readonly #share = new RetryShare();
 
   /** Whether no more messages may be pulled. */
   get isFull(): boolean {
@@ -59,9 +61,15 @@ export class Held {
     }
   }
 
-  /** Takes up to `count` messages that may begin. `next`: when the first of the others may. */
-  take(count: number, now: number): { readonly items: Item[]; readonly next: number } {
-    const items: Item[] = [];
+  /**
+   * Takes up to `count` messages that may begin. `next`: when the first of the others may. `hadNew`: whether a message that
+   * is no retry could begin.
+   */
+  take(
+    count: number,
+    now: number,
+  ): { readonly items: Item[]; readonly next: number; readonly hadNew: boolean } {
+    const ready: Item[] = [];
     const keys = new Set<string>();
     let next = Infinity;
     for (const item of this.#items.values()) {
@@ -69,10 +77,23 @@ export class Held {
       if (keys.has(orderingKey)) continue;
       if (orderingKey !== "") keys.add(orderingKey);
       if (item.taken) continue;
-      if (item.due > now || items.length === count) next = Math.min(next, item.due);
-      else items.push(Object.assign(item, { taken: true }));
+      if (item.due > now) next = Math.min(next, item.due);
+      else ready.push(item);
     }
-    return { items, next };
+    const isRetry = ({ due }: Item): boolean => due > 0;
+    const waitingNew = ready.filter((item) => !isRetry(item)).length;
+    const mostRetries = Math.max(this.#share.of(count), count - waitingNew);
+    const items: Item[] = [];
+    let retries = 0;
+    for (const item of ready) {
+      if (items.length === count || isRetry(item) && retries === mostRetries) next = Math.min(next, item.due);
+      else {
+        if (isRetry(item)) retries++;
+        items.push(Object.assign(item, { taken: true }));
+      }
+    }
+    this.#share.record(retries, items.length);
+    return { items, next, hadNew: waitingNew > 0 };
   }
 
   /** Forgets a message. */

@@ -93,8 +93,14 @@ export class PubSubMember implements Member {
     }
     for (let pulled = false; !signal.aborted;) {
       const seen = this.#changes.count;
-      const { items, next } = this.#held.take(count, clock.now());
-      if (items.length > 0) return items.map((item) => this.#reservation(item));
+      const { items, next, hadNew } = this.#held.take(count, clock.now());
+      if (items.length > 0) {
+        // Pull although retries are due, because some retry may always be due.
+        if (!hadNew && this.#retired === undefined && !this.#held.isFull) {
+          this.#pulling ??= this.#pull(Math.min(count, 1_000));
+        }
+        return items.map((item) => this.#reservation(item));
+      }
       const failure = this.#failure;
       this.#failure = undefined;
       if (failure !== undefined) throw failure;

@@ -131,3 +131,20 @@ test("no pull begins when the subscription stops during the first request for de
   await Promise.all([takeOnce(), stopping.abort(), clock.advance(1)]);
   assert.equal(server.pulls.size, 0);
 });
+
+test("a member pulls although retries with keys are due, and gives new events every second delivery", async () => {
+  const { clock, server, member } = setUp();
+  const { signal } = new AbortController();
+  const keyed = (id) => ({ ...delivery(id), message: { ...delivery(id).message, orderingKey: id } });
+  const take = async () => (await member.take(1, signal))[0].message.id;
+  server.redriven.push(...["a", "b", "c", "d"].map(keyed));
+  for (const reserved of await member.take(4, signal)) await reserved.retry(10);
+  await clock.advance(10);
+
+  assert.equal(await take(), "a");
+  await clock.advance(1);
+  assert.equal(server.pulls.size, 1);
+  for (const pull of server.pulls) pull.resolve(["new1", "new2"].map(delivery));
+  await clock.advance(1);
+  assert.deepEqual([await take(), await take(), await take(), await take()], ["new1", "b", "new2", "c"]);
+});

@@ -169,6 +169,16 @@ describe("progress in the metadata of a commit", () => {
 });
 
 describe("a partition", () => {
+  test("fetches although many retries are due, and gives new events every second delivery", () => {
+    const partition = new Partition({ topic, index: 0, next: 0 });
+    partition.add({ records: Array.from({ length: 300 }, (_, i) => record(i, undefined)), next: 300 });
+    for (let entry; (entry = partition.take(1)) !== undefined;) partition.postpone(entry, 10);
+    assert.equal(partition.take(10).record.offset, 0);
+    assert.equal(partition.hungry, true);
+    partition.add({ records: [record(300, undefined), record(301, undefined)], next: 302 });
+    assert.deepEqual(Array.from({ length: 5 }, () => partition.take(10).record.offset), [300, 1, 301, 2, 3]);
+  });
+
   property("over retries and new owners, each event is done once, in the order of its key", (pick) => {
     const log = Array.from({ length: 80 }, (_, i) => record(i, [undefined, "a", "b", "c"][pick(4)]))
       .filter(() => pick(5) > 0);

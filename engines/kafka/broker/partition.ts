@@ -4,10 +4,11 @@
  * @module
  */
 
+import { DeliveryQueue } from "../../../runtime/broker/retry_share.ts";
 import { type Attempts, type Run, UNTOUCHED, writeProgress } from "./progress.ts";
 import { type Cursor, type Fetched, type KafkaRecord, RECORD_OVERHEAD, sizeOf } from "./records.ts";
 
-/** More is fetched while fewer events than this could begin. */
+/** More is fetched while fewer new events than this could begin. */
 const READY = 256;
 /** Nothing is fetched while so many events, or bytes, wait for their key or a retry. */
 const [MOST, MOST_BYTES] = [10_000, 8_388_608];
@@ -67,7 +68,7 @@ export class Partition implements Cursor {
   /** The events whose dead letters the server has refused at their last delivery. */
   readonly #refused = new Set<Entry>();
   #refusedBytes = 0;
-  #ready: Entry[] = [];
+  #ready = new DeliveryQueue<Entry>();
   #delayed: Entry[] = [];
   /** What earlier owners know of the offsets from `next` on. */
   #inherited: Run[];
@@ -93,7 +94,7 @@ export class Partition implements Cursor {
 
   /** Whether more should be fetched. */
   get hungry(): boolean {
-    return !this.closed && this.#ready.length < READY && !this.#full && this.memory < this.share;
+    return !this.closed && this.#ready.newCount < READY && !this.#full && this.memory < this.share;
   }
 
   /** About how many bytes its events take, without those whose dead letters are refused. */
@@ -175,7 +176,7 @@ export class Partition implements Cursor {
     this.#refusedBytes = 0;
     this.more = undefined;
     this.begun = offset;
-    [this.#ready, this.#delayed, this.#inherited, this.#bytes] = [[], [], [], 0];
+    [this.#ready, this.#delayed, this.#inherited, this.#bytes] = [new DeliveryQueue(), [], [], 0];
     this.next = this.#frontier = offset;
     this.unclaim();
     this.dirty = true;
@@ -186,7 +187,10 @@ export class Partition implements Cursor {
     if (this.due <= now) {
       const delayed = this.#delayed;
       [this.#delayed, this.due] = [[], Infinity];
-      for (const entry of delayed) this.#offer(entry.due <= now ? Object.assign(entry, { due: 0 }) : entry);
+      for (const entry of delayed) {
+        if (entry.due <= now) this.#ready.pushRetry(Object.assign(entry, { due: 0 }));
+        else this.#offer(entry);
+      }
     }
     for (let entry; (entry = this.#ready.shift()) !== undefined;) {
       if (entry.record.offset >= end) continue;

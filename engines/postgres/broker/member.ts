@@ -7,6 +7,7 @@
 import type { JoinOptions } from "../../../runtime/broker/driver.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
 import { OrderedBatches } from "../../../runtime/broker/ordered_batches.ts";
+import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import type { MuonError } from "../../../runtime/model/errors.ts";
 import { savesStatements, SLOW_BEAT, untilBeat } from "../../../runtime/system/beat.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
@@ -32,6 +33,8 @@ const HAS_WORK = `SELECT ${headOf("q.topic")} > q.next OR
   inMs("$2::int")
 }) IS TRUE
 FROM muon_broker_queue q WHERE q.id = $1`;
+const TAKE = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5, $6)";
+const TAKE_WITHOUT_SHARE = "SELECT * FROM muon_broker_take($1, $2, $3, $4, $5)";
 const RETIRE = `WITH gone AS (DELETE FROM muon_broker_member WHERE queue = $1 AND id = $2) SELECT ${
   headOf("$3")
 } AS last`;
@@ -67,6 +70,8 @@ interface Taken extends Omit<MessageRow, "header"> {
   readonly attempt: number;
   readonly interrupted: boolean;
   readonly header: string | null;
+  /** How many of all returned events are retries. */
+  readonly retries?: number | null;
 }
 
 /** The subscription's place on the server. It gets another if its queue is lost. */
@@ -96,6 +101,7 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
   // The functions count a member for as long as its lease.
   const idleLease = savesStatements(clock) ? Math.max(lease, SAVING_TTL) : lease;
   const idleTtl = savesStatements(clock) ? SAVING_TTL : MEMBER_TTL;
+  const share = new RetryShare();
   let place = await join(undefined);
   let joining: Promise<void> | undefined;
   let renewAt = clock.now() + idleTtl / 3;
@@ -226,17 +232,19 @@ export async function joinQueue(server: Server, options: PostgresMemberOptions):
       if (reported !== undefined) return await reported.then((): never[] => []);
       for (;;) {
         const [at, seen] = [place, changes.count];
-        const rows = await server.members.run(async (session) => {
+        const rows = await server.members.run(async (session, { sharesRetries }) => {
           await server.listen(session);
           isPooled = session.pooled;
-          return await session.prepared<Taken>("SELECT * FROM muon_broker_take($1, $2, $3, $4, $5)", [
-            ...[at.queue, at.id, Math.min(count, STEP), lease, last ?? Number.MAX_SAFE_INTEGER],
-          ]);
+          const parameters = [at.queue, at.id, Math.min(count, STEP), lease, last ?? Number.MAX_SAFE_INTEGER];
+          return await (sharesRetries
+            ? session.prepared<Taken>(TAKE, [...parameters, share.prefersNew])
+            : session.prepared<Taken>(TAKE_WITHOUT_SHARE, parameters));
         });
         const [first] = rows;
         if (first === undefined) await rejoin(at);
         else if (first.position !== null) {
           at.next = Math.max(at.next, Number(rows.at(-1)!.position));
+          share.record(first.retries ?? 0, rows.length);
           yields = first.members > 1;
           return (await completed(rows)).map((row) => reserve(at, row));
         } else if (first.wait !== 0) {

@@ -16,10 +16,13 @@ import { isSequenceBehind, sequencesSql } from "./sequences.ts";
 import type { Origin } from "./server.ts";
 import { publishSql } from "./sql_publish.ts";
 import { sweeperSql } from "./sweeper.ts";
+import { takeSql } from "./take_sql.ts";
 import { ADD_ORIGIN, emptiedSql, eventsSql, RELATIONS, tablesSql, VERSION } from "./tables.ts";
 
 /** Counts the changes of the functions within one format. Processes of every revision can use those of every other. */
-const REVISION = 2;
+const REVISION = 3;
+/** The first revision that has `muon_broker_catch_up`. */
+const CATCH_UP_REVISION = 2;
 /** Only other programs use these relations, and no event is lost with them. */
 const FOR_OTHERS: readonly string[] = ["muon_broker_outgoing", "muon_events"];
 /** Statements wait behind a change that waits for its lock. Giving up early also spares them a deadlock. */
@@ -38,7 +41,9 @@ const FOUND = `(SELECT coalesce(json_agg(relation), '[]') FROM (
 const SETTINGS =
   `current_setting('server_version_num') AS version, current_setting('server_encoding') AS encoding,
   current_setting('transaction_isolation') AS isolation`;
-const ORIGIN = "origin AS id, pg_relation_filenode('muon_broker_event'::regclass)::text AS file";
+const ORIGIN = `origin AS id, pg_relation_filenode('muon_broker_event'::regclass)::text AS file,
+  has_function_privilege(to_regprocedure('muon_broker_take(bigint, bigint, int, float8, bigint, bool)'), 'EXECUTE') IS TRUE
+  AS "sharesRetries"`;
 const HEAD = `SELECT ${ORIGIN} FROM muon_broker`;
 /** All that is left to do if the tables are complete and have this format. Otherwise it has no row. */
 const USUAL = `SELECT ${ORIGIN}, muon_broker_catch_up(NULL) AS moved FROM muon_broker
@@ -61,7 +66,17 @@ interface Relation {
  * @param schema The quoted name of the schema, which must be the first of the search path.
  */
 export function brokerSql(schema: string): string {
-  const parts = [tablesSql, sequencesSql, eventsSql, publishSql, emptiedSql, queueSql, laterSql, sweeperSql];
+  const parts = [
+    tablesSql,
+    sequencesSql,
+    eventsSql,
+    publishSql,
+    emptiedSql,
+    queueSql,
+    takeSql,
+    laterSql,
+    sweeperSql,
+  ];
   return `${parts.map((sql) => sql(schema)).join("\n")}
 COMMENT ON TABLE muon_broker IS 'muon_revision_${REVISION}';`;
 }
@@ -92,7 +107,7 @@ export class BrokerSchema {
       throw refusal(session, "it takes no writes, and a broker needs them: name the primary");
     }
     const { schema, found } = await this.#find(session);
-    const [usual] = found.length === RELATIONS.length && isCurrent(found)
+    const [usual] = found.length === RELATIONS.length && revisionOf(found) >= REVISION
       // A newer format may lack a column or the function. The steps below say what is wrong.
       ? await session.query<Origin & { moved: boolean }>(USUAL).catch(ifUndefined)
       : [];
@@ -100,7 +115,7 @@ export class BrokerSchema {
       if (usual.moved) this.#warn(session, SEQUENCES_MOVED);
       return this.#noteOrigin(session, usual, { isAdded: false });
     }
-    if (await this.#update(session, schema, found)) {
+    if (await this.#update(session, schema, found) >= CATCH_UP_REVISION) {
       const [row] = await session.query<{ moved: boolean }>("SELECT muon_broker_catch_up(NULL) AS moved");
       if (row!.moved) this.#warn(session, SEQUENCES_MOVED);
     } else if (await isSequenceBehind(session)) {
@@ -127,15 +142,15 @@ export class BrokerSchema {
     return { schema, found: more.relations.filter((relation) => relation.schema === schema) };
   }
 
-  /** Returns whether the functions are up to date afterwards. */
-  async #update(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<boolean> {
+  /** Returns the revision that the functions have afterwards. */
+  async #update(session: PostgresSession, schema: string, found: readonly Relation[]): Promise<number> {
     if (found.some(({ name }) => name === "muon_broker")) {
       for (const { version } of await session.query<{ version: number }>("SELECT version FROM muon_broker")) {
         checkFormat("the table muon_broker", version, VERSION);
       }
     }
     const missing = RELATIONS.filter((relation) => !found.some(({ name }) => name === relation));
-    if (isCurrent(found) && missing.length === 0) return true;
+    if (revisionOf(found) >= REVISION && missing.length === 0) return REVISION;
 
     const lost = missing.filter((name) => !FOR_OTHERS.includes(name));
     // Some functions run as their owner, who must be the owner of the tables.
@@ -152,7 +167,7 @@ export class BrokerSchema {
       if (!POSTPONING.includes(Object(error).code)) throw error;
       const advice = creationAdvice("broker", "postgres", schema);
       this.#warn(session, `the broker's functions could not be updated (${messageOf(error)}). ${advice}`);
-      return isCurrent(found);
+      return revisionOf(found);
     }
     if (lost.length > 0 && found.length > 0) {
       this.#options.log.error(
@@ -163,7 +178,7 @@ export class BrokerSchema {
         },
       );
     }
-    return true;
+    return REVISION;
   }
 
   async #origin(session: PostgresSession): Promise<Origin> {
@@ -191,8 +206,8 @@ export class BrokerSchema {
   }
 }
 
-function isCurrent(found: readonly Relation[]): boolean {
-  return (found.find(({ name }) => name === "muon_broker")?.revision ?? 1) >= REVISION;
+function revisionOf(found: readonly Relation[]): number {
+  return found.find(({ name }) => name === "muon_broker")?.revision ?? 1;
 }
 
 /** Returns no rows for the error of a missing column or function, and throws any other. */

@@ -156,6 +156,26 @@ describe("the tables of the postgres broker", { skip }, () => {
     await (await receiving(broker))("3");
   });
 
+  test("a restricted role uses the functions of fca51196, which advance their sequence", async () => {
+    await sql(url, (await readFixture("fca51196", "broker_postgres")).records.join("\n"));
+    const address = await restricted("orders");
+    await sql(url, RESET);
+    await using broker = await open(address, { log });
+    await (await receiving(broker))("1");
+    assert.match(lines.join(), /could not be updated.*muon sql broker/);
+  });
+
+  test("a role that may not run the newest function takes events as a released process does", async () => {
+    await sql(url, brokerSql("public"));
+    const address = await restricted("hooks");
+    await sql(
+      url,
+      "REVOKE ALL ON FUNCTION muon_broker_take(bigint, bigint, int, float8, bigint, bool) FROM PUBLIC",
+    );
+    await using broker = await open(address);
+    await (await receiving(broker))("1", "2");
+  });
+
   test("an open transaction postpones the update of the functions, and not the start", async () => {
     await restoreRelease();
     await using other = session(url);

@@ -78,6 +78,8 @@ export interface Origin {
   readonly id: string;
   /** The file of the events. It also differs after a restore, and if only the events were truncated. */
   readonly file: string;
+  /** Whether `muon_broker_take` has the parameter `prefers_new`. A role may lack the right to update the function. */
+  readonly sharesRetries: boolean;
 }
 
 /** Options of {@link Server}. */

@@ -48,8 +48,8 @@ export function languageOf(schema: string): string {
  * queue: `next` is the last event that it has started on. One without a name belongs to one subscription.
  * member: the subscriptions. Each expires when its process stops renewing it.
  * work: events that a queue has started on but not handled. `lane`: the hash of the key. `due`: when to deliver it (again),
- * or when its reservation ends; NULL: it waits for an earlier event of its lane. `owner`: the member that has it, 0 after
- * a result, -1 if it was interrupted and nobody has it. `tried`: the member that gave it back.
+ * or when its reservation ends; NULL: it waits for an earlier event of its lane; before 1970: that wait is over. `owner`: the
+ * member that has it, 0 after a result, -1 if it was interrupted and nobody has it. `tried`: the member that gave it back.
  * dead: dead letters.
  * later: events that are not due yet.
  * outgoing: events of `muon_publish`, until their transaction commits.

@@ -10,7 +10,7 @@ const NAME = String.raw`muon_(?!kv_[\da-f]{32})(?:kv|broker)\w*`;
 /** A text in quotes is data, such as the name of a user's field, unless the server is asked to look it up. */
 const TOKEN = new RegExp(
   [
-    String.raw`(?<=to_reg\w+\()'(${NAME})'`,
+    String.raw`(?<=to_reg\w+\()'(${NAME}(?:\([^']*\))?)'`,
     `'(${NAME})'(?=::regclass)`,
     `'[^']*'|"[^"]*"`,
     String.raw`(?<![\w.])(${NAME})(?![\w.])`,

@@ -13,6 +13,13 @@ test("tables and functions get the schema, also where the server looks up a text
   );
 });
 
+test("a function that is looked up with its parameters gets the schema", () => {
+  assert.equal(
+    qualifyNames("SELECT to_regprocedure('muon_broker_take(int, bool)')", "muon_a"),
+    "SELECT to_regprocedure('muon_a.muon_broker_take(int, bool)')",
+  );
+});
+
 test("the names of users' fields, of indexes and of schemas stay as they are", () => {
   for (
     const sql of [

@@ -10,6 +10,7 @@ import type { Logger } from "../../../runtime/system/log.ts";
 import type { Platform, System } from "../../../runtime/system/platform.ts";
 import { Changes } from "../../../runtime/broker/changes.ts";
 import type { Member, Reserved } from "../../../runtime/broker/member.ts";
+import { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { Batches } from "../client/batches.ts";
 import type { Notifications } from "./notifications.ts";
 import type { EvictionPolicy } from "./server.ts";
@@ -54,6 +55,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
     sizeOf: () => 0,
     send: (positions) => store.acknowledge(place, positions),
   });
+  const share = new RetryShare();
   /** Positions of the events that it has. */
   const held = new Set<string>();
   /** Position of the last event that was taken. */
@@ -77,7 +79,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
     try {
       if (current !== connections) await store.recover(place, held);
       connections = current;
-      return await store.take(place, { count, last, signal });
+      return await store.take(place, { count, share, last, signal });
     } catch (error) {
       if (!messageOf(error).includes("NOGROUP")) throw error;
       await store.join(place, at);
@@ -86,7 +88,7 @@ export async function joinRedis(store: RedisStore, options: RedisMemberOptions):
         queue,
       });
       connections = store.connections;
-      return await store.take(place, { count, last, signal });
+      return await store.take(place, { count, share, last, signal });
     }
   }
 

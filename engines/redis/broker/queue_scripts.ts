@@ -5,6 +5,7 @@
  */
 
 import { PAGE_BYTES } from "../../../runtime/broker/pages.ts";
+import { UNBLOCKED_OFFSET } from "../../../runtime/broker/retry_share.ts";
 import type { RedisScript } from "../client/redis.ts";
 import { type Command, needs } from "./rights.ts";
 
@@ -83,7 +84,7 @@ local function finish(group, id, key)
   local nextId = ms .. '-' .. n
   call('ZREM', BLOCKED, found)
   call('HSET', BUSY, key, nextId)
-  call('ZADD', DUE, now(), nextId)
+  call('ZADD', DUE, now() - ${UNBLOCKED_OFFSET}, nextId)
   return 1
 end
 
@@ -143,14 +144,14 @@ return at`,
   /**
    * Reserves events. KEYS: those of the queue, queues or alone, dead. ARGV: group, member, how many, how many at most if
    * there are other members, ms until others take over, ms until an idle member expires, the last position to deliver or
-   * "", "1" for a queue with a name. Returns: number of other members, ms until the next event is due or -1, number of
-   * dead letters, 1 if it has stopped at the limit of one step, then position, attempt, id, header, body or 0, and key or 0
+   * "", "1" for a queue with a name, "1" if a new event gets the odd slot. Returns: number of other members, ms until the next
+   * event is due or -1, number of dead letters, 1 if it has stopped at the limit of one step, number of retries, then position, attempt, id, header, body or 0, and key or 0
    * of each event, in one list, as nested ones cost both sides much more. The attempt is negative if the last delivery was interrupted, and this one is not counted yet.
    */
   muonTake: {
     numberOfKeys: QUEUE_KEYS + 2,
     lua: `${SHARED}${SIZE_OF}
-local group, member, count, share, lease, ttl, last, named = unpack(ARGV)
+local group, member, count, share, lease, ttl, last, named, prefersNew = unpack(ARGV)
 local at = now()
 ${needs("XACK", "HSETNX", "ZADD", "XCLAIM", "XPENDING", "ZRANGE", "HSET")}
 for _, dead in ipairs(call('ZRANGEBYSCORE', MEMBERS, '-inf', at, 'LIMIT', 0, 10)) do
@@ -167,7 +168,7 @@ local others = call('ZCARD', MEMBERS) - 1
 count = tonumber(count)
 if others > 0 then count = math.min(count, tonumber(share)) end
 
-local taken = { others, -1, call('XLEN', KEYS[8]), 0 }
+local taken = { others, -1, call('XLEN', KEYS[8]), 0, 0 }
 local function take(id, attempt, fields)
   local n = #taken
   taken[n + 1], taken[n + 2], taken[n + 3] = id, attempt, field(fields, 'id') or id
@@ -175,23 +176,31 @@ local function take(id, attempt, fields)
   count = count - 1
 end
 local room = ${PAGE_BYTES}
-local dueIds = call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, count)
-if #dueIds > 0 then
-  ${needs(...TAKE_DUE)}
-end
-for _, id in ipairs(dueIds) do
-  if room <= 0 then break end
-  call('ZREM', DUE, id)
-  local deliveries = held(group, id, 'waiting')
-  local open = call('SISMEMBER', INTERRUPTED, id)
-  local found = deliveries and call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', deliveries + 1 - open)[1]
-  if found then
-    take(id, (1 - 2 * open) * (deliveries + 1), found[2])
-    room = room - sizeOf(found[2])
-  else
-    forget(group, id)
+-- Reserves events whose due time is within a range, and returns their number.
+local function takeDue(from, to, most)
+  local before = count
+  for _, id in ipairs(call('ZRANGEBYSCORE', DUE, from, to, 'LIMIT', 0, most)) do
+    if room <= 0 then break end
+    call('ZREM', DUE, id)
+    local deliveries = held(group, id, 'waiting')
+    local open = call('SISMEMBER', INTERRUPTED, id)
+    local found = deliveries and call('XCLAIM', EVENTS, group, member, 0, id, 'RETRYCOUNT', deliveries + 1 - open)[1]
+    if found then
+      take(id, (1 - 2 * open) * (deliveries + 1), found[2])
+      room = room - sizeOf(found[2])
+    else
+      forget(group, id)
+    end
+    taken[4] = 1
   end
-  taken[4] = 1
+  return before - count
+end
+-- Retries get their share first, then new events, and then further retries.
+local hasDue = call('ZRANGEBYSCORE', DUE, '-inf', at, 'LIMIT', 0, 1)[1]
+if hasDue then
+  ${needs(...TAKE_DUE)}
+  taken[5] = takeDue(0, at, math.floor((count + 1 - prefersNew) / 2))
+  takeDue('-inf', -1, count)
 end
 local scanned, largest = 0, 1
 while count > 0 and scanned < 1024 and room > 0 do
@@ -217,10 +226,11 @@ while count > 0 and scanned < 1024 and room > 0 do
     end
   end
 end
+if hasDue then taken[5] = taken[5] + takeDue(0, at, count) end
 if scanned >= 1024 or room <= 0 then taken[4] = 1 end
-local holds = #taken > 4 or call('XPENDING', EVENTS, group, '-', '+', 1, member)[1]
+local holds = #taken > 5 or call('XPENDING', EVENTS, group, '-', '+', 1, member)[1]
 call('ZADD', MEMBERS, at + (holds and lease or ttl), member)
-if #taken == 4 then
+if #taken == 5 then
   -- The next retry, or the time at which a member that has died loses its events.
   local due = tonumber(call('ZRANGE', DUE, 0, 0, 'WITHSCORES')[2])
   local first = call('ZRANGE', MEMBERS, 0, 1, 'WITHSCORES')

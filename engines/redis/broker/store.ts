@@ -6,6 +6,7 @@
 
 import type { DeadLetter, Message, StoredMessage } from "../../../runtime/broker/broker.ts";
 import type { TopicMessage } from "../../../runtime/broker/driver.ts";
+import type { RetryShare } from "../../../runtime/broker/retry_share.ts";
 import { storedHeader } from "../../../runtime/broker/stored_header.ts";
 import type { LetterStore, StoredLetter } from "../../../runtime/broker/stored_letters.ts";
 import { textOfBytes } from "../../../runtime/util/binary_text.ts";
@@ -132,8 +133,9 @@ export class RedisStore implements LetterStore {
   /** Reserves up to `count` events, up to the position `last`. */
   async take(
     member: Place,
-    { count, last = "", signal }: {
+    { count, share, last = "", signal }: {
       readonly count: number;
+      readonly share: RetryShare;
       readonly last?: string | undefined;
       readonly signal?: AbortSignal;
     },
@@ -150,11 +152,12 @@ export class RedisStore implements LetterStore {
       MEMBER_TTL,
       last,
       named(member),
+      share.prefersNew ? 1 : 0,
     ], { signal, patience: 2_000 }) as Reply[];
-    const [others, due, letters, more] = reply as number[];
+    const [others, due, letters, more, retries] = reply as number[];
     this.size = letters!;
     const claims: Claim[] = [];
-    for (let at = 4; at < reply.length; at += 6) {
+    for (let at = 5; at < reply.length; at += 6) {
       const position = text(reply[at] as Uint8Array);
       const attempt = reply[at + 1] as number;
       const id = textOfField(reply[at + 2] as Uint8Array);
@@ -175,6 +178,7 @@ export class RedisStore implements LetterStore {
         unreadable,
       });
     }
+    share.record(retries!, claims.length);
     return { claims, others: others! > 0, due: due! < 0 ? Infinity : due!, more: more === 1 };
   }
 

@@ -2,8 +2,9 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { setTimeout as realSleep } from "node:timers/promises";
 import { endOfTurn } from "../../../adapters/machine/event_loop.ts";
-import { messageOf, testBroker } from "../../../testing/conformance/broker.ts";
+import { type BrokerSuite, messageOf, testBroker } from "../../../testing/conformance/broker.ts";
 import { seeded, VirtualClock } from "../../../testing.ts";
+import { testRetryShare } from "../../../tests/support/retry_share.ts";
 import type { Broker, Delivery, ReadFrom } from "../broker.ts";
 import { createMemoryBroker, type MemoryBroker, MemoryBus } from "../memory.ts";
 import { eventKeeping } from "./driver.ts";
@@ -15,7 +16,7 @@ function brokerOf(clock: VirtualClock, bus = new MemoryBus()): MemoryBroker {
   });
 }
 
-testBroker({
+const suite: BrokerSuite = {
   name: "memory, with durable subscriptions",
   bounded: false,
   create({ attempts }) {
@@ -47,7 +48,9 @@ testBroker({
       },
     };
   },
-});
+};
+testBroker(suite);
+testRetryShare(suite);
 
 describe("the events that the memory broker keeps in a test", () => {
   test("a queue with durable and other members gets each event once", async () => {

@@ -8,6 +8,7 @@ import type { Clock } from "../../system/clock.ts";
 import { type HeapTimer, TimerHeap } from "../../util/timer_heap.ts";
 import type { QueueState, StoredMessage } from "../broker.ts";
 import { Changes } from "../changes.ts";
+import { RetryShare } from "../retry_share.ts";
 
 /** The longest delay that a timer takes, in ms. In memory, no notice of a change gets lost, so nobody polls. */
 export const LONGEST_WAIT: number = 2 ** 31 - 1;
@@ -21,6 +22,8 @@ export interface Entry extends StoredMessage {
 /** An entry that no member has and no key holds back. */
 interface Offer extends HeapTimer {
   readonly entry: Entry;
+  /** Whether a member has had the entry before. */
+  readonly isRetry: boolean;
 }
 
 /** Hands out each message to one member at a time, and messages with the same key one after the other. */
@@ -38,7 +41,9 @@ export class KeptQueue {
   /** The offers that no take has found due yet, by the steady time from which they are due. */
   readonly #delayed = new TimerHeap<Offer>();
   /** The other offers. They all have the time 0, so they are taken in the order in which they were made. */
-  readonly #due = new TimerHeap<Offer>();
+  readonly #dueNew = new TimerHeap<Offer>();
+  readonly #dueRetries = new TimerHeap<Offer>();
+  readonly #share = new RetryShare();
   #offers = 0;
   readonly #byKey = new Map<string, Entry[]>();
 
@@ -56,7 +61,8 @@ export class KeptQueue {
 
   /** Time until the next message is due, in ms. */
   get untilNext(): number {
-    return this.#due.size > 0 ? 0 : (this.#delayed.first?.at ?? Infinity) - this.#clock.now();
+    if (this.#dueNew.size + this.#dueRetries.size > 0) return 0;
+    return (this.#delayed.first?.at ?? Infinity) - this.#clock.now();
   }
 
   /** Adds a message at the end. */
@@ -69,7 +75,7 @@ export class KeptQueue {
       if (earlier !== undefined) return void earlier.push(entry);
       this.#byKey.set(key, [entry]);
     }
-    this.offer(entry, 0);
+    this.#offer(entry, { delay: 0, isRetry: false });
   }
 
   /** Reserves up to `count` entries that are due. */
@@ -81,20 +87,25 @@ export class KeptQueue {
       offer = this.#delayed.first
     ) {
       this.#delayed.remove(offer);
-      this.#due.add({ ...offer, at: 0 });
+      (offer.isRetry ? this.#dueRetries : this.#dueNew).add({ ...offer, at: 0 });
     }
     const taken: Entry[] = [];
-    for (let offer = this.#due.first; offer !== undefined && taken.length < count; offer = this.#due.first) {
-      this.#due.remove(offer);
+    while (taken.length < count) {
+      const [fresh, retry] = [this.#dueNew.first, this.#dueRetries.first];
+      const isRetryNext = fresh === undefined ||
+        retry !== undefined && retry.order < fresh.order && !this.#share.prefersNew;
+      const offer = isRetryNext ? retry : fresh;
+      if (offer === undefined) break;
+      (isRetryNext ? this.#dueRetries : this.#dueNew).remove(offer);
+      this.#share.record(isRetryNext ? 1 : 0, 1);
       taken.push(offer.entry);
     }
     return taken;
   }
 
-  /** Lets members take an entry after `delay` ms. */
+  /** Lets members take a reserved entry again after `delay` ms. */
   offer(entry: Entry, delay: number): void {
-    this.#delayed.add({ entry, at: this.#clock.now() + delay, order: this.#offers++, index: -1 });
-    this.changes.wake();
+    this.#offer(entry, { delay, isRetry: true });
   }
 
   /** Removes a reserved entry, and offers the next entry with its key. */
@@ -105,6 +116,11 @@ export class KeptQueue {
     const sameKey = this.#byKey.get(key)!;
     sameKey.shift();
     if (sameKey.length === 0) this.#byKey.delete(key);
-    else this.offer(sameKey[0]!, 0);
+    else this.#offer(sameKey[0]!, { delay: 0, isRetry: false });
+  }
+
+  #offer(entry: Entry, { delay, isRetry }: { readonly delay: number; readonly isRetry: boolean }): void {
+    this.#delayed.add({ entry, isRetry, at: this.#clock.now() + delay, order: this.#offers++, index: -1 });
+    this.changes.wake();
   }
 }

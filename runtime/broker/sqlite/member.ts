@@ -9,6 +9,7 @@ import type { Logger } from "../../system/log.ts";
 import type { System } from "../../system/platform.ts";
 import type { JoinOptions } from "../driver.ts";
 import type { Member } from "../member.ts";
+import { RetryShare } from "../retry_share.ts";
 import type { EventsFile, OpenFile } from "./file.ts";
 import type { History, Progress } from "./history.ts";
 import { Reservation, Reservations } from "./reservation.ts";
@@ -34,6 +35,7 @@ export interface SqliteMemberOptions extends JoinOptions {
 /** Adds a subscription to the file. It moves to a new file if this one is deleted or replaced. */
 export async function joinFile(file: EventsFile, options: SqliteMemberOptions): Promise<Member<Reservation>> {
   const { topic, queue, lease, log, system: { clock, random } } = options;
+  const share = new RetryShare();
   let open: OpenFile;
   let place: Place;
   let reservations: Reservations;
@@ -91,7 +93,7 @@ export async function joinFile(file: EventsFile, options: SqliteMemberOptions): 
         const most = found.yield ? Math.min(count, SHARE) : count;
         for (let more = true; more && !signal.aborted;) {
           const taken = await writer.write(() =>
-            store.take(place, { count: most, now: clock.wall(), lease, last })
+            store.take(place, { count: most, now: clock.wall(), lease, last, share })
           );
           if (taken.claims.length > 0) {
             return taken.claims.map((claim) => new Reservation(claim, reservations));

@@ -24,7 +24,8 @@ const VERSION = 1;
  * queue: the queues. One without a name belongs to one subscription without a queue.
  * member: the current subscriptions. Each expires when its process stops renewing it.
  * work: events that a queue has started on but not handled. `due`: when to deliver it (again), or when its reservation
- * ends. NULL: it waits for an earlier event with the same key. `owner`: the member that has it, 0 after a result.
+ * ends. NULL: it waits for an earlier event with the same key. Negative: that wait is over. `owner`: the member that has it,
+ * 0 after a result.
  * dead: dead letters.
  * deleted: the last event of each topic that retention has deleted.
  */

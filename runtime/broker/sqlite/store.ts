@@ -8,6 +8,7 @@
 import type { SqlValue } from "../../system/database.ts";
 import type { DeadLetter, Message } from "../broker.ts";
 import { countUpTo } from "../pages.ts";
+import { type RetryShare, UNBLOCKED_OFFSET } from "../retry_share.ts";
 import { messageOf, PAGE, type Sql, STEP } from "./schema.ts";
 
 /** How long a subscription is counted, unless renewed, in ms: this long, or a lease if that is longer. */
@@ -37,6 +38,28 @@ export interface Claim {
   readonly interrupted: boolean;
   /** The event. */
   readonly message: Message;
+}
+
+/** Options of {@link EventStore.take}. */
+export interface TakeOptions {
+  /** Most events to reserve. */
+  readonly count: number;
+  /** The time, in ms since the epoch. */
+  readonly now: number;
+  /** How long the events stay reserved, in ms. */
+  readonly lease: number;
+  /** Events after this position are not reserved. */
+  readonly last: number;
+  /** Divides `count` between retries and new events. */
+  readonly share: RetryShare;
+}
+
+/** Result of {@link EventStore.take}. */
+export interface Taken {
+  /** The reserved events. */
+  readonly claims: Claim[];
+  /** Whether the search has stopped at the limit of one step, with events whose key was busy. */
+  readonly more: boolean;
 }
 
 /** A dead letter and its id in the file. */
@@ -166,32 +189,55 @@ export class EventStore {
     };
   }
 
-  /**
-   * Reserves up to `count` events. Retries that are due come first, then new events. `more`: it has stopped at the limit
-   * of one step, with events whose key was busy.
-   */
-  take(
-    { id, queue, topic }: Place,
-    { count, now, lease, last }: {
-      readonly count: number;
-      readonly now: number;
-      readonly lease: number;
-      /** Events after this position are not reserved. */
-      readonly last: number;
-    },
-  ): { readonly claims: Claim[]; readonly more: boolean } {
+  /** Reserves retries up to their share, then new events, and then further retries. */
+  take(place: Place, options: TakeOptions): Taken {
+    const { count, now, share } = options;
+    const found = this.#sql.byId.get(place.queue);
+    if (found === undefined) return { claims: [], more: false };
+    const takeDue = (from: number, to: number, count: number): Claim[] =>
+      count > 0 ? this.#takeDue(place, { ...options, count, from, to }) : [];
+    const mostRetries = share.of(count);
+    const retries = takeDue(0, now, mostRetries);
+    const unblocked = takeDue(-UNBLOCKED_OFFSET, -1, count - retries.length);
+    const room = count - retries.length - unblocked.length;
+    const { claims: unread, next, more } = this.#takeUnread(place, Number(found.next), {
+      ...options,
+      count: room,
+    });
+    const furtherRetries = retries.length === mostRetries ? takeDue(0, now, room - unread.length) : [];
+    const claims = [...retries, ...unblocked, ...unread, ...furtherRetries];
+    share.record(retries.length + furtherRetries.length, claims.length);
+    if (claims.length > 0 || next !== found.next) this.#sql.advance.run(next, place.id, place.queue);
+    return { claims, more };
+  }
+
+  /** Reserves events that the queue has started on, and whose due time is within a range. */
+  #takeDue(
+    place: Place,
+    { count, now, lease, from, to }: TakeOptions & { readonly from: number; readonly to: number },
+  ): Claim[] {
+    const { id, queue } = place;
     const sql = this.#sql;
     const claims: Claim[] = [];
-    const found = sql.byId.get(queue);
-    if (found === undefined) return { claims, more: false };
-    for (const { position, attempt, owner } of sql.due.all(queue, now, count)) {
+    for (const { position, attempt, owner } of sql.due.all(queue, from, to, count)) {
       const interrupted = owner !== 0;
       sql.claim.run(now + lease, id, interrupted ? 0 : 1, queue, position!);
       const event = sql.event.get(position!);
-      if (event === undefined) this.done({ id, queue, topic }, Number(position), now);
+      if (event === undefined) this.done(place, Number(position), now);
       else claims.push(claimOf(event, Number(attempt) + 1, interrupted));
     }
-    let next = Number(found.next);
+    return claims;
+  }
+
+  /** Reserves events after the position `start`. Also returns the last position that it has read. */
+  #takeUnread(
+    { id, queue, topic }: Place,
+    start: number,
+    { count, now, lease, last }: TakeOptions,
+  ): Taken & { readonly next: number } {
+    const sql = this.#sql;
+    const claims: Claim[] = [];
+    let next = start;
     let more = true;
     for (
       let scanned = 0, bytes = 0;
@@ -218,8 +264,7 @@ export class EventStore {
       scanned += rows.length;
       more = rows.length > 0;
     }
-    if (claims.length > 0 || next !== found.next) sql.advance.run(next, id, queue);
-    return { claims, more };
+    return { claims, next, more };
   }
 
   /** Counts the delivery of an event that was interrupted. */
@@ -230,7 +275,7 @@ export class EventStore {
   /** Marks an event as handled, also if another subscriber has taken it over in the meantime. */
   done({ queue }: Place, position: number, now: number): void {
     const key = this.#sql.done.get(queue, position)?.key ?? null;
-    if (key !== null) this.#sql.unblock.run(now, queue, queue, key);
+    if (key !== null) this.#sql.unblock.run(now - UNBLOCKED_OFFSET, queue, queue, key);
   }
 
   /** As {@link done}, for several events without keys. */
@@ -343,7 +388,7 @@ function prepare(sql: Sql) {
       EXISTS(SELECT 1 FROM event WHERE topic=? AND position>next) AS more,
       (SELECT count(*) FROM member WHERE queue=? AND until>?) AS members FROM queue WHERE id=?`),
     due: sql(
-      "SELECT position, attempt, owner FROM work WHERE queue=? AND due<=? ORDER BY due, position LIMIT ?",
+      "SELECT position, attempt, owner FROM work WHERE queue=? AND due BETWEEN ? AND ? ORDER BY due, position LIMIT ?",
     ),
     claim: sql("UPDATE work SET due=?, owner=?, attempt=attempt+? WHERE queue=? AND position=?"),
     count: sql("UPDATE work SET attempt=? WHERE queue=? AND position=? AND owner=?"),
