@@ -12,11 +12,22 @@ import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import type { DateFields } from "../store/query.ts";
 
 /** Returns what a query needs to know of the dates in a schema. */
-export function dateFieldsOf(schema: StandardSchemaV1): DateFields {
+export function dateFieldsOf(
+  schema: StandardSchemaV1,
+  onInvalidBound: DateFields["onInvalidBound"],
+): DateFields {
   return {
     mayBeDate: (field) => mayHaveDates(schema, field),
     isDate: (field) => isDateField(schema, field),
+    hasDatesWithoutNumbers: (field) => isDateField(schema, field) && !takesNumber(schema, field),
+    onInvalidBound,
   };
+}
+
+function takesNumber(schema: StandardSchemaV1, field: string): boolean {
+  const row = inputShapeOf(schema);
+  const shape = row.field(field) ?? row.others;
+  return shape === undefined || shape.isAny || shape.types.has("number") || shape.types.has("integer");
 }
 
 /** Whether a field may store the text of a date. A query with a `Date` would silently find nothing among numbers. */

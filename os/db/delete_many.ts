@@ -34,7 +34,7 @@ type Found = Pick<KvEntry, "key" | "revision">;
  * It works in batches, and is no transaction: after an error, call it again. A row that changes meanwhile is deleted only if it
  * still matches. A row that is written meanwhile may stay. Rows that do not fit the schema are deleted, too.
  *
- * @throws {MuonError} `invalid_argument`, if `where` is empty or invalid.
+ * @throws {MuonError} `invalid_argument`, if `where` is empty or invalid, or if a bound of a date field is no date.
  *
  * @example
  * ```ts
@@ -112,7 +112,7 @@ class Deleter {
   }
 
   async byWhere(table: TableCore, where: AnyQuery["where"]): Promise<number> {
-    const filter = this.#filter = await table.compile({ where: where! });
+    const filter = this.#filter = await table.compile({ where: where! }, { deletes: true });
     const order = await table.pages.fastestOrder(filter);
     // A write may move a row behind the cursor of that order. The order of keys then finds the few rows that are left.
     for (const query of order === undefined ? [filter] : [{ ...filter, order }, filter]) {

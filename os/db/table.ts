@@ -411,10 +411,22 @@ export class TableCore extends BucketCore {
     return await this.pages.count({ table, where, ...has && { has } });
   }
 
-  /** Checks a query, and translates it for the store. */
-  async compile(query: AnyQuery): Promise<DbQuery> {
+  /**
+   * Checks a query, and translates it for the store.
+   *
+   * @param options `deletes`: whether a bound of a date field that is no date is an error, and not just a warning.
+   */
+  async compile(query: AnyQuery, { deletes = false }: { readonly deletes?: boolean } = {}): Promise<DbQuery> {
     const { name, schema, indexed } = this.#shared;
-    const compiled = compile(name, query, dateFieldsOf(schema));
+    const dates = dateFieldsOf(schema, (error, field) => {
+      if (deletes) throw error;
+      const reason = `Give from and to of ${field} a Date, or an ISO text such as 2030-02-01`;
+      this.#warnOnce(
+        "a query compares a date field with a value that is no date, and may find wrong rows",
+        reason,
+      );
+    });
+    const compiled = compile(name, query, dates);
     if (!indexed) await this.#indexSoon();
     return { ...compiled, where: await this.pages.withParsedValues(compiled.where) };
   }

@@ -78,6 +78,10 @@ export interface DateFields {
   mayBeDate(field: string): boolean;
   /** Whether a text with a time and a zone means that time in a field. */
   isDate(field: string): boolean;
+  /** Whether a field has dates, and no numbers. */
+  hasDatesWithoutNumbers(field: string): boolean;
+  /** Gets the error for a bound of a date field that is no date. Unless it throws, the bound is compared as it is. */
+  onInvalidBound(error: MuonError, field: string): void;
 }
 
 /**
@@ -214,8 +218,15 @@ function conditionsOf(
   }
   const [from, to] = ["from", "to"].map((end) => {
     if (!(end in condition)) return undefined;
-    if (condition[end] !== undefined) return meant(stored(`${at}.${end}`, condition[end]));
-    throw invalid(`${at}.${end} must be a number or a text; for an open end, leave out ${end}`, undefined);
+    if (condition[end] === undefined) {
+      throw invalid(`${at}.${end} must be a number or a text; for an open end, leave out ${end}`, undefined);
+    }
+    const bound = meant(stored(`${at}.${end}`, condition[end]));
+    if (dates !== undefined && isInvalidDateBound(bound, { field, dates })) {
+      const rule = `${at}.${end} must be a date, or the beginning of an ISO text, such as 2030 or 2030-02`;
+      dates.onInvalidBound(invalid(rule, condition[end]), field);
+    }
+    return bound;
   });
   if (from === null || to === null || typeof (from ?? to) !== typeof (to ?? from)) {
     throw invalid(`from and to of ${at} must be both numbers or both texts`, condition);
@@ -228,6 +239,15 @@ function conditionsOf(
   if (type === "string") conditions.push({ field, from: from ?? "", ...(to === undefined ? {} : { to }) });
   if (conditions.length === 0) throw invalid(`${at} needs from, to or in`, condition);
   return conditions;
+}
+
+/** Stored dates are ISO texts. Any other text sorts before or after nearly all of them, and a number matches none. */
+function isInvalidDateBound(
+  bound: DbValue,
+  { field, dates }: { readonly field: string; readonly dates: DateFields },
+): boolean {
+  if (typeof bound === "number") return dates.hasDatesWithoutNumbers(field);
+  return bound !== null && !/^\d{4}(-|$)/.test(bound) && dates.isDate(field);
 }
 
 /** Returns what is stored for the time of an ISO text with a time and a zone, in the years 0 to 9999. */
