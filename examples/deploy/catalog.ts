@@ -9,7 +9,7 @@ const Book = z.object({ id: z.string(), title: z.string(), cents: z.int().min(1)
 const Id = Book.pick({ id: true });
 const Reservation = z.object({ book: z.string(), order: z.string() });
 
-const books = table("books", Book.extend({ order: z.string().nullable() }), { index: ["order"] });
+const books = table("books", Book.extend({ order: z.string().nullable() }), { index: [["order", "cents"]] });
 
 type CatalogContext = Context & Throws<typeof bookErrors>;
 
