@@ -7,7 +7,7 @@
 import { counted } from "../../runtime/client/detachment.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { openTransaction, warnOfEscape } from "../../runtime/model/open_transaction.ts";
-import { type BucketCore, coreOf } from "../kv/bucket.ts";
+import { BucketCore, coreOf } from "../kv/bucket.ts";
 import type { Bucket } from "../kv/bucket_types.ts";
 import { type BucketOptions, checkWrite, commitWrite, fencesFor, isConflict } from "../kv/bucket_writes.ts";
 import type { StoreCall } from "../kv/stores.ts";
@@ -58,6 +58,12 @@ export async function deleteMany(
   bucket: unknown,
   which: { readonly where?: object; readonly prefix?: string },
 ): Promise<number> {
+  if (!(bucket instanceof BucketCore) && openTransaction()?.hasEnded === false) {
+    throw new TypeError(
+      "deleteMany cannot be a part of a transaction, because it commits in batches. " +
+        "Call deleteMany(ctx.use(bucket), …) after the transaction, or delete each key with tx.use(bucket).delete(key)",
+    );
+  }
   const core = coreOf(bucket, "deleteMany(ctx.use(bucket), { prefix })");
   const { where, prefix } = checked(which);
   const deleter = new Deleter(core);

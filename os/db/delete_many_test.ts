@@ -148,6 +148,15 @@ test("deleteMany in a transaction warns that it is no part of it", async () => {
   assert.match(world.lines.join(), /deleteMany in orders/);
 });
 
+test("deleteMany refuses a table of a transaction, and says when to call it", async () => {
+  await using world = await open({ rows: 2 });
+  await assert.rejects(transaction(world.mesh, (tx) => deleteMany(tx.use(orders), { prefix: "1/" })), {
+    name: "TypeError",
+    message: /^deleteMany cannot be a part of a transaction.* after the transaction/,
+  });
+  assert.equal(await world.table.count(), 2);
+});
+
 test("a caller that has lost its lock deletes nothing more", async () => {
   @Service("cleaner")
   class Cleaner {
