@@ -10,6 +10,7 @@ import { declareBucket } from "../../runtime/model/schema/declared_buckets.ts";
 import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
+import { waitAtMost } from "../../runtime/system/clock.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import {
@@ -35,7 +36,8 @@ import { dateFieldsOf } from "./date_fields.ts";
 import { comparableRow, digestFieldOf, isStoredAsRead } from "./row_values.ts";
 import { type SearchedTable, TablePages } from "./table_pages.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
-import type { Db, DbQuery } from "../store/db.ts";
+import type { Db, DbAbilities, DbQuery } from "../store/db.ts";
+import { isUnavailable } from "../store/kv.ts";
 import {
   type AnyQuery,
   compile,
@@ -157,6 +159,8 @@ function checkedCompound(table: string, fields: unknown): readonly string[] {
 
 /** Time between two looks at the indexes of a table, in ms. Readiness is checked far more often. */
 const INDEX_CHECK = 60_000;
+/** How long a readiness check waits for that look once the table was ready, in ms. */
+const REBUILD = 250;
 
 const NOT_COMPARED = "a unique field is compared as it was given, not as it is read";
 
@@ -172,6 +176,10 @@ export interface SharedTable extends SearchedTable {
   indexed?: boolean;
   /** Until when readiness checks take the indexes for complete, in ms on the steady clock. */
   trustedUntil?: number;
+  /** Whether a readiness check has passed, so that later checks need not wait for a build. */
+  wasReady?: boolean;
+  /** The look at the indexes that a readiness check has begun, and that is still running. */
+  rebuilding?: Promise<void> | undefined;
   /** The reasons of the warnings that were logged. */
   warned?: Set<string>;
 }
@@ -194,10 +202,49 @@ export class TableCore extends BucketCore {
     return new TableCore(this.#shared, call, draft);
   }
 
-  /** Creates the indexes, also if the store has lost them. */
+  /**
+   * Creates the indexes, also if the store has lost them. Once the table was ready, a build goes on in the background: all nodes
+   * would wait for the same build, and so none would take calls.
+   */
   override async ready(): Promise<void> {
-    const { store, context } = this.#shared;
-    await (store.defersChecks ? store.ready() : this.#createIndexes({ probes: true }));
+    const shared = this.#shared;
+    const { store } = shared;
+    if (store.defersChecks) return await store.ready().then(() => this.#checkUnique());
+    const can = await this.#probe();
+    if (!shared.wasReady) {
+      await this.#createIndexes();
+      await this.#checkUnique();
+      shared.wasReady = can.unindexed !== false;
+      return;
+    }
+    store.throwIfEmptied();
+    if (shared.rebuilding !== undefined) return;
+    shared.rebuilding = this.#rebuild().finally(() => shared.rebuilding = undefined);
+    await waitAtMost(store.system.clock, REBUILD, shared.rebuilding);
+  }
+
+  /** Checks that the table can be read, and returns what its store can do. */
+  #probe(): Promise<DbAbilities> {
+    return this.pages.use("index", async (db, options) => {
+      await db.find({ table: this.#shared.name, where: [], limit: 1 }, options);
+      return db.can;
+    });
+  }
+
+  /** Builds what is missing. It fails only if the table takes no writes until an operator has acted. */
+  async #rebuild(): Promise<void> {
+    await this.#createIndexes().catch((error) => {
+      if (!isUnavailable(error)) this.#warnOfMissingIndex(MuonError.from(error));
+    });
+    await this.#checkUnique().catch((error) => {
+      if (isUnavailable(error)) return;
+      this.#shared.wasReady = false;
+      throw error;
+    });
+  }
+
+  async #checkUnique(): Promise<void> {
+    const { context } = this.#shared;
     if (this.#isUnique) return;
     await this.#makeUnique().catch((error) => {
       // On the edge, the start is a part of a request.
@@ -315,12 +362,10 @@ export class TableCore extends BucketCore {
     return store.recent(`unique ${name} ${unique?.join()}`, INDEX_CHECK);
   }
 
-  /** @param how `probes`: whether to check first that the table can be read. */
-  async #createIndexes({ probes }: { readonly probes: boolean }): Promise<void> {
+  async #createIndexes(): Promise<void> {
     const { name, context, trustedUntil = 0 } = this.#shared;
     const clock = context?.system.clock;
-    await this.pages.use("index", async (db, options) => {
-      if (probes) await db.find({ table: name, where: [], limit: 1 }, options);
+    await this.pages.use("index", async (db) => {
       if (clock !== undefined && clock.now() < trustedUntil) return;
       for (const field of this.#storedIndexes) {
         await addIndex(db, { table: name, field }).catch((error) => this.#refused(db, error));
@@ -348,8 +393,11 @@ export class TableCore extends BucketCore {
   #refused({ can }: Db, error: unknown): void {
     if (can.unindexed === false) throw error;
     if (!(error instanceof MuonError && error.status === "failed_precondition")) throw error;
-    if (this.#shared.store.closed) return;
-    this.#warnOnce("an index is missing, so queries read more rows", error.detail);
+    this.#warnOfMissingIndex(error);
+  }
+
+  #warnOfMissingIndex({ detail }: MuonError): void {
+    if (!this.#shared.store.closed) this.#warnOnce("an index is missing, so queries read more rows", detail);
   }
 
   #warnOnce(message: string, reason: string): void {
@@ -443,7 +491,10 @@ export class TableCore extends BucketCore {
       shared.indexed = true;
       waited.resolve();
     });
-    void this.#createIndexes({ probes: !shared.store.isBilled }).catch((error) => {
+    const creating = shared.store.isBilled
+      ? this.#createIndexes()
+      : this.#probe().then(() => this.#createIndexes());
+    void creating.catch((error) => {
       log.debug("the indexes of a table are not ready", { table: shared.name, error });
     }).finally(waited.resolve);
     await waited.promise;
