@@ -37,7 +37,7 @@ import { comparableRow, digestFieldOf, isStoredAsRead } from "./row_values.ts";
 import { type SearchedTable, TablePages } from "./table_pages.ts";
 import type { StoredValue } from "../kv/stored_value.ts";
 import type { Db, DbAbilities, DbQuery } from "../store/db.ts";
-import { isUnavailable } from "../store/kv.ts";
+import { isUnavailable, type KvOptions } from "../store/kv.ts";
 import {
   type AnyQuery,
   compile,
@@ -231,6 +231,18 @@ export class TableCore extends BucketCore {
     });
   }
 
+  /** Runs a build in a store that has just responded. A timeout then says nothing about the store's health. */
+  #build(work: (db: Db) => Promise<void>): Promise<void> {
+    let running: KvOptions | undefined;
+    return this.pages.use("index", (db, options) => (running = options, work(db))).catch((error) => {
+      if (!running?.aborted) throw error;
+      const message =
+        `An index of the table ${this.#shared.name} is not complete yet. The store is building it, ` +
+        "or the build waits for the end of an open transaction in the database";
+      throw new MuonError("unavailable", message, { id: "muon.db" });
+    });
+  }
+
   /** Builds what is missing. It fails only if the table takes no writes until an operator has acted. */
   async #rebuild(): Promise<void> {
     await this.#createIndexes().catch((error) => {
@@ -246,7 +258,7 @@ export class TableCore extends BucketCore {
   async #checkUnique(): Promise<void> {
     const { context } = this.#shared;
     if (this.#isUnique) return;
-    await this.#makeUnique().catch((error) => {
+    await this.#build((db) => this.#makeUnique(db)).catch((error) => {
       // On the edge, the start is a part of a request.
       const isForOperator = context!.isolate === undefined && partsOf(context!).isStarting?.();
       throw isForOperator ? error : this.#withoutKeys(error);
@@ -267,7 +279,7 @@ export class TableCore extends BucketCore {
 
   /** Writes only once the store refuses duplicates. */
   override prepareWrite(): Promise<void> | undefined {
-    return this.#isUnique ? undefined : this.#makeUnique();
+    return this.#isUnique ? undefined : this.pages.use("index", (db) => this.#makeUnique(db));
   }
 
   /** Gives the errors about unique fields the form that callers may see. */
@@ -347,11 +359,9 @@ export class TableCore extends BucketCore {
       this.#uniqueInIsolate?.get() !== undefined;
   }
 
-  async #makeUnique(): Promise<void> {
+  async #makeUnique(db: Db): Promise<void> {
     const { name: table, unique = [], context } = this.#shared;
-    await this.pages.use("index", async (db) => {
-      for (const field of unique) await addUnique(db, { table, field });
-    });
+    for (const field of unique) await addUnique(db, { table, field });
     this.#shared.uniqueUntil = context!.system.clock.now() + INDEX_CHECK;
     this.#uniqueInIsolate?.set(true);
   }
@@ -365,7 +375,7 @@ export class TableCore extends BucketCore {
   async #createIndexes(): Promise<void> {
     const { name, context, trustedUntil = 0 } = this.#shared;
     const clock = context?.system.clock;
-    await this.pages.use("index", async (db) => {
+    await this.#build(async (db) => {
       if (clock !== undefined && clock.now() < trustedUntil) return;
       for (const field of this.#storedIndexes) {
         await addIndex(db, { table: name, field }).catch((error) => this.#refused(db, error));

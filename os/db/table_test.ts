@@ -330,8 +330,8 @@ describe("the readiness of a table", () => {
     const store = { build: () => Promise.resolve(), builds: 0 };
     class Building extends MemoryKv {
       can = { ...this.can, unindexed };
-      index = () => (store.builds++, store.build());
-      addUnique = () => store.build();
+      index = () => (store.builds++, store.build("index"));
+      addUnique = () => store.build("addUnique");
     }
     const mesh = await connect({
       ...withStore({ kv: "building:" }, createVirtualSystem({ clock })),
@@ -363,6 +363,20 @@ describe("the readiness of a table", () => {
         assert.deepEqual([await check(), await check()], ["ready", "ready"]);
         assert.ok(store.builds > 0);
       }
+    });
+  }
+
+  for (const method of ["index", "addUnique"]) {
+    test(`names a build as the cause of its wait, in ${method}`, async () => {
+      await using world = await open({ unique: ["customer"] });
+      world.store.build = (called) => called === method ? endless() : Promise.resolve();
+      assert.match(
+        await world.check(),
+        /^An index of the table orders is not complete yet.*open transaction/,
+      );
+      world.store.build = failing("unavailable");
+      await world.clock.advance(60_000);
+      assert.equal(await world.check(), "the build has failed");
     });
   }
 
