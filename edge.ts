@@ -70,6 +70,7 @@ export type {
   UntypedCall,
 } from "./runtime/model/call.ts";
 export { type Caller, type Context, type Topic, type ValueKey, valueKey } from "./runtime/model/context.ts";
+export { lastEventIdOf } from "./runtime/model/resume.ts";
 export {
   type ErrorDeclaration,
   type ErrorDeclarations,

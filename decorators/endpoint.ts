@@ -11,13 +11,13 @@ import {
   pascalCase,
   timeoutProblem,
 } from "../runtime/model/definition.ts";
-import { ENDLESS } from "../runtime/model/endless.ts";
 import { errorsProblem } from "../runtime/model/error_options.ts";
 import { parseHttpRoute, withHttpOptions } from "../runtime/model/http_route.ts";
 import { type Interceptor, interceptorsProblem } from "../runtime/model/interceptor.ts";
 import { schemaProblem } from "../runtime/model/schema/schema.ts";
 import type { MethodOptions } from "./options.ts";
 import { type At, checkStrings, type Problems } from "./problems.ts";
+import { withStreamOptions } from "./stream_options.ts";
 
 /** The options of a method that concern its callers, and that a `.proto` file cannot express. */
 export const CALL_OPTIONS = [
@@ -25,6 +25,8 @@ export const CALL_OPTIONS = [
   "idempotent",
   "readOnly",
   "endless",
+  "serverSentEvents",
+  "resumeBy",
   "timeout",
   "http",
   "body",
@@ -78,8 +80,7 @@ export function endpointOf(
   }
   let { metadata } = options;
   problems.try(() => metadata = withHttpOptions(options), `${at}: `);
-  problems.add(endlessProblem(options), `${at}: `);
-  if (options.endless === true) metadata = { ...metadata, [ENDLESS]: "true" };
+  problems.try(() => metadata = withStreamOptions(metadata, options), `${at}: `);
   return compact({
     name,
     member,
@@ -95,15 +96,6 @@ export function endpointOf(
     metadata: metadata === undefined ? undefined : Object.freeze({ ...metadata }),
     interceptors: readInterceptors(options, { at, problems }),
   });
-}
-
-function endlessProblem({ endless = false, kind, download }: MethodOptions): string | undefined {
-  if (endless === false) return undefined;
-  if (endless !== true) return "endless must be true or false";
-  if (kind === "unary" || kind === "client") {
-    return `endless needs a stream as the output, but kind is "${kind}"`;
-  }
-  return download ? "a download cannot be endless, because its reader cannot connect again" : undefined;
 }
 
 /** Checks the option `interceptors`, and returns a copy of the list. */

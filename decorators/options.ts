@@ -101,11 +101,26 @@ export interface MethodOptions<
   readonly kind?: K;
   /**
    * Whether its stream never ends by itself, as live prices. A stop then ends the stream at once, and its reader calls the
-   * method again, which starts from the beginning.
+   * method again. Without `resumeBy`, the method starts from the beginning.
    *
    * @default {false: a stop waits for the stream, up to `stopTimeout`}
    */
   readonly endless?: boolean;
+  /**
+   * Whether its route sends the stream as the APIs of language models do: as server-sent events whatever `Accept` says, with
+   * `data: [DONE]` at the end. The data of an error also has `type: "error"` and `errorText`. The AI SDK's `useChat` reads
+   * such a route.
+   *
+   * @default {false: `Accept` chooses between JSON lines and server-sent events}
+   */
+  readonly serverSentEvents?: boolean;
+  /**
+   * The field of an item that is its id: a string, a number or a bigint. A reader that connects again sends the last id that it
+   * has received. The method reads it with `lastEventIdOf(ctx)`, and must continue after that item. muon stores nothing.
+   *
+   * @default {none: a stream that is opened again starts from the beginning}
+   */
+  readonly resumeBy?: string;
   /** Timeout of a call in ms, if the caller sets none. @default {the caller's} */
   readonly timeout?: number;
   /** Description for people and tools. @default {none} */

@@ -11,6 +11,7 @@ export type { AppRoute } from "../runtime/rest/hono_app.ts";
 export type { InputTarget, RequestParts } from "../runtime/rest/input.ts";
 export type { RestTarget } from "../runtime/rest/rest_server.ts";
 export type { OutputTarget } from "../runtime/rest/route_answer.ts";
+export type { StreamTarget } from "../runtime/rest/route_events.ts";
 export type { RouteMatch } from "../runtime/rest/route_table.ts";
 export type { Recheck } from "../runtime/server/rechecks.ts";
 export type { Absences } from "./routing/absences.ts";

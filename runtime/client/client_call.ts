@@ -177,7 +177,11 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
       plan.pending.cancelWith(next);
       next.start();
     });
-    return this.#reopened = new ReopenedStream(first, { client: this.#plan.client, call });
+    return this.#reopened = new ReopenedStream(first, {
+      client: this.#plan.client,
+      call,
+      resumeBy: this.#attempts.route?.resumeBy,
+    });
   }
 
   /** The attempts have succeeded. The call's interceptors get the output first. */

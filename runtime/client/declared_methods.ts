@@ -11,6 +11,7 @@ import { IDEMPOTENCY_KEY, KEY_REQUIRED } from "../model/idempotency.ts";
 import { Metadata } from "../model/metadata.ts";
 import { AUTHORITY } from "../model/record/foreign_nodes.ts";
 import type { EndpointRecord, Node, ServiceRecord } from "../model/record/record.ts";
+import { RESUME_BY } from "../model/resume.ts";
 import { type MethodOptions, ONLY_OPTIONS } from "../model/schema/description.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Connection, RequestHeader } from "../transport/transport.ts";
@@ -190,13 +191,14 @@ function recordIn(body: Uint8Array, name: string): ServiceRecord | undefined {
 }
 
 function endpointRecordOf(method: MethodOptions): EndpointRecord {
-  const { name, member, kind = "", idempotent, once, requiresKey, endless, timeout } = method;
+  const { name, member, kind = "", idempotent, once, requiresKey, endless, resumeBy, timeout } = method;
   const metadata = {
     member,
     kind,
     idempotent: String(idempotent),
     timeout: String(timeout ?? ""),
     [ENDLESS]: String(endless),
+    [RESUME_BY]: String(resumeBy ?? ""),
     [IDEMPOTENCY_KEY]: requiresKey === true ? KEY_REQUIRED : String(once),
   };
   return { name, request: null, response: null, metadata };

@@ -7,6 +7,7 @@
 import { isEndOfEndless, ONE_STREAM } from "../model/endless.ts";
 import { MuonError } from "../model/errors.ts";
 import type { Metadata } from "../model/metadata.ts";
+import { encodeEventId, isEventId, LAST_EVENT_ID } from "../model/resume.ts";
 import type { Stream } from "../model/call.ts";
 import { untilAborted } from "../util/async.ts";
 import type { CallPlan, ClientCore } from "./client_core.ts";
@@ -44,7 +45,7 @@ export function isReopened({ options }: CallPlan, { route, passed }: FirstCall):
 
 /**
  * Returns a function that calls the method again, for one stream. Each such call is like a retry: it has the first input,
- * and the call's interceptors see one stream.
+ * and the call's interceptors see one stream. The function takes the encoded id of the last item, if the stream resumes.
  *
  * @param start Starts a call.
  */
@@ -52,10 +53,11 @@ export function furtherCalls(
   plan: CallPlan,
   { passed, metadata }: FirstCall,
   start: (plan: CallPlan) => void,
-): () => PendingCall {
+): (lastId: string | undefined) => PendingCall {
   const input = passed.copy();
-  const options = { ...plan.options, metadata, [ONE_STREAM]: true };
-  return () => {
+  return (lastId) => {
+    const sent = lastId === undefined ? metadata : metadata.with({ [LAST_EVENT_ID]: lastId });
+    const options = { ...plan.options, metadata: sent, [ONE_STREAM]: true };
     const pending = new PendingCall(() => {});
     const client: ClientCore = { ...plan.client, aroundCall: undefined };
     start({ ...plan, client, span: undefined, input: input(), options, pending });
@@ -63,26 +65,35 @@ export function furtherCalls(
   };
 }
 
+/** How a {@link ReopenedStream} calls its method again. */
+interface Reopening {
+  readonly client: ClientCore;
+  /** The result of {@link furtherCalls}. */
+  readonly call: (lastId: string | undefined) => PendingCall;
+  /** The field of an item that is its id. `undefined`: each call starts from the beginning. */
+  readonly resumeBy: string | undefined;
+}
+
 /** Joins the streams of several calls. Its header is that of the first, and its trailer that of the last. */
 export class ReopenedStream implements Answers {
   readonly #client: ClientCore;
-  readonly #call: () => PendingCall;
+  readonly #call: Reopening["call"];
+  readonly #resumeBy: string | undefined;
   readonly #canceled = new AbortController();
   readonly #trailer = Promise.withResolvers<Metadata>();
   readonly #first: Promise<OpenedStream>;
   readonly #items: AsyncGenerator<unknown, void>;
   #current: Pick<OpenedStream, "cancel"> | undefined;
+  #lastId: string | undefined;
 
-  /**
-   * @param first `undefined` if the stop has come before the first item.
-   * @param how `call` calls the method again, for one stream.
-   */
+  /** @param first `undefined` if the stop has come before the first item. */
   constructor(
     first: OpenedStream | undefined,
-    { client, call }: { readonly client: ClientCore; readonly call: () => PendingCall },
+    { client, call, resumeBy }: Reopening,
   ) {
     this.#client = client;
     this.#call = call;
+    this.#resumeBy = resumeBy;
     this.#first = first === undefined ? this.#reopen() : Promise.resolve(this.#follow(first));
     this.#first.catch(this.#trailer.reject);
     // The reader gets the error from its loop, and need not read the trailer.
@@ -117,7 +128,12 @@ export class ReopenedStream implements Answers {
     try {
       for (let opened = await this.#first;; opened = await this.#reopen()) {
         try {
-          return yield* opened.items;
+          for await (const item of opened.items) {
+            const id: unknown = this.#resumeBy && Object(item)[this.#resumeBy];
+            if (isEventId(id)) this.#lastId = encodeEventId(id);
+            yield item;
+          }
+          return;
         } catch (error) {
           if (!isEndOfEndless(error)) throw error;
         }
@@ -139,7 +155,7 @@ export class ReopenedStream implements Answers {
       signal.throwIfAborted();
       // The reader's own service stops, and will cancel this stream when it closes its connections.
       if (connections.isDraining) continue;
-      const call = this.#current = this.#call();
+      const call = this.#current = this.#call(this.#lastId);
       try {
         await call;
         return this.#follow({

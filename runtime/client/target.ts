@@ -24,6 +24,7 @@ import type { PickContext } from "../model/selection.ts";
 import { Metadata, type MetadataInit } from "../model/metadata.ts";
 import { isUnlisted } from "../model/record/foreign_nodes.ts";
 import type { Node, ServiceRecord } from "../model/record/record.ts";
+import { RESUME_BY } from "../model/resume.ts";
 import { isAuthority } from "../system/host_port.ts";
 import type { RequestHeader } from "../transport/transport.ts";
 import { unknownName } from "../util/suggest.ts";
@@ -45,6 +46,8 @@ export interface Route {
   readonly kind: Kind | undefined;
   /** Whether the method has declared its stream endless. @default {false} */
   readonly endless?: boolean;
+  /** The field of an item by which the stream resumes. Only a record says so: other versions may not. @default {none} */
+  readonly resumeBy?: string | undefined;
   /** Timeout of a call in ms, if the definition sets one. */
   readonly timeout: number | undefined;
   /** Whether a record or a definition contains the endpoint. */
@@ -148,6 +151,7 @@ export class Target {
           keyed: route.keyed,
           requiresKey: route.requiresKey,
           ...route.endless && { endless: true },
+          ...route.resumeBy && { resumeBy: route.resumeBy },
         };
       }
       if (isUnlisted(record) && this.#needsRecord) route = { ...route, provisional: true };
@@ -264,6 +268,7 @@ export class Target {
       // Go Micro's records only say whether an endpoint streams, and its streams are bidirectional.
       kind: isKind(kind) ? kind : stream === "true" ? "bidi" : undefined,
       ...isEndless(found.metadata) && { endless: true },
+      ...found.metadata[RESUME_BY] && { resumeBy: found.metadata[RESUME_BY] },
       timeout: timeout === undefined || !(Number(timeout) > 0) ? undefined : Number(timeout),
       listed: true,
     };

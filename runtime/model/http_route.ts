@@ -45,6 +45,8 @@ export const HTTP_DOWNLOAD = "http.download";
 export const HTTP_STATUS = "http.status";
 /** Key of an endpoint's metadata that is `true` with the option {@link HttpOptions.crossSite}. */
 export const HTTP_CROSS_SITE = "http.crossSite";
+/** Key of an endpoint's metadata that is `true` with the option `serverSentEvents`. */
+export const HTTP_EVENTS = "http.serverSentEvents";
 
 /** How a method is called at its route, if not with JSON. */
 export interface HttpOptions {

@@ -14,17 +14,21 @@ import { SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { utf8 } from "../util/bytes.ts";
 import { andThen } from "../util/async.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
+import { errorTextForChat, eventsFor, type StreamTarget } from "./route_events.ts";
 
-/** Server-sent events whose interruption lacks the id that marks the last event. */
-export const RECONNECTING_EVENTS: StreamFormat = {
-  ...SERVER_SENT_EVENTS,
-  end(end, writeError) {
-    const error = end.trailer.has(ENDED_BY_STOP) ? refusal("unavailable", "this node stops") : end.error;
-    return error !== undefined && isInterruption(error)
-      ? retryEvent(error)
-      : SERVER_SENT_EVENTS.end(end, writeError);
-  },
-};
+/** Returns the server-sent events of a method, whose interruption lacks the id that marks the last event. */
+export function reconnectingEvents(target: StreamTarget): StreamFormat {
+  const events = eventsFor(target);
+  return {
+    ...events,
+    end(end, writeError) {
+      const error = end.trailer.has(ENDED_BY_STOP) ? refusal("unavailable", "this node stops") : end.error;
+      return error !== undefined && isInterruption(error)
+        ? retryEvent(error, target)
+        : events.end(end, writeError);
+    },
+  };
+}
 
 /** Whether a request is as an `EventSource` sends it. */
 export function isEventSource({ method, headers }: BareRequest): boolean {
@@ -33,10 +37,10 @@ export function isEventSource({ method, headers }: BareRequest): boolean {
 }
 
 /** Turns a passing failure into a stream that ends at once. Any status but 200 would close an `EventSource` for good. */
-export function withRetry(answer: BareAnswer): BareAnswer {
+export function withRetry(answer: BareAnswer, target: StreamTarget = {}): BareAnswer {
   const { error, headers } = answer;
   if (error === undefined || !isInterruption(error)) return answer;
-  const body = retryEvent(error, Number(headers["retry-after"]) || 1);
+  const body = retryEvent(error, target, Number(headers["retry-after"]) || 1);
   return { status: 200, headers: { ...headers, ...SERVER_SENT_EVENTS.headers }, body };
 }
 
@@ -44,12 +48,14 @@ export function withRetry(answer: BareAnswer): BareAnswer {
 export function withRetryForEventSource(
   answer: BareAnswer | Promise<BareAnswer>,
   request: BareRequest,
+  target?: StreamTarget,
 ): BareAnswer | Promise<BareAnswer> {
-  return isEventSource(request) ? andThen(answer, withRetry) : answer;
+  return isEventSource(request) ? andThen(answer, (final) => withRetry(final, target)) : answer;
 }
 
-function retryEvent(error: MuonError, seconds: number = 1): Uint8Array {
-  return utf8(`event: error\nretry: ${seconds * 1_000}\ndata: ${errorText(error)}\n\n`);
+function retryEvent(error: MuonError, { serverSentEvents }: StreamTarget, seconds: number = 1): Uint8Array {
+  const data = serverSentEvents ? errorTextForChat(error) : errorText(error);
+  return utf8(`event: error\nretry: ${seconds * 1_000}\ndata: ${data}\n\n`);
 }
 
 /** Whether an error ends a stream that its reader should open again. The handler has not ended such a stream. */

@@ -17,7 +17,7 @@ import type { BareAnswer, BareRequest, Peer } from "../system/host.ts";
 import { pathOfUrl } from "../system/request_path.ts";
 import { CallHeaders, timeoutOf } from "../transport/http/headers.ts";
 import { HttpCall, type HttpCallOptions } from "../transport/http/inbound.ts";
-import { formOf, type KnownType, knownType } from "../transport/http/response_form.ts";
+import { type AnswerForm, formOf, type KnownType, knownType } from "../transport/http/response_form.ts";
 import { errorHeaders, responseHeaders } from "../transport/http/responses.ts";
 import { LAST_EVENT, SERVER_SENT_EVENTS } from "../transport/http/text_stream.ts";
 import { isPromise } from "../util/async.ts";
@@ -29,8 +29,10 @@ import { fieldsOrJsonOf, type InputTarget } from "./input.ts";
 import { type DownloadCheck, POLICY } from "./page_warning.ts";
 import { type OutputTarget, routeAnswer } from "./route_answer.ts";
 import type { RouteMatch } from "./route_table.ts";
-import { RECONNECTING_EVENTS } from "./reconnect.ts";
-import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE } from "../model/http_route.ts";
+import { reconnectingEvents } from "./reconnect.ts";
+import { alwaysReconnects, eventsFor, type StreamTarget } from "./route_events.ts";
+import { LAST_EVENT_ID, RESUME_BY } from "../model/resume.ts";
+import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_EVENTS } from "../model/http_route.ts";
 import { markingItems } from "./typed_mark.ts";
 import { isWrittenFor } from "./written_request.ts";
 import { WORKFLOW } from "../model/workflow.ts";
@@ -42,7 +44,7 @@ import { WORKFLOW } from "../model/workflow.ts";
 export const ROUTES_ONLY = "muon-routes-only";
 
 /** The endpoint that serves a route. */
-export interface RestTarget extends InputTarget, OutputTarget {
+export interface RestTarget extends InputTarget, OutputTarget, StreamTarget {
   /** Name of its service. */
   readonly service: string;
   /** Name of the endpoint: `Users.Get`. */
@@ -53,15 +55,16 @@ export interface RestTarget extends InputTarget, OutputTarget {
   readonly crossSite?: boolean | undefined;
   /** Whether a response for everyone need not vary by `Accept`. @default {false} */
   readonly sharesResponses?: boolean | undefined;
-  /** Whether its stream never ends by itself. An `EventSource` then connects again at every door. @default {false} */
-  readonly endless?: boolean | undefined;
 }
 
 /** Returns the options of a route that an endpoint has in its metadata. */
 export function routeOptions(
   metadata: Readonly<Record<string, string>>,
 ):
-  & Pick<RestTarget, "body" | "bodyIsValue" | "statuses" | "crossSite" | "endless">
+  & Pick<
+    RestTarget,
+    "body" | "bodyIsValue" | "statuses" | "crossSite" | "endless" | "serverSentEvents" | "resumeBy"
+  >
   & ReturnType<typeof routeRows> {
   return {
     body: metadata[HTTP_BODY],
@@ -69,6 +72,8 @@ export function routeOptions(
     statuses: declaredStatuses(metadata),
     crossSite: metadata[HTTP_CROSS_SITE] === "true",
     endless: isEndless(metadata),
+    serverSentEvents: metadata[HTTP_EVENTS] === "true",
+    resumeBy: metadata[RESUME_BY],
     ...routeRows(editionIn(metadata)),
   };
 }
@@ -137,6 +142,7 @@ const TYPE: KnownType = {
   other: undefined,
   form: { ...KNOWN.form, noContent: true, errorText },
 };
+const ONLY_EVENTS: AnswerForm = { ...TYPE.form, plain: undefined, stream: SERVER_SENT_EVENTS };
 
 /**
  * Converts requests to calls, and their responses back.
@@ -165,7 +171,7 @@ export class RestServer<T extends RestTarget> {
 
   /** Responds to a request whose route is known. */
   answer(request: BareRequest, how: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
-    if (request.headers.get("last-event-id") === LAST_EVENT) {
+    if (request.headers.get(LAST_EVENT_ID) === LAST_EVENT) {
       // The stream has ended. Status 204 keeps EventSource from connecting again.
       return { status: 204, headers: { ...how.headers }, body: null };
     }
@@ -244,11 +250,7 @@ export class RestServer<T extends RestTarget> {
       );
     const waits = known === undefined && hasBody(request);
     const input = waits ? undefined : inputWith({ bytes: EMPTY, contentType: given.contentType });
-    const form = formOf(TYPE, given.accept);
-    const reconnects = (this.#options.reconnectStreams || target.endless) &&
-      form.stream === SERVER_SENT_EVENTS &&
-      request.method === "GET";
-    const sent = reconnects ? { ...form, stream: RECONNECTING_EVENTS } : form;
+    const form = this.#formOf(request, given.accept, target);
     this.#calls++;
     const options: HttpCallOptions = {
       clock,
@@ -260,7 +262,7 @@ export class RestServer<T extends RestTarget> {
       type: TYPE,
       isPublic: true,
       hasOneForm: target.sharesResponses === true && !servesTypedCalls && form.plain !== undefined,
-      form: target.variant === undefined ? sent : markingItems(sent),
+      form: target.variant === undefined ? form : markingItems(form),
       maxMessage,
       maxMetadata,
       window,
@@ -285,6 +287,17 @@ export class RestServer<T extends RestTarget> {
     return call.answer;
   }
 
+  /** Returns which responses a request gets. */
+  #formOf({ method }: BareRequest, accept: string | null, target: T): AnswerForm {
+    const form = target.serverSentEvents ? ONLY_EVENTS : formOf(TYPE, accept);
+    if (form.stream !== SERVER_SENT_EVENTS) return form;
+    // An `EventSource` sends only `GET`, but the typed client resumes a stream with any HTTP method.
+    const reconnects = method === "GET"
+      ? this.#options.reconnectStreams || alwaysReconnects(target)
+      : target.resumeBy !== undefined;
+    return { ...form, stream: reconnects ? reconnectingEvents(target) : eventsFor(target) };
+  }
+
   #handOver(
     call: HttpCall,
     input: Uint8Array | object,
@@ -295,6 +308,8 @@ export class RestServer<T extends RestTarget> {
     call.marshal = settings?.marshal;
     call.shown = settings?.shown;
     call.handed = true;
+    // A method may wait for its model before it returns the stream.
+    if (target.serverSentEvents) call.keepAlive();
     try {
       this.#options.accept(call, target);
     } catch (error) {

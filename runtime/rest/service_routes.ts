@@ -21,6 +21,7 @@ import { ID } from "./errors.ts";
 import { warningOfPages } from "./page_warning.ts";
 import { withRetryForEventSource } from "./reconnect.ts";
 import { RestServer, type RestTarget, routeOptions, routeRows, ROUTES_ONLY } from "./rest_server.ts";
+import { alwaysReconnects } from "./route_events.ts";
 import { routeKey, type RouteMatch, RouteTable } from "./route_table.ts";
 import {
   type Answer,
@@ -138,7 +139,9 @@ export function serviceRoutes(
     const { path, page, headers } = visit;
     if (route === undefined) return wrongMethod(visit, table.methodsOf(path), ID);
     const response = server.answer(requestWithCookieToken(request, page), { peer, match: route, headers });
-    return reconnectStreams || route.target.endless ? withRetryForEventSource(response, request) : response;
+    return reconnectStreams || alwaysReconnects(route.target)
+      ? withRetryForEventSource(response, request, route.target)
+      : response;
   };
   const isForMethods = (head: RequestHead): boolean =>
     head.header(ROUTES_ONLY) === null && !asksForSocket(head);

@@ -7,6 +7,7 @@ import {
   type Context,
   contract,
   createService,
+  lastEventIdOf,
   Method,
   MuonError,
   Service,
@@ -33,6 +34,17 @@ class Prices {
     ctx.setTrailer({ "x-node": this.node });
     if (then === "ignore") await new Promise(() => {});
     if (then !== "end" || this.node === "old") await aborted(then === "stopping" ? ctx.stopping : ctx.signal);
+  }
+
+  @Method({
+    output: z.object({ id: z.string().optional(), after: z.string() }),
+    endless: true,
+    resumeBy: "id",
+  })
+  async *resumed(_, ctx: Context) {
+    const after = lastEventIdOf(ctx) ?? "nothing";
+    yield* [{ id: `${this.node}\n😀`, after }, { after }];
+    await aborted(ctx.signal);
   }
 
   @Method({ output: z.string() })
@@ -245,6 +257,18 @@ for (const [stopTimeout, when] of [[10_000, 3_000], [1_000, 1_000]]) {
       assert.equal(named().length, 1);
     }));
 }
+
+test("with resumeBy, the new call has the id of the last item that has one", () =>
+  world(async ({ old, mesh, start, stop }) => {
+    const stream = mesh.client("prices").resumed();
+    const items = stream[Symbol.asyncIterator]();
+    const next = async () => (await items.next()).value.after;
+    assert.deepEqual([await next(), await next()], ["nothing", "nothing"]);
+    await start("new");
+    await stop(old);
+    assert.equal(await next(), "old\n😀");
+    stream.cancel();
+  }));
 
 test("the option needs a stream that can begin again", () => {
   const define = (options) => contract("prices", { watch: { output: z.string(), ...options } });

@@ -9,7 +9,14 @@ import { TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { isObject } from "../../runtime/model/record/record.ts";
 import { onlyReads } from "../../runtime/rest/body.ts";
 import { isWrittenFor } from "../../runtime/rest/written_request.ts";
-import { type CallNote, ENDLESS_HEADER, STALE_ROUTE, TAGGED_OUTPUT, textsOf } from "../client/route_form.ts";
+import {
+  type CallNote,
+  ENDLESS_HEADER,
+  RESUMES_HEADER,
+  STALE_ROUTE,
+  TAGGED_OUTPUT,
+  textsOf,
+} from "../client/route_form.ts";
 import { MuonError } from "../../runtime/model/errors.ts";
 import { pathOf, type Visit } from "../../runtime/rest/front_door.ts";
 import { type Admitted, refuse } from "../../runtime/rest/rest_server.ts";
@@ -112,7 +119,7 @@ export function callStyleOf(
   },
 ): CallStyle {
   const readsRequest = byName?.input === undefined;
-  const forBrowser = method.endless ? { ...headers, [ENDLESS_HEADER]: "true" } : headers;
+  const forBrowser = withReconnectHeaders(headers, method);
   if (readsRequest && note !== undefined && isFor(note, method)) {
     const ifMatch = request.headers.get("if-match")?.replace(VARIANT, "");
     return { headers: typedHeaders(forBrowser), ifMatch, adapt: (version) => readTyped(version, note) };
@@ -121,6 +128,17 @@ export function callStyleOf(
   return readsRequest && isTagged(request)
     ? { headers: forBrowser, adapt: (version) => calledByName(version, "browser") }
     : { headers, adapt: (version) => calledByName(version, "other") };
+}
+
+/** Adds the headers that tell the typed client whether it may open a stream again. */
+function withReconnectHeaders(headers: Visit["headers"], method: ExposedMethod): Visit["headers"] {
+  if (method.endless) headers = { ...headers, [ENDLESS_HEADER]: "true" };
+  if (method.resumeBy === undefined) return headers;
+  // A repeat may reach any version.
+  const isIdempotent = (method.versions ?? [method]).every((one) =>
+    one.method.metadata.idempotent === "true"
+  );
+  return { ...headers, [RESUMES_HEADER]: String(isIdempotent) };
 }
 
 function readTyped(method: ExposedMethod, note: ReadNote): ExposedMethod {

@@ -9,6 +9,7 @@ import { LARGEST_MESSAGE, type Limits } from "../../runtime/model/policy.ts";
 import { IDEMPOTENCY_KEY } from "../../runtime/model/idempotency.ts";
 import type { Metadata } from "../../runtime/model/metadata.ts";
 import { isInterruption } from "../../runtime/rest/reconnect.ts";
+import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
 import { HANDLER_STARTED } from "../../runtime/server/handler_start.ts";
 import type { Repeat } from "../client/route_form.ts";
 import { TIMEOUT_PATH } from "../client/silence.ts";
@@ -57,7 +58,7 @@ interface BrowserCall {
 
 /**
  * Adds to an `unauthenticated` error whether the handler certainly did not run, and whether the method is idempotent.
- * Tells the reader of an endless stream that an error is not the handler's own.
+ * Tells the reader of a stream that is endless or resumes that an error is not the handler's own.
  *
  * @param error The error that the client may see.
  * @param original The error of the gateway's call. @default {the gateway itself ends a running call}
@@ -68,7 +69,9 @@ export function withProgress(
   original?: Progress,
 ): MuonError {
   if (error.status !== "unauthenticated") {
-    return target.endless && isInterruption(error) ? new ErrorWithFacts(error, { repeat: "later" }) : error;
+    return alwaysReconnects(target) && isInterruption(error)
+      ? new ErrorWithFacts(error, { repeat: "later" })
+      : error;
   }
   const notProcessed = original !== undefined && isRefusedBeforeHandler(original);
   // The call and its repeat may each reach any version. `once` has stored the refusal under the browser's key.

@@ -7,10 +7,11 @@
 import { RESERVED_MEMBERS, TYPED_CALL_HEADER } from "../../runtime/model/call.ts";
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
+import { encodeEventId, isEventId, LAST_EVENT_ID } from "../../runtime/model/resume.ts";
 import { type Opened, reopening } from "./reopen.ts";
 import { CallError, headerOf, isStream, sendable, silenceError, TOLD } from "./response.ts";
 import { atRoutes, type Open, openResponse, type RouteList, type Send } from "./route_calls.ts";
-import { ENDLESS_HEADER } from "./route_form.ts";
+import { ENDLESS_HEADER, RESUMES_HEADER } from "./route_form.ts";
 import type { Named, Written } from "./route_request.ts";
 import { TIMEOUT_PATH, timeoutIn, unlessSilent } from "./silence.ts";
 import { tag, TAGGED_JSON, toBase64 } from "./tagged_json.ts";
@@ -196,25 +197,46 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
 }
 
 async function open(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
-  sendable("the call", () => checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey"]));
+  let lastId = sendable("the call", () => {
+    checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey", "lastEventId"]);
+    return firstId(asked);
+  });
   const input = sendable("the input", () => tag(asked.input));
   let callToken: CallToken;
   let liveToken: CallToken | undefined;
   const responded = (response: Response): Response => {
     const isEndless = client.methods?.[asked.named.method]?.endless || headerOf(response, ENDLESS_HEADER);
-    if (client.reconnect && isEndless && isStream(response)) liveToken = callToken;
+    const resumes = headerOf(response, RESUMES_HEADER);
+    // Without an id, a repeat runs the method from its beginning.
+    const mayRepeat = isEndless || resumes === "true" || resumes && lastId;
+    if (client.reconnect && mayRepeat && isStream(response)) liveToken = callToken;
     return response;
+  };
+  const onId = (id: string): void => {
+    lastId = id;
+    if (client.reconnect) liveToken = callToken;
   };
   const attempt = async (token: string | undefined): Promise<Opened> => {
     // `sendOwn` is not `async`, so that wrong options fail before a request is shared.
     const sendOwn: Send = (written, isShared) =>
-      send(client, { ...asked, token, signal: isShared ? undefined : asked.signal }, written).then(responded);
-    return client.routes ? client.routes({ ...asked, input }, sendOwn) : openResponse(
+      send(client, { ...asked, token, lastId, signal: isShared ? undefined : asked.signal }, written).then(
+        responded,
+      );
+    return client.routes ? client.routes({ ...asked, input }, sendOwn, onId) : openResponse(
       await sendOwn({ method: "POST", path: asked.path, body: JSON.stringify(input), type: TAGGED_JSON }),
+      false,
+      onId,
     );
   };
   const openOnce = (): Promise<Opened> => withToken(callToken = client.token(stopped), attempt);
   return await reopening(openOnce, stopped, () => liveToken);
+}
+
+/** Returns the encoded id after which a call asks its stream to begin. */
+function firstId({ lastEventId }: CallOptions): string | undefined {
+  if (lastEventId === undefined || lastEventId === null) return undefined;
+  if (!isEventId(lastEventId)) throw new TypeError("lastEventId must be a string, a number or a bigint");
+  return encodeEventId(lastEventId);
 }
 
 /** Makes an attempt, and repeats it once if a new token may help. */
@@ -243,6 +265,8 @@ async function withToken(
 /** One try of a call. */
 interface Attempt extends Call {
   readonly token: string | undefined;
+  /** The encoded id of the last item that the reader has. */
+  readonly lastId: string | undefined;
 }
 
 /** Sends a request. If its call has no timeout, the gateway is asked whether a late response may still come. */
@@ -266,7 +290,7 @@ function requestOf(
   asked: Attempt,
   { method, path, body, type, note, cache }: Written,
 ): Request {
-  const { token, signal, timeout = Infinity, idempotencyKey } = asked;
+  const { token, signal, timeout = Infinity, idempotencyKey, lastId } = asked;
   // A response to plain REST varies by `Accept`, so a cache does not give it to a call at a route.
   const headers = new Headers({
     accept: `application/json, text/event-stream${note ? ", */*" : ""}`,
@@ -287,6 +311,7 @@ function requestOf(
     }
     headers.set(IDEMPOTENCY_KEY, idempotencyKey);
   }
+  if (lastId) headers.set(LAST_EVENT_ID, lastId);
   if (!(timeout > 0)) throw new TypeError("timeout must be more than 0");
   if (timeout <= MAX_TIMER) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
   const request = new Request(

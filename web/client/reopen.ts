@@ -1,6 +1,6 @@
 /**
- * Calls an endless method again after its stream was interrupted. A server that stops asks for that. With the option
- * `reconnect`, any interruption counts that does not come from the handler.
+ * Calls a method again after its stream was interrupted. A server that stops asks for that if the method is endless. With the
+ * option `reconnect`, any interruption counts that does not come from the handler, also for a stream that resumes.
  *
  * @module
  */
@@ -30,7 +30,7 @@ export interface Opened {
  * Opens a response, whose items go on with those of a new call after each such end.
  *
  * @param stopped Rejects when the call is canceled.
- * @param liveToken Returns the token of the last endless stream that has been open, if the client has the option `reconnect`.
+ * @param liveToken Returns the token of the last stream that has been open, if `reconnect` may open that stream again.
  */
 export async function reopening(
   open: () => Promise<Opened>,

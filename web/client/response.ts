@@ -99,9 +99,14 @@ export function isStream(response: Response): boolean {
  * Yields the output of a response, or each item of its stream.
  *
  * @param needsMark Whether only the body can show that it is for the typed client.
+ * @param onId Gets the id of an event, just before its item is yielded.
  * @throws {CallError} The error that it has, or that says why it cannot be read. Errors of the network pass unchanged.
  */
-export async function* valuesOf(response: Response, needsMark?: boolean): AsyncGenerator<unknown, void> {
+export async function* valuesOf(
+  response: Response,
+  needsMark?: boolean,
+  onId?: (id: string) => void,
+): AsyncGenerator<unknown, void> {
   if (!isStream(response)) {
     const { status } = response;
     const type = typeOf(response);
@@ -122,17 +127,21 @@ export async function* valuesOf(response: Response, needsMark?: boolean): AsyncG
   }
   let rest = "";
   let event = "";
+  let id = "";
   for await (const piece of piecesOf(response.body)) {
     const lines = piece.split("\n");
     lines[0] = rest + lines[0];
     rest = lines.pop()!;
-    // The gateway writes the data of an event in one line, after its name. Only the last event has a name.
+    // The gateway writes the data of an event in one line, after its name and its id. Only the last event has a name.
     for (const line of lines) {
       if (line.startsWith("event: ")) event = line.slice(7);
+      if (line.startsWith("id: ")) id = line.slice(4);
       if (!line.startsWith("data: ")) continue;
       if (event === "end") return;
       if (event === "error") throw errorOf(line.slice(6)) ?? unreadable();
-      yield valueOf(line.slice(6), needsMark);
+      const item = valueOf(line.slice(6), needsMark);
+      if (id) onId?.(id);
+      yield item;
     }
   }
   throw new CallError("unavailable", "the stream was cut off before its end");

@@ -21,12 +21,16 @@ export type RouteList = Record<string, MethodRoute | undefined>;
 /** Sends a request of a call. Other calls wait for a shared request, too, so this call cannot cancel it. */
 export type Send = (written: Written, isShared?: boolean) => Promise<Response>;
 
-/** Makes one try of a call. */
-export type Open = (asked: Asked, send: Send) => Promise<Opened>;
+/** Makes one try of a call. `onId` gets the id of each item that has one. */
+export type Open = (asked: Asked, send: Send, onId: (id: string) => void) => Promise<Opened>;
 
 /** Reads the first value of a response. */
-export async function openResponse(response: Response, needsMark?: boolean): Promise<Opened> {
-  const rest = valuesOf(response, needsMark);
+export async function openResponse(
+  response: Response,
+  needsMark?: boolean,
+  onId?: (id: string) => void,
+): Promise<Opened> {
+  const rest = valuesOf(response, needsMark, onId);
   return { first: await rest.next(), rest, streams: isStream(response) };
 }
 
@@ -61,7 +65,7 @@ export function atRoutes(declared: RouteList, base: string): Open {
       });
     }
   };
-  return async (asked, send) => {
+  return async (asked, send, onId) => {
     let route = declared[asked.named.method] ?? await listedRoute(asked, send);
     let needsItems: boolean | undefined;
     let cache: Written["cache"];
@@ -71,7 +75,7 @@ export function atRoutes(declared: RouteList, base: string): Open {
       const response = await send({ ...written, cache });
       const mark = headerOf(response, TYPED_CALL_HEADER);
       try {
-        return await openResponse(response, mark !== TAGGED_OUTPUT);
+        return await openResponse(response, mark !== TAGGED_OUTPUT, onId);
       } catch (error) {
         const repeat = TOLD.get(error as object)?.repeat;
         // Also without the mark: a proxy may have refused a path that the method has no longer.

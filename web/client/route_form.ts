@@ -19,12 +19,14 @@ export const STALE_ROUTE = "stale";
 export const TAGS_IN_BODY = "*";
 /** The header of a response whose method is endless. */
 export const ENDLESS_HEADER = "muon-endless";
+/** The header of a response whose method has `resumeBy`. It is `true` if a call without an id may be repeated, too. */
+export const RESUMES_HEADER = "muon-resumes";
 
 /**
  * How a call may succeed if it is repeated.
  *
  * - `route`: at the route that the method has at this node.
- * - `later`: unchanged. Something else than the handler has interrupted its endless stream.
+ * - `later`: unchanged. Something else than the handler has interrupted its stream, which is endless or resumes.
  */
 export type Repeat = "route" | "later";
 

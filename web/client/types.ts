@@ -32,6 +32,13 @@ export interface CallOptions {
    * @default {none}
    */
   readonly idempotencyKey?: string | undefined;
+  /**
+   * For a method with `resumeBy`: that field of the last item that the page has, as after a reload. The stream continues after
+   * this item.
+   *
+   * @default {none: the stream starts from the beginning}
+   */
+  readonly lastEventId?: string | number | bigint | null | undefined;
 }
 
 /** Options of a client. */
@@ -57,11 +64,11 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
    */
   readonly routes?: boolean | undefined;
   /**
-   * Whether the stream of an endless method is opened again after a crash, a lost connection, or the end of its token. The
-   * method then starts from the beginning. The loop still ends if the handler ends or refuses the stream, or if no new token
-   * is accepted.
+   * Whether the stream of a method with `endless` or `resumeBy` is opened again after a crash, a lost connection, or the end of
+   * its token. With `resumeBy`, the method gets the last id; otherwise it starts from the beginning. The loop still ends if the
+   * handler ends or refuses the stream, or if no new token is accepted.
    *
-   * @default {false: only after a graceful stop}
+   * @default {false: only an endless stream, after a graceful stop}
    */
   readonly reconnect?: boolean | undefined;
   /** `include` sends cookies to a gateway of another origin. @default {"same-origin"} */

@@ -12,6 +12,7 @@ import { readFields } from "../../runtime/rest/fields.ts";
 import { type Answer, checkHostAndOrigin, type Visit } from "../../runtime/rest/front_door.ts";
 import { isEventSource, withRetryForEventSource } from "../../runtime/rest/reconnect.ts";
 import { refuse, RestServer, ROUTES_ONLY, withoutInternal } from "../../runtime/rest/rest_server.ts";
+import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
 import type { RouteMatch } from "../../runtime/rest/route_table.ts";
 import { pageHeaders } from "../../runtime/system/cors.ts";
 import type { BareAnswer, BareRequest, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
@@ -127,7 +128,9 @@ export class Dispatcher {
       ));
     arrival.onCall?.(answer);
 
-    if (method.endless) answer = withRetryForEventSource(answer, sent);
+    if (alwaysReconnects(method) || method.serverSentEvents && settings.reconnectStreams) {
+      answer = withRetryForEventSource(answer, sent, method);
+    }
     return isWeb && method.download !== undefined ? andThen(answer, withDownloadPolicy) : answer;
   }
 

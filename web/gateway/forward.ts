@@ -75,7 +75,8 @@ export function forwarder(options: ForwardOptions): Forward {
         : usual !== undefined && patienceFor(target, usual)),
       ...(target.node && toNode(target.node)),
       ...(target.weights && { weights: target.weights }),
-      ...(!target.tagged && askingForJson(mesh)),
+      // The mesh reads the id of each item, for the case that it opens the stream again.
+      ...(!target.tagged && target.resumeBy === undefined && askingForJson(mesh)),
       ...(streams && target.endless && READER_REOPENS),
     };
     const value = target.tagged

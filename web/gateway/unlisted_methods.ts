@@ -7,11 +7,18 @@
 import type { Description, EndpointDescription, EndpointRecord, ServiceRecord } from "../../plugin.ts";
 import { EDITION } from "../../runtime/model/edition.ts";
 import { hasProtocol, isUnlisted } from "../../runtime/model/record/foreign_nodes.ts";
-import { HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_STATUS } from "../../runtime/model/http_route.ts";
+import {
+  HTTP_BODY,
+  HTTP_CROSS_SITE,
+  HTTP_DOWNLOAD,
+  HTTP_EVENTS,
+  HTTP_STATUS,
+} from "../../runtime/model/http_route.ts";
 import { GUARDS } from "../../runtime/model/guard_description.ts";
 import { jsonHash, schemaHash } from "../../runtime/model/schema/description.ts";
 import { VALUE_LEVELS, valueRecordOf } from "../../runtime/model/record/value_record.ts";
 import { ENDLESS } from "../../runtime/model/endless.ts";
+import { RESUME_BY } from "../../runtime/model/resume.ts";
 import { MESH_ONLY } from "../../runtime/model/workflow.ts";
 import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 
@@ -65,6 +72,8 @@ export function metadataOf(
     httpStatus,
     crossSite,
     endless,
+    serverSentEvents,
+    resumeBy,
   }: EndpointDescription,
 ): EndpointRecord["metadata"] {
   return {
@@ -80,5 +89,7 @@ export function metadataOf(
     ...httpStatus && { [HTTP_STATUS]: String(httpStatus) },
     ...crossSite && { [HTTP_CROSS_SITE]: "true" },
     ...endless && { [ENDLESS]: "true" },
+    ...serverSentEvents && { [HTTP_EVENTS]: "true" },
+    ...resumeBy !== undefined && { [RESUME_BY]: resumeBy },
   };
 }

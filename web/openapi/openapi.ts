@@ -123,19 +123,14 @@ export async function openApi(
       inPath,
       bodyField,
     });
+    const headers = headersOf(operation);
     operations[verb.toLowerCase()] ??= {
       operationId: `${service}.${member}`,
       tags: [service],
       ...(described?.description === undefined ? {} : { summary: described.description }),
       ...requirements[at] && { security: requirements[at] },
       ...request,
-      ...described?.once &&
-        {
-          parameters: [...request.parameters as Schema[] ?? [], {
-            ...IDEMPOTENCY_KEY,
-            ...described.requiresKey && { required: true },
-          }],
-        },
+      ...headers.length > 0 && { parameters: [...request.parameters as Schema[] ?? [], ...headers] },
       responses: {
         ...successResponses({ ...operation, verb, output: outputs[at] }),
         ...errors[at],
@@ -150,6 +145,21 @@ export async function openApi(
     paths: paths.all,
     ...document,
   };
+}
+
+/** Returns the parameters of an operation that are headers. */
+function headersOf({ method: { resumeBy }, described }: Operation): readonly Schema[] {
+  const headers: Schema[] = [];
+  if (described?.once) headers.push({ ...IDEMPOTENCY_KEY, ...described.requiresKey && { required: true } });
+  if (resumeBy !== undefined) {
+    headers.push({
+      name: "Last-Event-ID",
+      in: "header",
+      description: `Resumes the stream after an event. Its id is the item's \`${resumeBy}\`, percent-encoded`,
+      schema: { type: "string" },
+    });
+  }
+  return headers;
 }
 
 function operationOf(method: ExposedMethod, described: EndpointDescription | undefined): Operation {

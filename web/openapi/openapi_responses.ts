@@ -42,7 +42,8 @@ function usualStatuses({ method: { streams, download }, described, output }: Res
   return Object.keys(output).length === 0 || described?.outputOptional === true ? [200, 204] : [200];
 }
 
-function responseWith(status: number, { method: { streams, download }, output }: RespondingMethod): Schema {
+function responseWith(status: number, { method, output }: RespondingMethod): Schema {
+  const { streams, download, serverSentEvents } = method;
   if (status === 304) return { description: "Not modified" };
   if (status >= 300) return REDIRECT;
   if (isBodiless(status)) return DONE;
@@ -54,6 +55,10 @@ function responseWith(status: number, { method: { streams, download }, output }:
   }
   if (streams) {
     const item = { schema: output ?? {} };
+    if (serverSentEvents) {
+      const description = "A stream, one value an event. The data of the last event is `[DONE]`, or an error";
+      return { description, content: { "text/event-stream": item } };
+    }
     const content = { "application/x-ndjson": item, "text/event-stream": item };
     return { description: "A stream, one value a line or event", content };
   }

@@ -27,7 +27,7 @@ export function calledByName(method: ExposedMethod, caller: NameCaller): Exposed
   return {
     ...method,
     // A program calls a method, not its route: it must get the output, and no redirect.
-    ...caller === "program" && { statuses: undefined },
+    ...caller === "program" && { statuses: undefined, serverSentEvents: false },
     ...takesWholeInput && { isWholeInput: (body, how) => isWholeInput(body, method, how) },
   };
 }

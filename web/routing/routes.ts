@@ -33,8 +33,6 @@ export interface ExposedMethod extends RestTarget {
   readonly versions?: readonly ExposedMethod[];
   /** Lead the call to some of these versions. @default {all can take it} */
   readonly weights?: readonly Weight[];
-  /** Whether its values are tagged JSON, as the browser's client sends it. @default {false} */
-  readonly tagged?: boolean;
   /** Checks the caller of one call again while its stream is open. @default {everyone may call} */
   readonly recheck?: Recheck | undefined;
   /** Whether its service has left the registry. @default {false} */

@@ -9,8 +9,9 @@ import { fnv1a64 } from "../../util/fnv.ts";
 import type { EndpointDefinition } from "../definition.ts";
 import type { GuardDescription } from "../guard_description.ts";
 import { isEndless } from "../endless.ts";
-import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD } from "../http_route.ts";
+import { declaredStatuses, HTTP_BODY, HTTP_CROSS_SITE, HTTP_DOWNLOAD, HTTP_EVENTS } from "../http_route.ts";
 import { honoursKeys, IDEMPOTENCY_KEY, KEY_REQUIRED } from "../idempotency.ts";
+import { RESUME_BY } from "../resume.ts";
 import { MESH_ONLY } from "../workflow.ts";
 import { accepts, type AnySchema, type JsonSchema, jsonSchema, validate } from "./schema.ts";
 
@@ -30,6 +31,8 @@ export interface EndpointDescription {
   readonly requiresKey?: boolean;
   /** Whether its stream never ends by itself. @default {false} */
   readonly endless?: boolean;
+  /** The field of an item that is its id, by which the stream resumes. @default {none} */
+  readonly resumeBy?: string;
   /** Whether it changes nothing. @default {false} */
   readonly readOnly?: boolean;
   /** Whether it takes calls whose token is not valid. @default {false} */
@@ -48,6 +51,8 @@ export interface EndpointDescription {
   readonly httpStatus?: readonly number[];
   /** Whether pages of any site may use the route. @default {false} */
   readonly crossSite?: boolean;
+  /** Whether the route always responds with server-sent events. @default {false} */
+  readonly serverSentEvents?: boolean;
   /** Description for people. */
   readonly description?: string;
   /** JSON Schema (draft 2020-12) of the input; `null` if it has no schema; `{}` if the schema cannot be converted. */
@@ -81,7 +86,7 @@ export const ONLY_OPTIONS = "muon-only-options";
 export interface MethodOptions extends
   Pick<
     EndpointDescription,
-    "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey" | "endless"
+    "name" | "member" | "kind" | "idempotent" | "once" | "requiresKey" | "endless" | "resumeBy"
   > {
   /** Timeout of a call in ms, as in a record. Only a response to {@link ONLY_OPTIONS} has it. @default {none} */
   readonly timeout?: string;
@@ -89,6 +94,7 @@ export interface MethodOptions extends
 
 /** Returns the part of an endpoint's description that says how to call it. */
 export function describeOptions(endpoint: EndpointDefinition): MethodOptions {
+  const resumeBy = endpoint.metadata?.[RESUME_BY];
   return {
     name: endpoint.name,
     member: endpoint.member,
@@ -97,6 +103,7 @@ export function describeOptions(endpoint: EndpointDefinition): MethodOptions {
     ...(honoursKeys(endpoint.metadata) ? { once: true } : {}),
     ...(endpoint.metadata?.[IDEMPOTENCY_KEY] === KEY_REQUIRED ? { requiresKey: true } : {}),
     ...(isEndless(endpoint.metadata) ? { endless: true } : {}),
+    ...(resumeBy === undefined ? {} : { resumeBy }),
   };
 }
 
@@ -120,6 +127,7 @@ export function describeEndpoint(endpoint: EndpointDefinition): EndpointDescript
     ...(download === "true" ? { download: true } : {}),
     ...(httpStatus.length === 0 ? {} : { httpStatus }),
     ...(endpoint.metadata?.[HTTP_CROSS_SITE] === "true" ? { crossSite: true } : {}),
+    ...(endpoint.metadata?.[HTTP_EVENTS] === "true" ? { serverSentEvents: true } : {}),
     ...(endpoint.description === undefined ? {} : { description: endpoint.description }),
     ...schemas,
     ...(mayReturnNothing(endpoint.output, output.schema) ? { outputOptional: true } : {}),

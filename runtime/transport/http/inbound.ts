@@ -255,6 +255,12 @@ export class HttpCall implements IncomingCall {
     else this.#beat(heartbeat);
   }
 
+  /** Begins a text stream with its first heartbeat, unless the handler has responded by then. */
+  keepAlive(): void {
+    const heartbeat = this.#options.form.stream?.heartbeat;
+    if (heartbeat !== undefined && !this.#over) this.#beat(heartbeat);
+  }
+
   send(body: Uint8Array): Promise<void> | undefined {
     if (this.#over) return rejected(this.#aborted ?? overAlready());
     if (!this.#begin()) return rejected(this.#aborted!);
