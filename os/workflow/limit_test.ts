@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { z } from "zod";
 import { MINUTE, WorkflowWorld } from "../../tests/support/worlds/workflow_world.ts";
+import { stores } from "../kv/stores.ts";
 import { decode, encode } from "./replay/facts.ts";
 
 const by = (customer) => customer;
@@ -35,6 +36,23 @@ describe("the limit of a workflow", () => {
     await world.clock.advance(3_000);
     assert.deepEqual(began.sort(), ["a1 0", "a2 0", "a3 1000", "a4 1000", "a5 2000", "b1 0"]);
     assert.deepEqual([world.keys("gate"), world.keys("queue")], [[], []]);
+  });
+
+  test("reads its queue from the front, and not from the first place that it ever had", async () => {
+    await using world = new WorkflowWorld();
+    const { began, node, start } = timed(world);
+    const shop = await node({ runs: 1 });
+    const kv = await shop.service.use(stores).of("").open();
+    const [list, skipped] = [kv.list.bind(kv), []];
+    kv.list = (prefix, options) => {
+      if (prefix.includes("/queue/")) skipped.push(Number(options.after?.slice(prefix.length) ?? 0));
+      return list(prefix, options);
+    };
+    await start(shop, "a1", "a2", "a3", "a4", "a5");
+    await shop.run("a3").cancel();
+    await world.clock.advance(5_000);
+    assert.deepEqual(began, ["a1 0", "a2 1000", "a4 2000", "a5 3000"]);
+    assert.deepEqual([...new Set(skipped)], [0, 1, 3]);
   });
 
   test("begins the next run of a key without waiting for a poll", async () => {

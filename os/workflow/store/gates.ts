@@ -37,6 +37,11 @@ interface Gate extends Pacing {
   waiting: number;
   /** The number that the last of those got in the queue. */
   last: number;
+  /**
+   * The number of the run that was last let in from the queue. A read of the queue begins after it, because a store may keep
+   * the traces of deleted keys for long. Earlier releases leave it as it is, which only makes that read longer. @default {0}
+   */
+  passed?: number;
 }
 
 /** What a gate decides about a run. */
@@ -180,11 +185,16 @@ export class Gates {
     const steps = canBeginSooner(gate, this.#rateNow()) ? await this.#rebook(name, gate) : [];
     if (gate.waiting <= 0 || !this.#isOpen(gate)) return steps;
     const limit = Math.min(gate.waiting, this.#room(gate), MOST_ADMITTED);
-    const front = await this.#runs.list(this.#runs.keys.under("queue", name), { limit });
+    const queue = this.#runs.keys.under("queue", name);
+    const front = await this.#runs.list(queue, {
+      after: this.#runs.keys.queue(name, gate.passed ?? 0),
+      limit,
+    });
     for (const entry of front) {
       if (!this.#isOpen(gate)) break;
       const stored = await this.#runs.head(decode(entry.value));
       gate.waiting--;
+      gate.passed = Number(entry.key.slice(queue.length));
       steps.push({ key: entry.key, value: null });
       if (stored?.head.queued === undefined) continue;
       const admission = this.#admit(name, gate, { id: stored.id, isLast: entry === front.at(-1) });
