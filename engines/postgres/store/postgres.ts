@@ -63,7 +63,7 @@ import { countRows, findRows, isInOneIndex, selectRows } from "./search.ts";
 import { SharedGets } from "./shared_gets.ts";
 import { ALIVE, CANDIDATES, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
-import { PostgresWriter } from "./writer.ts";
+import { type CommitOptions, PostgresWriter } from "./writer.ts";
 import { endOfRange, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
 
 const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
@@ -171,7 +171,7 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
     return row && entryOf(row);
   }
 
-  commit(steps: readonly KvStep[], options?: KvOptions): Promise<number | undefined> {
+  commit(steps: readonly KvStep[], options?: CommitOptions): Promise<number | undefined> {
     return this.#unique.commit(steps, options).catch((error) => {
       throw explainLongKey(error, steps);
     });

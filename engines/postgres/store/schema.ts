@@ -6,6 +6,7 @@
 
 import type { PostgresLink, PostgresSession } from "../client/postgres.ts";
 import { explainDenial, findPlace, type PlaceOptions, SCHEMA_LOCK } from "../client/place.ts";
+import { creationAdvice } from "../../../runtime/engine_support/errors.ts";
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { checkFormat } from "../../../runtime/model/stored_format.ts";
@@ -19,6 +20,7 @@ import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv
 import { compoundDefinition, sortableFunctionSql } from "./compound_index.ts";
 import {
   ADD_HEAD,
+  APPLY,
   DIALECT,
   dialectIn,
   END_OF_FORMAT_1,
@@ -50,12 +52,25 @@ const MAX_KEY = 2_692;
 
 const HEAD =
   `SELECT version, to_regclass('muon_kv_revisions') IS NOT NULL AND to_regproc('muon_kv_next') IS NOT NULL AND
-  to_regproc('muon_kv_write') IS NOT NULL AS writable FROM muon_kv_head`;
+  to_regproc('muon_kv_write') IS NOT NULL AS writable, to_regproc('muon_kv_apply') IS NOT NULL AS current,
+  has_function_privilege(to_regproc('muon_kv_apply'), 'EXECUTE') IS TRUE AS "canApply",
+  has_table_privilege('muon_kv'::regclass, 'INSERT') AS writes,
+  (SELECT relowner::regrole::text FROM pg_class WHERE oid = 'muon_kv'::regclass
+    AND pg_has_role(relowner, 'MEMBER') AND has_schema_privilege(relowner, relnamespace, 'CREATE')) AS owner
+  FROM muon_kv_head`;
 
 interface Head {
   readonly version: number;
   /** Whether the sequence and the functions of format 2 exist. */
   readonly writable: boolean;
+  /** Whether the functions are those of this release. */
+  readonly current: boolean;
+  /** As in {@link Tables}. */
+  readonly canApply: boolean;
+  /** Whether this role may write entries. */
+  readonly writes: boolean;
+  /** The quoted name of the table's owner, if this role may create functions as that owner. */
+  readonly owner: string | null;
 }
 
 /** What a process knows of the tables. */
@@ -64,6 +79,8 @@ export interface Tables {
   readonly version: number;
   /** The quoted name of their schema. */
   readonly schema: string;
+  /** Whether this role can write with `muon_kv_apply`. */
+  readonly canApply: boolean;
   /** What the operator should know of the set-up. */
   readonly warnings: readonly string[];
 }
@@ -98,8 +115,40 @@ export async function prepareTables(
     [head] = await session.query<Head>(HEAD);
   }
   checkFormat("the table muon_kv", String(head?.version), VERSION);
-  if (head!.version > 1 && !head!.writable) await create();
-  return { version: head!.version, schema, warnings };
+  const { version, writable, current, owner } = head!;
+  if (version === 1) return { version, schema, canApply: false, warnings };
+  if (!writable) await create();
+  else if (!current && owner !== null && !session.readOnly) await updateFunctions(session, { schema, owner });
+  if (!writable || !current && owner !== null) [head] = await session.query<Head>(HEAD);
+  return {
+    version,
+    schema,
+    canApply: head!.canApply,
+    warnings: [...warnings, ...adviceFor(session, head!, schema)],
+  };
+}
+
+/** The functions must belong to the owner of the table, or that owner could not run the output of `muon sql` again. */
+async function updateFunctions(
+  session: PostgresSession,
+  { schema, owner }: Readonly<Record<"schema" | "owner", string>>,
+): Promise<void> {
+  await session.script(
+    `SET LOCAL ROLE ${owner}; ${LOCK_TIMEOUT}; ${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${APPLY}`,
+  )
+    // The store works without the update. The caller looks at the functions again, and warns.
+    .catch(() => {});
+}
+
+/** Returns the warning for a role that must write with the functions of an earlier release. */
+function adviceFor(session: PostgresSession, { current, canApply, writes }: Head, schema: string): string[] {
+  if (current && canApply || !writes || session.readOnly) return [];
+  const cure = current
+    ? `Run as the owner: GRANT EXECUTE ON FUNCTION ${schema}.muon_kv_apply TO role`
+    : creationAdvice("store", "postgres", schema);
+  return [
+    `this role cannot use the store's newest functions, so writes get slower between two vacuums. ${cure}`,
+  ];
 }
 
 /** Returns the store's origin. Its row is a deleted entry that is never removed, since it does not expire. */

@@ -19,6 +19,8 @@ export const VERSION = 2;
 export const CHANNEL = "muon_kv";
 /** How long a deleted entry is kept for watches, in ms. */
 export const REMEMBERED = 600_000;
+/** The most rows that one sweep removes or marks as deleted. */
+export const SWEPT = 1_000;
 /** The condition for entries that are neither deleted nor expired. */
 export const ALIVE = "value IS NOT NULL AND (expires IS NULL OR expires > statement_timestamp())";
 /** The column of format 2 with the transaction that wrote a row, and its index. */
@@ -74,48 +76,13 @@ EXCEPTION WHEN data_exception THEN RETURN '';
 END $$;`;
 
 /**
- * Returns the statements that create what is missing of a store. They keep all rows.
+ * The beginning of both functions that write. It returns a revision for each commit, or NULL if a condition does not hold.
  *
- * @param schema The quoted name of the schema, which must be the first of the search path.
+ * It first locks the rows of all keys, in order. For a missing key it adds a deleted entry. It does not notify: `NOTIFY` takes
+ * a lock for the whole server, and keeps it until the commit is on the disk and the standby. Its plans are kept, so it forbids
+ * those that suit only a small table.
  */
-export function storeSql(schema: string): string {
-  return `${TABLES}\n${writingSql(schema)}`;
-}
-
-/**
- * Returns what writes in format 2.
- *
- * `muon_kv_next` keeps up with the wall clock, so that a server that has lost writes does not use their revisions again.
- * It runs as its owner, so that rights on the tables are all that a role needs. Its lock keeps two jumps from crossing; the
- * error releases it at once, and leaves the sequence as it is.
- *
- * `muon_kv_write` first locks the rows of all keys, in order. For a missing key it adds a deleted entry. It does not
- * notify: `NOTIFY` takes a lock for the whole server, and keeps it until the commit is on the disk and the standby. Its
- * plans are kept, so it forbids those that suit only a small table.
- *
- * @param schema The quoted name of the tables' schema.
- */
-export function writingSql(schema: string): string {
-  const sequence = `'${schema.replaceAll("'", "''")}.muon_kv_revisions'`;
-  return `
-CREATE SEQUENCE IF NOT EXISTS muon_kv_revisions;
-SELECT setval(${sequence}, greatest(revision, nextval(${sequence}))) FROM muon_kv_head WHERE version = 1;
-
-CREATE OR REPLACE FUNCTION muon_kv_next() RETURNS bigint LANGUAGE plpgsql
-SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $muon$
-DECLARE revision bigint := nextval(${sequence});
-BEGIN
-  IF revision >= ${MICROS} - ${LAG} THEN RETURN revision; END IF;
-  BEGIN
-    PERFORM pg_advisory_xact_lock(1836412782, 2);
-    IF nextval(${sequence}) < ${MICROS} - ${LAG} THEN PERFORM setval(${sequence}, ${MICROS}); END IF;
-    RAISE EXCEPTION 'unlock';
-  EXCEPTION WHEN raise_exception THEN RETURN nextval(${sequence});
-  END;
-END $muon$;
-
-CREATE OR REPLACE FUNCTION muon_kv_write(commits jsonb) RETURNS SETOF bigint LANGUAGE plpgsql
-SET enable_seqscan = off SET enable_bitmapscan = off AS $$
+const COMMITS = `SET enable_seqscan = off SET enable_bitmapscan = off AS $$
 DECLARE
   own bigint := txid_current(); forget timestamptz := clock_timestamp() + interval '${REMEMBERED} ms';
   latest bigint; moment timestamptz; steps jsonb; step record;
@@ -150,14 +117,85 @@ BEGIN
       END IF;
     END LOOP;
     RETURN NEXT latest;
-  END LOOP;
-  FOR step IN SELECT key, value IS NULL AS deleted FROM muon_kv WHERE expires <= moment
-      ORDER BY expires LIMIT 1000 FOR UPDATE SKIP LOCKED LOOP
-    IF step.deleted THEN DELETE FROM muon_kv WHERE key = step.key;
+  END LOOP;`;
+
+/** Removes a deleted entry, or marks an expired entry as deleted. */
+const SWEEP_ROW = `IF step.deleted THEN DELETE FROM muon_kv WHERE key = step.key;
     ELSE UPDATE muon_kv SET value = NULL, written = own, expires = forget WHERE key = step.key;
-    END IF;
-  END LOOP;
+    END IF;`;
+
+/**
+ * Creates `muon_kv_apply`, which is like `muon_kv_write`, but sweeps only if `sweep_from` is a time, in ms since 1970. The
+ * index of `expires` begins with the entries of all rows that were swept since the last vacuum, and this sweep skips them.
+ * Two further rows then tell the number of swept rows, and the time up to which the sweep has come.
+ *
+ * Earlier releases do not know this function, so they never replace it. It is no overload: they look `muon_kv_write` up by name.
+ */
+export const APPLY: string = `
+CREATE OR REPLACE FUNCTION muon_kv_apply(commits jsonb, sweep_from float8) RETURNS SETOF bigint LANGUAGE plpgsql
+${COMMITS}
+  IF sweep_from IS NULL THEN RETURN; END IF;
+  DECLARE swept int := 0; reached timestamptz := moment;
+  BEGIN
+    FOR step IN SELECT key, value IS NULL AS deleted, expires FROM muon_kv
+        WHERE expires BETWEEN to_timestamp(sweep_from / 1000) AND moment
+        ORDER BY expires LIMIT ${SWEPT} FOR UPDATE SKIP LOCKED LOOP
+      ${SWEEP_ROW.replaceAll("\n", "\n  ")}
+      swept := swept + 1;
+      IF swept = ${SWEPT} THEN reached := step.expires; END IF;
+    END LOOP;
+    RETURN NEXT swept;
+    RETURN NEXT floor(extract(epoch FROM reached) * 1000);
+  END;
 END $$;`;
+
+/**
+ * Returns the statements that create what is missing of a store. They keep all rows.
+ *
+ * @param schema The quoted name of the schema, which must be the first of the search path.
+ */
+export function storeSql(schema: string): string {
+  return `${TABLES}\n${writingSql(schema)}`;
+}
+
+/**
+ * Returns what writes in format 2.
+ *
+ * `muon_kv_next` keeps up with the wall clock, so that a server that has lost writes does not use their revisions again.
+ * It runs as its owner, so that rights on the tables are all that a role needs. Its lock keeps two jumps from crossing; the
+ * error releases it at once, and leaves the sequence as it is.
+ *
+ * `muon_kv_write` sweeps in each call. Earlier releases rely on that, and their roles may lack the right to call {@link APPLY}.
+ *
+ * @param schema The quoted name of the tables' schema.
+ */
+export function writingSql(schema: string): string {
+  const sequence = `'${schema.replaceAll("'", "''")}.muon_kv_revisions'`;
+  return `
+CREATE SEQUENCE IF NOT EXISTS muon_kv_revisions;
+SELECT setval(${sequence}, greatest(revision, nextval(${sequence}))) FROM muon_kv_head WHERE version = 1;
+
+CREATE OR REPLACE FUNCTION muon_kv_next() RETURNS bigint LANGUAGE plpgsql
+SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $muon$
+DECLARE revision bigint := nextval(${sequence});
+BEGIN
+  IF revision >= ${MICROS} - ${LAG} THEN RETURN revision; END IF;
+  BEGIN
+    PERFORM pg_advisory_xact_lock(1836412782, 2);
+    IF nextval(${sequence}) < ${MICROS} - ${LAG} THEN PERFORM setval(${sequence}, ${MICROS}); END IF;
+    RAISE EXCEPTION 'unlock';
+  EXCEPTION WHEN raise_exception THEN RETURN nextval(${sequence});
+  END;
+END $muon$;
+
+CREATE OR REPLACE FUNCTION muon_kv_write(commits jsonb) RETURNS SETOF bigint LANGUAGE plpgsql
+${COMMITS}
+  FOR step IN SELECT key, value IS NULL AS deleted FROM muon_kv WHERE expires <= moment
+      ORDER BY expires LIMIT ${SWEPT} FOR UPDATE SKIP LOCKED LOOP
+    ${SWEEP_ROW}
+  END LOOP;
+END $$;
+${APPLY}`;
 }
 
 /**

@@ -26,6 +26,7 @@ import {
   SAME_POSITION,
   SAVING_POSITION,
 } from "./watch_sql.ts";
+import type { CommitOptions } from "./writer.ts";
 
 /** How often a watch looks for changes if none is announced, in ms. A writer may die before it announces one. */
 const LOOK = 2_000;
@@ -135,8 +136,8 @@ export class PostgresWatches {
         await this.#untilChange(feed, head, Math.min(expired.size > 0 ? LOOK : this.#longestWait, left + 1));
       } else {
         if (swept) await feed.wait(LOCKED);
-        // Each commit deletes expired entries.
-        await this.#store.commit([], { signal: feed.signal }).catch((error) => {
+        const sweep: CommitOptions = { signal: feed.signal, sweepFrom: Math.floor(head.expiry!) - 1 };
+        await this.#store.commit([], sweep).catch((error) => {
           if (failureOf(error) !== "denied") throw error;
           mayWrite = false;
         });
@@ -208,7 +209,13 @@ export class PostgresWatches {
       const sweeps = mayWrite && !session.readOnly;
       // Not prepared: whether the keys or the changes are fewer depends on the ranges.
       const rows = await session.query<Head & Changed>(
-        ...changesSql(ranges, { version, since: seen?.position, sweeps, ahead: this.#longestWait }),
+        ...changesSql(ranges, {
+          version,
+          since: seen?.position,
+          sweeps,
+          clearUntil: seen && Math.min(seen.now, seen.expiry ?? Infinity),
+          ahead: this.#longestWait,
+        }),
       );
       if (rows[0]?.version === version) return rows;
       this.#link.forget();

@@ -14,6 +14,8 @@ import { ALIVE, BYTES_BEFORE, FORMATS, withinBytes } from "./sql.ts";
 export const SAME_POSITION = 20_000;
 /** The same time in a process that saves statements. */
 export const SAVING_POSITION = 60_000;
+/** How long after an expiry a read still finds it, in ms, if the commit that has set the expiry was not visible before. */
+const LATE = 10_000;
 /** The most keys and prefixes that a statement names. Each of them makes every read dearer. */
 const NAMED = 16;
 
@@ -75,6 +77,8 @@ export interface ChangesOptions {
   readonly since: string | undefined;
   /** Whether the reader deletes expired entries. If not, each read returns those entries, until a writer deletes them. */
   readonly sweeps: boolean;
+  /** The time up to which the reader has no entry that has expired, in ms on the server's clock. @default {0} */
+  readonly clearUntil?: number | undefined;
   /** How far ahead to look for the next expiry, in ms. @default {SAME_POSITION} */
   readonly ahead?: number;
 }
@@ -82,12 +86,14 @@ export interface ChangesOptions {
 /** Returns the statement that reads, in one snapshot, a row with the position and the next expiry, and then the changes. */
 export function changesSql(
   ranges: KeyRanges,
-  { version, since, sweeps, ahead = SAME_POSITION }: ChangesOptions,
+  { version, since, sweeps, clearUntil = 0, ahead = SAME_POSITION }: ChangesOptions,
 ): [sql: string, parameters: string[]] {
   const { position, changed } = FORMATS[version]!;
   const isInRanges = inRanges(ranges, 2);
   const isChanged = since === undefined ? "$1::text = '' AND false" : changed;
   const isExpired = sweeps ? "false" : "value IS NOT NULL AND expires <= statement_timestamp()";
+  // The index of `expires` begins with the entries of all rows that were swept since the last vacuum.
+  const earliest = 2 + 2 * ranges.bounds.length;
   const hasValue = ranges.hasOthers ? "false" : `${ALIVE} AND ${BYTES_BEFORE} < ${PAGE_BYTES}`;
   const sql = `
 SELECT * FROM (
@@ -95,13 +101,13 @@ SELECT * FROM (
     extract(epoch FROM statement_timestamp())::float8 * 1000 AS now,
     (SELECT extract(epoch FROM min(expires))::float8 * 1000 FROM muon_kv
       WHERE ${isInRanges} AND value IS NOT NULL AND NOT (${isExpired})
-        AND expires < statement_timestamp() + interval '${ahead} ms') AS expiry
+        AND expires >= to_timestamp($${earliest}::text::float8 / 1000) AND expires < statement_timestamp() + interval '${ahead} ms') AS expiry
   FROM muon_kv_head head
 ) head FULL JOIN (
   SELECT key, revision, ${ALIVE} AS alive, ${isExpired} AS expired, CASE WHEN ${hasValue} THEN value END AS value
   FROM muon_kv kv WHERE ${isInRanges} AND (${isChanged} OR ${isExpired})
 ) kv ON false ORDER BY revision NULLS FIRST`;
-  return [sql, [since ?? "", ...ranges.bounds.flat()]];
+  return [sql, [since ?? "", ...ranges.bounds.flat(), String(Math.max(0, clearUntil - LATE))]];
 }
 
 /** @param first The number of the parameter with the first bound. */

@@ -13,18 +13,15 @@ import { type Clock, type Timer, waitAtMost } from "../../../runtime/system/cloc
 import { untilAborted } from "../../../runtime/util/async.ts";
 import { toBase64 } from "../../../runtime/util/bytes.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import type { Link } from "./schema.ts";
+import type { Link, Tables } from "./schema.ts";
 import { CHANNEL, FORMATS, WRITE_ONE } from "./sql.ts";
+import { Sweeps } from "./sweeps.ts";
 
 /** Limits of the commits that share a transaction: their number, and the bytes of their keys and values. */
 const BATCH = { commits: 256, size: 2 ** 20 } as const;
 /** Shortest time between two announcements of changes, in ms. Those of locks do not wait. */
 const ANNOUNCE = 50;
-/**
- * After this many ms, or this many writes with a ttl, a write takes the function again. The function also sweeps up to
- * 1,000 expired rows, and each expired entry needs two sweeps: the first marks it as deleted, and the second removes it.
- */
-const SWEEP = { every: 1_000, writes: 250 } as const;
+const CALL_APPLY = "SELECT muon_kv_apply($1::text::jsonb, $2::float8) AS revision";
 const NOTIFY =
   `SELECT pg_notify('${CHANNEL}', left(bucket, 256)) FROM jsonb_array_elements_text($1::text::jsonb) bucket`;
 /** It waits for no lock, so it cannot deadlock with a commit. Its plan is not kept, as the table may be small at first. */
@@ -37,9 +34,15 @@ const REMOVE_DELETED = `DELETE FROM muon_kv WHERE key = ANY(ARRAY(SELECT key FRO
 const IN_TURN = "pg_advisory_xact_lock(1836412782, 3)";
 const DEADLOCK = "40P01";
 
+/** Options of a commit. */
+export interface CommitOptions extends KvOptions {
+  /** A commit without steps sweeps the rows that have expired since this time, in ms on the server's clock. @default {all} */
+  readonly sweepFrom?: number;
+}
+
 interface Commit {
   readonly steps: readonly KvStep[];
-  readonly options: KvOptions;
+  readonly options: CommitOptions;
   readonly resolve: (revision: number | undefined) => void;
   readonly reject: (error: unknown) => void;
 }
@@ -50,6 +53,7 @@ export class PostgresWriter implements AsyncDisposable {
   readonly uniqueTables = new Set<string>();
   readonly #link: Link;
   readonly #clock: Clock;
+  readonly #sweeps: Sweeps;
   readonly #waiting = new Set<Commit>();
   /** The buckets whose changes are not announced yet, and the connection that wrote them. */
   readonly #changed = new Set<string>();
@@ -57,18 +61,16 @@ export class PostgresWriter implements AsyncDisposable {
   #announced: Promise<unknown> | undefined;
   #quiet: Timer | undefined;
   #writing = false;
-  #sweepAt = -Infinity;
-  /** The number of writes with a ttl since the last sweep. */
-  #expiring = 0;
 
   /** @param link Has one connection, so that statements run in order. */
   constructor(link: Link, clock: Clock) {
     this.#link = link;
     this.#clock = clock;
+    this.#sweeps = new Sweeps(clock);
   }
 
   /** As `Kv.commit`. */
-  commit(steps: readonly KvStep[], options: KvOptions = {}): Promise<number | undefined> {
+  commit(steps: readonly KvStep[], options: CommitOptions = {}): Promise<number | undefined> {
     const committed = new Promise<number | undefined>((resolve, reject) => {
       this.#waiting.add({ steps, options, resolve, reject });
     });
@@ -104,7 +106,7 @@ export class PostgresWriter implements AsyncDisposable {
     const progressed = (): void =>
       [...batch, ...this.#waiting].forEach(({ options }) => options.progressed?.());
     try {
-      await this.#link.run(async (session, { version }) => {
+      await this.#link.run(async (session, { version, canApply }) => {
         const wanted = batch.filter((commit) => !rejectIfAborted(commit));
         if (version === 1 && wanted.some(({ steps }) => steps.some(({ keepTtl }) => keepTtl))) {
           // It may have been migrated meanwhile.
@@ -112,7 +114,7 @@ export class PostgresWriter implements AsyncDisposable {
           const message = "The store postgres can keep a ttl only in its new format. Run: muon store migrate";
           throw new MuonError("unimplemented", message, { id: "muon.kv" });
         }
-        const writing = this.#write(wanted, { session, version });
+        const writing = this.#write(wanted, { session, version, canApply });
         if (version > 1) this.#note(wanted, session);
         const rows = await writing.catch((error) => {
           // Another process may have declared the unique fields. The link tries again.
@@ -138,21 +140,27 @@ export class PostgresWriter implements AsyncDisposable {
     }
   }
 
-  #write(
+  async #write(
     commits: readonly Commit[],
-    { session, version }: { readonly session: PostgresSession; readonly version: number },
+    { session, version, canApply }: Pick<Tables, "version" | "canApply"> & {
+      readonly session: PostgresSession;
+    },
   ): Promise<{ readonly revision: string | null }[]> {
     const [only] = commits.length === 1 && commits[0]!.steps.length === 1 ? commits[0]!.steps : [];
-    const now = this.#clock.now();
-    const mustSweep = now >= this.#sweepAt || this.#expiring >= SWEEP.writes;
-    if (version > 1 && only?.value && !only.keepTtl && !mustSweep) {
+    const sweeps = this.#sweeps;
+    for (const { steps, options } of commits) if (steps.length === 0) sweeps.request(options.sweepFrom ?? 0);
+    if (version > 1 && only?.value && !only.keepTtl && !sweeps.isDue) {
       const { key, value, ttl = null, revision } = only;
-      if (ttl !== null) this.#expiring++;
-      if (revision) return session.prepared(WRITE_ONE.ifRevision, [key, value, ttl, revision]);
-      return session.prepared(revision === 0 ? WRITE_ONE.ifMissing : WRITE_ONE.always, [key, value, ttl]);
+      if (ttl !== null) sweeps.count(1);
+      if (revision) return await session.prepared(WRITE_ONE.ifRevision, [key, value, ttl, revision]);
+      return await session.prepared(revision === 0 ? WRITE_ONE.ifMissing : WRITE_ONE.always, [
+        key,
+        value,
+        ttl,
+      ]);
     }
-    this.#sweepAt = now + SWEEP.every;
-    this.#expiring = 0;
+    sweeps.count(commits.reduce((sum, { steps }) => sum + steps.length, 0));
+    const sweepFrom = sweeps.isDue || !canApply ? sweeps.begin() : null;
     const json = JSON.stringify(
       commits.map(({ steps }) =>
         steps.map(({ key, value, revision, ttl, keepTtl: keep }) => (
@@ -167,7 +175,12 @@ export class PostgresWriter implements AsyncDisposable {
     const path = session.qualifier &&
       `set_config('search_path', concat_ws(',', '${session.qualifier}', nullif(current_setting('search_path'), '')), true)`;
     const first = [takesTurn && IN_TURN, path].filter(Boolean).join();
-    return session.prepared(FORMATS[version]!.write + (first && ` FROM ${first}`), [json]);
+    const from = first && ` FROM ${first}`;
+    if (!canApply) return await session.prepared(FORMATS[version]!.write + from, [json]);
+    const rows = await session.prepared<{ revision: string | null }>(CALL_APPLY + from, [json, sweepFrom]);
+    const [swept, reached] = rows.slice(commits.length).map(({ revision }) => Number(revision));
+    if (sweepFrom !== null) sweeps.end({ swept: swept!, reached: reached! });
+    return rows;
   }
 
   /** The announcement follows its write at once, so that it is made even if this process exits after the response. */
