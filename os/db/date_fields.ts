@@ -14,7 +14,7 @@ import type { DateFields } from "../store/query.ts";
 /** Returns what a query needs to know of the dates in a schema. */
 export function dateFieldsOf(
   schema: StandardSchemaV1,
-  onInvalidBound: DateFields["onInvalidBound"],
+  onInvalidBound: NonNullable<DateFields["onInvalidBound"]>,
 ): DateFields {
   return {
     mayBeDate: (field) => mayHaveDates(schema, field),

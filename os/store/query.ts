@@ -78,10 +78,10 @@ export interface DateFields {
   mayBeDate(field: string): boolean;
   /** Whether a text with a time and a zone means that time in a field. */
   isDate(field: string): boolean;
-  /** Whether a field has dates, and no numbers. */
-  hasDatesWithoutNumbers(field: string): boolean;
-  /** Gets the error for a bound of a date field that is no date. Unless it throws, the bound is compared as it is. */
-  onInvalidBound(error: MuonError, field: string): void;
+  /** Whether a field has dates, and no numbers. @default {none has} */
+  hasDatesWithoutNumbers?(field: string): boolean;
+  /** Gets the error for a bound of a date field that is no date. Unless it throws, the bound is compared as it is. @default {nothing} */
+  onInvalidBound?(error: MuonError, field: string): void;
 }
 
 /**
@@ -222,7 +222,7 @@ function conditionsOf(
       throw invalid(`${at}.${end} must be a number or a text; for an open end, leave out ${end}`, undefined);
     }
     const bound = meant(stored(`${at}.${end}`, condition[end]));
-    if (dates !== undefined && isInvalidDateBound(bound, { field, dates })) {
+    if (dates?.onInvalidBound !== undefined && isInvalidDateBound(bound, { field, dates })) {
       const rule = `${at}.${end} must be a date, or the beginning of an ISO text, such as 2030 or 2030-02`;
       dates.onInvalidBound(invalid(rule, condition[end]), field);
     }
@@ -246,7 +246,7 @@ function isInvalidDateBound(
   bound: DbValue,
   { field, dates }: { readonly field: string; readonly dates: DateFields },
 ): boolean {
-  if (typeof bound === "number") return dates.hasDatesWithoutNumbers(field);
+  if (typeof bound === "number") return dates.hasDatesWithoutNumbers?.(field) === true;
   return bound !== null && !/^\d{4}(-|$)/.test(bound) && dates.isDate(field);
 }
 
