@@ -52,6 +52,26 @@ test("three nodes admit one burst together, and a refusal costs neither a turn n
   assert.deepEqual([await statusOf(client.send("a")), await statusOf(client.send("a"))], ["ok", FULL]);
 });
 
+for (
+  const [limits, most] of [
+    [{ rate: 10 / 86_400, burst: 10 }, "10 requests a day"],
+    [{ rate: 24 / 86_400, burst: 24 }, "24 requests a day"],
+    [{ rate: 7 / 3_600, burst: 1 }, "7 requests an hour"],
+    [{ rate: 1 / 60, burst: 2 }, "1 request a minute"],
+    [{ rate: 100 / 86_400, burst: 5 }, "100 requests a day"],
+    [{ rate: 3 / (30 * 86_400), burst: 3 }, "3 requests in 30 days"],
+    [{ rate: 1 / 7, burst: 1 }, "1 request in 7 seconds"],
+    [{ rate: 2.5, burst: 1 }, "2.5 requests a second"],
+  ]
+) {
+  test(`a refusal says "more than ${most}"`, async () => {
+    await using world = new LimitWorld();
+    const { client } = await start(world, limits);
+    for (let n = 0; n < limits.burst; n++) await client.send("a");
+    await assert.rejects(client.send("a"), { detail: `more than ${most}` });
+  });
+}
+
 test("methods share a limit by its object, and services by its name", async () => {
   for (const [name, expected] of [[undefined, "ok"], ["provider", FULL]]) {
     await using world = new LimitWorld();

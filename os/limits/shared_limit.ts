@@ -16,6 +16,7 @@ import { gateStore } from "./gate_store.ts";
 import { type KeyFunction, keyOf } from "./key.ts";
 import { runLeased } from "./lease.ts";
 import { checkOwnQueues, placeOf } from "./placement.ts";
+import { rateText } from "./rate_text.ts";
 import { Rechecks } from "./rechecks.ts";
 import { SubscriptionLimits } from "./subscription_limits.ts";
 import { bookingOf, nameOf, type Passage, type PlacedLimit, turnOfEvent } from "./turns.ts";
@@ -90,9 +91,7 @@ async function passCall(
     throw new MuonError("unavailable", detail, { id: ERROR_ID, notProcessed: true, cause });
   });
   if (refusal === undefined) return await run(passage, next);
-  const most = refusal.by === "rate"
-    ? `${Number(pace!.rate.toPrecision(6))} requests a second`
-    : `${concurrency} requests at a time`;
+  const most = refusal.by === "rate" ? rateText(pace!) : `${concurrency} requests at a time`;
   const error = new MuonError("resource_exhausted", `more than ${most}`, {
     id: ERROR_ID,
     details: [retryInfo(Math.max(1, refusal.until - gates.system.clock.wall()))],
