@@ -258,10 +258,15 @@ export class ClientCall implements RetriedCall, CallHandle, EndableCall {
     const { current } = this.#attempts;
     if (current === undefined || this.#life.left(this.#now()) > 0) return undefined;
     if (current.isSendingInput) {
-      return "the input was still being sent, and the timeout includes the time for that";
+      return "the input was still being sent, and the timeout includes the time for that: raise the option timeout";
     }
-    return this.kind === "server"
-      ? "a stream whose first item may be late needs timeout: Infinity"
+    if (this.kind === "server" || this.kind === "bidi") {
+      return "a stream whose first item may be late needs the option timeout on its method or its call, as timeout: Infinity";
+    }
+    // Tools read plain methods in a loop, too, so this text must fit both.
+    const mayStream = this.kind === undefined && this.#plan.pending.iterated;
+    return mayStream && this.#plan.options?.timeout === undefined
+      ? "if the method needs longer for its first value, raise the option timeout"
       : undefined;
   }
 

@@ -54,6 +54,7 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   readonly #unobserved: (call: PendingCall<unknown>, error: MuonError) => void;
   #state: 0 | 1 | 2 | 3 = PENDING;
   #observed = false;
+  #iterated = false;
   #header: Metadata = Metadata.EMPTY;
   #trailer: Metadata = Metadata.EMPTY;
   #stream: AnswerStream | undefined = undefined;
@@ -90,6 +91,11 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   /** Whether the caller has awaited, iterated or canceled the call. If not, a failure is reported to `unobserved`. */
   get observed(): boolean {
     return this.#observed;
+  }
+
+  /** Whether the caller reads the response in a loop, as that of a stream. */
+  get iterated(): boolean {
+    return this.#iterated;
   }
 
   /** Whether the call has ended or its response stream has begun. */
@@ -172,6 +178,7 @@ export class PendingCall<T = unknown> extends Promise<T> implements UntypedCall<
   }
 
   [Symbol.asyncIterator](): AsyncIterableIterator<T, undefined> {
+    this.#iterated = true;
     return new CallItems(this);
   }
 
