@@ -8,6 +8,11 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { npmProject } from "../../tools/servers/install.ts";
 
+interface Message {
+  readonly role: string;
+  readonly parts: readonly { readonly text?: string }[];
+}
+
 /** Returns the folder of the package `ai`. */
 export function aiSdkFolder(): string {
   return join(npmProject({ ai: "7.1.24", zod: "4.6.7" }), "node_modules", "ai");
@@ -20,16 +25,17 @@ export async function chatAt(origin: string, { id }: { readonly id: string }) {
   );
   const state = {
     status: "ready",
-    messages: [],
-    pushMessage: (message) => state.messages = [...state.messages, structuredClone(message)],
+    messages: [] as Message[],
+    pushMessage: (message: Message) => state.messages = [...state.messages, structuredClone(message)],
     popMessage: () => state.messages = state.messages.slice(0, -1),
-    replaceMessage: (at, message) => state.messages = state.messages.with(at, structuredClone(message)),
-    snapshot: (value) => structuredClone(value),
+    replaceMessage: (at: number, message: Message) =>
+      state.messages = state.messages.with(at, structuredClone(message)),
+    snapshot: (value: unknown) => structuredClone(value),
   };
   return new AbstractChat({ id, state, transport: new DefaultChatTransport({ api: `${origin}/api/chat` }) });
 }
 
 /** Returns the text of a chat's last answer. */
-export function textOf(chat): string | undefined {
+export function textOf(chat: { readonly messages: readonly Message[] }): string | undefined {
   return chat.messages.findLast(({ role }) => role === "assistant")?.parts.map(({ text }) => text).join("");
 }
