@@ -1,5 +1,5 @@
 /**
- * Indexes of several fields: their names, and the choice of the index for a query.
+ * Indexes of several fields: their names, and the ways in which they serve a query.
  *
  * Such an index sorts by its fields and then by key. So it has the rows with equal values of all fields but the last side by
  * side, in the order of a query that sorts by the last field.
@@ -78,8 +78,8 @@ export function storedIndexesOf(fields: readonly string[]): (readonly string[])[
 }
 
 /**
- * Returns the useful ways through some indexes, the best first: the way that decides the most conditions, and before it the best
- * way in the order of the query, if that is another. Without a `limit`, the query counts.
+ * Returns the useful ways through some indexes: those in the order of the query first, and then those that decide the most
+ * conditions. Only the data can tell which is the shortest. Without a `limit`, the query counts.
  */
 export function plansFor(
   indexes: Iterable<readonly string[]>,
@@ -88,9 +88,19 @@ export function plansFor(
 ): IndexPlan[] {
   const plans = Array.from(indexes, (fields) => planOf(fields, search, options))
     .filter((plan) => plan !== undefined)
-    .sort((a, b) => a.rest.length - b.rest.length || Number(b.isOrdered) - Number(a.isOrdered));
-  const ordered = plans.find(({ isOrdered }) => isOrdered);
-  return ordered === undefined || ordered === plans[0] ? plans.slice(0, 1) : [ordered, plans[0]!];
+    .sort((a, b) =>
+      Number(b.isOrdered) - Number(a.isOrdered) || a.rest.length - b.rest.length ||
+      compare(a.fields.join(), b.fields.join())
+    );
+  // An earlier plan that decides all conditions of a later plan never reads more rows.
+  return plans.filter(({ rest }, at) =>
+    !plans.slice(0, at).some((earlier) => earlier.rest.every((condition) => rest.includes(condition)))
+  );
+}
+
+/** Returns the conditions that no plan decides. The index of a single field can be shorter only for those. */
+export function undecidedBy(plans: readonly IndexPlan[], where: readonly DbCondition[]): DbCondition[] {
+  return where.filter((condition) => plans.every(({ rest }) => rest.includes(condition)));
 }
 
 /** Whether a plan has just the rows of a query, and has them in their order unless the query counts. */

@@ -8,6 +8,7 @@ import { openSqlite } from "../../adapters/machine/sqlite.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { manualWall, withStore } from "../../tests/support/stores.ts";
 import {
+  checkChoiceOfIndex,
   checkCompoundReads,
   checkLongTexts,
   checkSlowQueryWarning,
@@ -23,8 +24,13 @@ const folder = mkdtempSync(join(tmpdir(), "muon-compound-"));
 after(() => rmSync(folder, { recursive: true, force: true }));
 const keysOf = (entries) => entries.map(({ key }) => key);
 
-test("a query that an index of several fields serves seeks to its rows with one statement", async () => {
-  const path = join(folder, "cost.db");
+test("a query that an index of several fields serves seeks to its rows with one statement", () =>
+  withMeter(checkCompoundReads));
+
+test("of two indexes that fit a query, the data chooses", () => withMeter(checkChoiceOfIndex));
+
+async function withMeter(check) {
+  const path = join(folder, `${check.name}.db`);
   await using store = new SqliteKv(path, manualWall().system);
   await fillOrders(store);
   const database = openSqlite(path);
@@ -52,12 +58,12 @@ test("a query that an index of several fields serves seeks to its rows with one 
   };
   store.find = (query) => resultOf(metered.find(query, 0));
   store.count = (filter) => resultOf(metered.count(filter, 0));
-  await checkCompoundReads(store, async (work) => {
+  await check(store, async (work) => {
     rows = statements = 0;
     await work();
     return { rows, statements };
   }).finally(() => database.close());
-});
+}
 
 test("an index of several fields is built in slices beside writes, and is not used before it is complete", async () => {
   await using store = new SqliteKv(join(folder, "built.db"), manualWall().system);

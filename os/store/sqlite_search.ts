@@ -10,7 +10,7 @@
  */
 
 import type { SqlRunner, SqlStatement, SqlValue } from "../../runtime/system/database.ts";
-import { type IndexPlan, isExact, plansFor } from "./compound_index.ts";
+import { type IndexPlan, isExact, plansFor, undecidedBy } from "./compound_index.ts";
 import { readPage, type SelectPage } from "./drivers/sqlite/pages.ts";
 import { ALIVE } from "./drivers/sqlite/table.ts";
 import { byUtf8, type KvEntry } from "./kv.ts";
@@ -190,7 +190,7 @@ class Search {
       );
       paths.push(path({ index: sorting, meets, ordered: true, ranges }));
     }
-    const undecided = plans.at(-1)?.rest ?? where;
+    const undecided = undecidedBy(plans, where);
     for (const meets of [...undecided, ...has].filter((condition) => condition !== paths[0]?.meets)) {
       const index = this.#indexes.of("item" in meets ? `${meets.field}[]` : meets.field);
       if (index === undefined) continue;

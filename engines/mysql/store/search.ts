@@ -25,6 +25,8 @@ import { ALIVE, KEY } from "./table.ts";
 
 /** How many bytes of a field an index has, and sorting looks at. That is more than any indexed text of a table has. */
 const PREFIX = 1_026;
+/** How many entries of each index that fits are counted: at first, the factor for each round, and at most for an ordered page. */
+const COUNTED = { first: 256, growth: 4, ordered: 4_096 } as const;
 
 /** Returns a text without NUL whose UTF-8 sorts as a value does. */
 function sortable(value: DbValue): string {
@@ -117,8 +119,7 @@ export class MysqlSearch {
         options,
       );
     const run = async () => {
-      // The last plan decides the most conditions.
-      const plan = plansFor(this.#compoundIndexes(search.table), search, { isWhole }).at(-1);
+      const plan = await this.#shortestPlan(search, options);
       if (plan !== undefined) return await this.#selectAlong<Row>(plan, { columns, search }, options);
       const index = await this.#indexOfRareList(search, options);
       if (index !== undefined) return await from(`${this.#table} FORCE INDEX (${index})`);
@@ -174,17 +175,50 @@ export class MysqlSearch {
       .map((id) => compoundOf(id.slice(table.length + 1))).filter((fields) => fields !== undefined);
   }
 
+  /**
+   * Returns the plan whose ranges have the fewest entries. If all have thousands, a page takes the plan that decides the most
+   * conditions, provided that this plan is ordered and so ends with the page.
+   */
+  async #shortestPlan(search: Search, options?: KvOptions): Promise<IndexPlan | undefined> {
+    const plans = plansFor(this.#compoundIndexes(search.table), search, { isWhole })
+      .sort((a, b) => a.rest.length - b.rest.length);
+    // A plan that decides all conditions of the others has the fewest entries.
+    const [first] = plans;
+    if (plans.every(({ rest }) => first!.rest.every((condition) => rest.includes(condition)))) return first;
+    for (let most: number = COUNTED.first;; most *= COUNTED.growth) {
+      const counts = plans.map((plan) => {
+        const { index, conditions } = this.#rangesOf(plan, search.table);
+        return `SELECT COUNT(*) AS n FROM (SELECT 1 FROM ${this.#table} FORCE INDEX (${index})
+          WHERE ${conditions.join(" OR ")} LIMIT ${most}) entries`;
+      });
+      const select = `SELECT ${counts.map((count, at) => `(${count}) AS n${at}`).join()}`;
+      const [row] = await this.#reader.run((query) => query<Record<string, unknown>[]>(select), options);
+      const sizes = plans.map((_, at) => Number(row![`n${at}`]));
+      const fewest = Math.min(...sizes);
+      if (fewest < most) return plans[sizes.indexOf(fewest)];
+      if (first!.isOrdered && most >= COUNTED.ordered) return first;
+    }
+  }
+
+  /** Returns the name of a plan's index, and the condition for each of its ranges. */
+  #rangesOf(
+    { fields, ranges, descending }: IndexPlan,
+    table: string,
+  ): { readonly index: string; readonly conditions: readonly string[] } {
+    const index = this.#columns.get(`${table}/${fields.join()}`)!;
+    const conditions = ranges.map((range) => rangeSql(index, range, descending));
+    return { index, conditions: conditions.length === 0 ? ["FALSE"] : conditions };
+  }
+
   /** Reads the ranges of an index of several fields. Of each ordered range, it reads only as many rows as the page may need. */
   #selectAlong<Row>(
-    { fields, ranges, isOrdered, descending, rest }: IndexPlan,
+    plan: IndexPlan,
     { columns, search }: { readonly columns: string; readonly search: Search },
     options?: KvOptions,
   ): Promise<Row[]> {
     const { table, has, state, offset = 0, limit = 0 } = search;
-    const index = this.#columns.get(`${table}/${fields.join()}`)!;
-    const conditions = ranges.length === 0
-      ? ["FALSE"]
-      : ranges.map((range) => rangeSql(index, range, descending));
+    const { isOrdered, descending, rest } = plan;
+    const { index, conditions } = this.#rangesOf(plan, table);
     const direction = descending ? " DESC" : "";
     const filter = this.#where({ table, where: rest, has, ...state && { state } });
     const pageOf = (condition: string): string =>

@@ -32,6 +32,7 @@ import { CA_CERT, SERVER_CERT, SERVER_KEY } from "../../../tests/fixtures/tls.ts
 import { spawnProgram } from "../../../tests/support/processes.ts";
 import { mirror, openStore } from "../../../tests/support/engines.ts";
 import {
+  checkChoiceOfIndex,
   checkCompoundReads,
   checkLongTexts,
   checkSlowQueryWarning,
@@ -145,11 +146,13 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
             `SELECT SUM(variable_value) FROM ${status} WHERE variable_name IN ('Handler_read_next', 'Handler_read_prev')`,
           ),
         );
-      await checkCompoundReads(store.kv as Db, async (work) => {
-        const before = await readSoFar();
-        await work();
-        return { rows: await readSoFar() - before };
-      });
+      for (const check of [checkCompoundReads, checkChoiceOfIndex]) {
+        await check(store.kv as Db, async (work) => {
+          const before = await readSoFar();
+          await work();
+          return { rows: await readSoFar() - before };
+        });
+      }
     });
 
     quick("an index of several fields takes texts of any length", async () => {

@@ -10,6 +10,7 @@ import { anything } from "../../../testing/conformance/store_user.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { withStore } from "../../../tests/support/stores.ts";
 import {
+  checkChoiceOfIndex,
   checkCompoundReads,
   checkLongTexts,
   checkSlowQueryWarning,
@@ -56,8 +57,13 @@ async function open(url, around = (send, _text) => send()) {
 }
 
 describe("indexes of several fields in the store postgres", { skip }, () => {
-  for (const plans of ["of a new table", "of an analyzed table", "for any values"]) {
-    test(`a query reads about as many rows as it returns, with plans ${plans}`, async () => {
+  const checks = [
+    ["a query reads about as many rows as it returns", checkCompoundReads],
+    ["of two indexes that fit a query, the data chooses", checkChoiceOfIndex],
+  ];
+  const kinds = ["of a new table", "of an analyzed table", "for any values"];
+  for (const [name, check, plans] of checks.flatMap((check) => kinds.map((plans) => [...check, plans]))) {
+    test(`${name}, with plans ${plans}`, async () => {
       const database = await newDatabase();
       await using store = await open(database.url);
       await store.get("orders/1");
@@ -72,7 +78,7 @@ describe("indexes of several fields in the store postgres", { skip }, () => {
         );
       let hasBegun = false;
       // The server counts the rows of a session's own transaction, so that session repeats the statements.
-      await checkCompoundReads(store, async (work) => {
+      await check(store, async (work) => {
         if (!hasBegun && plans !== "of a new table") await sql`ANALYZE muon_kv`;
         if (!hasBegun && plans === "for any values") await sql`SET plan_cache_mode = force_generic_plan`;
         if (!hasBegun) await sql.unsafe("BEGIN; SET max_parallel_workers_per_gather = 0");

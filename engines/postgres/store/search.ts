@@ -8,7 +8,7 @@
  * @module
  */
 
-import { type IndexPlan, isExact } from "../../../os/store/compound_index.ts";
+import { type IndexPlan, isExact, undecidedBy } from "../../../os/store/compound_index.ts";
 import type { DbCondition, DbFilter, DbQuery } from "../../../os/store/db.ts";
 import { rankOf } from "../../../os/store/memory_search.ts";
 import { MANY_ROWS, withRowsRead } from "../../../os/store/rows_read.ts";
@@ -71,7 +71,9 @@ export async function findRows(
   const isOrdered = order === undefined || hasIndex(order.field);
   const [best] = plans;
   if (best?.isOrdered) {
-    return await pageOf(session, [inOrder(sourceOf(best, query), { ...query, where: best.rest }), ...tries]);
+    const ordered = plans.filter((plan) => plan.isOrdered)
+      .map((plan) => inOrder(sourceOf(plan, query), { ...query, where: plan.rest }));
+    return await pageOf(session, [...ordered, ...tries]);
   }
   if (best !== undefined) return await pageOf(session, isOrdered ? [...tries, alongOrder(query)] : tries);
   const isObvious = order === undefined && tries.length === 1 &&
@@ -184,11 +186,11 @@ function narrowsOrder(condition: DbCondition, order: Search["order"]): boolean {
 /** Returns a try for each condition with an index, except for those that belong to {@link inOrder}. */
 function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Try[] {
   const { table, where, has = [], order, plans = [] } = search;
-  const ofPlans = plans.filter((plan, at) => at > 0 || !plan.isOrdered).map((plan) => {
+  const ofPlans = plans.filter((plan) => !plan.isOrdered).map((plan) => {
     const attempt = amongFew(sourceOf(plan, search), { ...search, where: plan.rest }, columns);
     return (most: number) => attempt(UNPARSED * most);
   });
-  const conditions = (plans.at(-1)?.rest ?? where).filter((condition) =>
+  const conditions = undecidedBy(plans, where).filter((condition) =>
     hasIndex(condition.field) && !narrowsOrder(condition, order)
   );
   const items = has.filter(({ field }) => hasIndex(`${field}[]`));

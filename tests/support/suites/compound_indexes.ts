@@ -106,6 +106,29 @@ export async function checkCompoundReads(
   assert.deepEqual(excessive, []);
 }
 
+/** Checks that the data of {@link fillOrders} chooses between two indexes that fit a query equally well. */
+export async function checkChoiceOfIndex(
+  db: Db,
+  costOf: (work: () => Promise<void>) => Promise<Cost>,
+): Promise<void> {
+  for (const index of ["state,at", "customer,at"]) await db.index("orders", index);
+  const keysOf = (entries: readonly { key: string }[]) => entries.map(({ key }) => key);
+  // One condition has at most 60 rows, and the other has 6,000 or more.
+  for (const where of [{ customer: "c7", state: "paid" }, { customer: "large", state: "open" }]) {
+    for (const order of ["-at", "cents", undefined]) {
+      const query = compile("orders", { where, order, limit: 100 });
+      const { rows } = await costOf(async () => {
+        assert.deepEqual(keysOf(await db.find(query)), keysOf(search(ORDERS, query)));
+      });
+      assert.ok(rows < 1_500, `${JSON.stringify({ where, order })} has read ${rows} rows`);
+    }
+    const filter = { table: "orders", where: compile("orders", { where }).where };
+    const count = search(ORDERS, { ...filter, limit: Infinity }).length;
+    const { rows } = await costOf(async () => assert.equal(await db.count(filter), count));
+    assert.ok(rows < 1_500, `the count of ${JSON.stringify(where)} has read ${rows} rows`);
+  }
+}
+
 /**
  * Checks that an index of several fields takes texts of any length, before and after it is built.
  *
