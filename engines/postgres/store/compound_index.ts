@@ -17,6 +17,7 @@ import { isName } from "../../../os/store/names.ts";
 import { sortableText } from "../../../os/store/sortable.ts";
 import { toHex, utf8 } from "../../../runtime/util/bytes.ts";
 import { sha256 } from "../../../runtime/util/sha256.ts";
+import type { Source } from "./index_walk.ts";
 import { ALIVE, withinBytes } from "./sql.ts";
 
 /** How many bytes of a text an index keeps: of a field that is only compared for equality, and of the last field. */
@@ -25,14 +26,6 @@ const KEPT = { equal: 256, last: MAX_INDEXED } as const;
 const HIGHEST = utf8("t");
 
 type RunStatement<Row> = (sql: string, parameters: readonly unknown[]) => Promise<readonly Row[]>;
-
-/** Reads some rows of `muon_kv`. */
-export interface Source {
-  /** Returns the `SELECT` of all columns. `limit` is its clause `LIMIT`, or empty. */
-  select(limit: string): string;
-  /** The values of `$1`, `$2` and so on. */
-  readonly parameters: readonly unknown[];
-}
 
 /** Returns the statement that creates the function of these indexes. It gives the bytes of {@link sortable}. `schema` is quoted. */
 export function sortableFunctionSql(schema: string): string {
@@ -84,7 +77,8 @@ export async function readPage<Row extends { readonly value: Uint8Array | null }
   const next = source.parameters.length + 1;
   const size = `$${next + 2}::bigint` as const;
   // If the planner expected fewer rows than a limit, it would collect and sort them all.
-  const from = `FROM (${source.select(`LIMIT (SELECT $${next}::bigint)`)}) walk OFFSET $${next + 1}::bigint`;
+  const walk = source.select((select) => `${select} LIMIT (SELECT $${next}::bigint)`);
+  const from = `FROM (${walk}) walk OFFSET $${next + 1}::bigint`;
   const parameters = [...source.parameters, Math.min(offset + limit, Number.MAX_SAFE_INTEGER), offset];
   const small = await run(
     `SELECT key, CASE WHEN octet_length(value) <= ${size} THEN value END AS value, revision ${from}`,
@@ -110,7 +104,7 @@ export function sourceOf(
     ...range.equal.map((value) => sortable(value, KEPT.equal)),
   ]);
   /** `bound` returns the SQL for an item of `bounds`. */
-  const walk = (bound: (at: number, type: string) => string, limit: string): string =>
+  const walk = (bound: (at: number, type: string) => string): string =>
     `SELECT muon_kv.*${isOrdered ? `, ${last} AS sorted` : ""} FROM muon_kv WHERE ${ALIVE} AND ${
       predicateOf(table, fields)
     }
@@ -118,18 +112,18 @@ export function sourceOf(
       AND (${last}, key) ${beyond} (${bound(1, "bytea")}, ${bound(0, "text")}) AND ${last} ${upTo} ${
       bound(2, "bytea")
     }
-      ${isOrdered ? `ORDER BY sorted${direction}, key${direction}` : ""} ${limit}`;
+      ${isOrdered ? `ORDER BY sorted${direction}, key${direction}` : ""}`;
   if (bounds.length === 1) {
-    return { select: (limit) => walk((at, type) => `$${at + 1}::${type}`, limit), parameters: bounds[0]! };
+    return { select: (limit) => limit(walk((at, type) => `$${at + 1}::${type}`)), parameters: bounds[0]! };
   }
   const merge = order === undefined ? "ORDER BY key" : `ORDER BY sorted${direction}, key${direction}`;
   const listed = bounds.map((all) => all.map((one) => typeof one === "string" ? one : `\\x${toHex(one)}`));
   return {
     // `OFFSET 0` keeps the planner from turning the join around.
     select: (limit) =>
-      `SELECT one.* FROM json_array_elements($1::text::json) AS listed(bounds),
-        LATERAL (${walk((at, type) => `(listed.bounds ->> ${at})::${type}`, limit)} OFFSET 0) one
-        ${isOrdered ? merge : ""} ${limit}`,
+      limit(`SELECT one.* FROM json_array_elements($1::text::json) AS listed(bounds),
+        LATERAL (${limit(walk((at, type) => `(listed.bounds ->> ${at})::${type}`))} OFFSET 0) one
+        ${isOrdered ? merge : ""}`),
     parameters: [JSON.stringify(listed)],
   };
 }

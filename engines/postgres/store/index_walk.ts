@@ -20,55 +20,91 @@ const TEXTS: Dialect = {
 export interface Walk extends Pick<DbQuery, "table" | "order" | "after"> {
   /** On the field of the order. Without an order, it has a single value. */
   readonly condition: DbCondition | undefined;
-  /** The most rows. */
-  readonly rows: number;
 }
 
-/** A `SELECT` of all columns. */
-interface Select {
-  readonly sql: string;
+/** Returns a `SELECT` that ends after some rows of another. */
+export type Limit = (select: string) => string;
+
+/** Reads some rows of `muon_kv`. */
+export interface Source {
+  /** Returns the `SELECT` of all columns. */
+  select(limit: Limit): string;
+  /** The values of `$1`, `$2` and so on. */
   readonly parameters: readonly unknown[];
 }
 
-/** Returns a limit that the planner cannot read. If it expected fewer rows than that, it would collect or sort them all. */
-export function hiddenLimit(rows: number): string {
-  return `LIMIT (SELECT ${Number(rows)})`;
+/**
+ * Returns a limit that changes what the planner expects a statement to cost, but not how the planner reads the rows.
+ *
+ * The planner cannot read the inner limit. If it expected fewer rows than that, it would collect or sort them all. It then
+ * expects a tenth of the table, so for millions of rows the server would compile the statement (JIT), which takes 20 to 200 ms.
+ * The outer limit corrects that estimate. The constant order sorts nothing, and keeps the outer limit from the inner plan.
+ */
+export function limitOf(rows: number): Limit {
+  return (select) =>
+    `SELECT * FROM (${select} LIMIT (SELECT ${Number(rows)})) limited ORDER BY NULL::int LIMIT ${
+      Number(rows)
+    }`;
 }
 
-/** Returns the statement that reads the rows, in their order. */
-export function walkSql(walk: Walk): Select {
-  const { table, order, after, condition, rows } = walk;
-  if (order !== undefined && condition !== undefined && "in" in condition) {
-    return byValues(walk, condition.in);
+/** Returns the rows that are alive, in their order. */
+export function walkOf(walk: Walk): Source {
+  const { order, condition } = walk;
+  if (order === undefined) {
+    // If the planner takes the table for empty, it reads any of its indexes whole, unless a condition suits only one.
+    return condition === undefined ? byKeys(walk) : inRange(walk, condition);
   }
-  // If the planner takes the table for empty, it reads any of its indexes whole, unless a condition suits only one.
-  if (order === undefined && condition === undefined) return byKeys(walk);
-  const range = condition ?? { field: order!.field, from: -Infinity };
-  const isText = "from" in range &&
-    [range.from, range.to ?? "", after === undefined ? "" : after.value].every((end) =>
+  if (condition === undefined) return aroundDeletedRows(walk);
+  return "in" in condition ? byValues(walk, condition.in) : inRange(walk, condition);
+}
+
+function inRange({ table, order, after }: Walk, condition: DbCondition | undefined): Source {
+  const isText = condition !== undefined && "from" in condition &&
+    [condition.from, condition.to ?? "", after === undefined ? "" : after.value].every((end) =>
       typeof end === "string"
     );
-  const where = condition === undefined && after !== undefined ? [] : [range];
+  const where = condition === undefined ? [] : [condition];
   const { sql, parameters } = searchSql(isText ? TEXTS : DIALECT, { table, order, after, where, limit: 0 });
-  const rank = isText ? `${columnsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
+  const rank = isText ? `${columnsOf(DIALECT, condition.field)[0]} = 'Infinity' AND ` : "";
   return {
-    sql: `SELECT * FROM muon_kv WHERE ${ALIVE} AND ${rank}${sql.replace(/LIMIT 0$/, hiddenLimit(rows))}`,
+    select: (limit) =>
+      limit(`SELECT * FROM muon_kv WHERE ${ALIVE} AND ${rank}${sql.replace(/LIMIT 0$/, "")}`),
     parameters,
   };
 }
 
-/** Bounds that the planner cannot read rule out the indexes of fields, which are partial. */
-function byKeys({ table, after, rows }: Walk): Select {
+/** Reads a whole index in two parts. The deleted rows lie between the rows that have `null` and those that have a value. */
+function aroundDeletedRows(walk: Walk): Source {
+  const { order, after } = walk;
+  const { field, descending } = order!;
+  const isAfterValue = after !== undefined && after.value !== null;
+  if (!descending && isAfterValue) return inRange(walk, undefined);
+  if (descending && after?.value === null) return byValues(walk, [null]);
+  const values = inRange({ ...walk, after: isAfterValue ? after : undefined }, {
+    field,
+    from: -Number.MAX_VALUE,
+  });
+  const nulls = byValues(walk, [null], values.parameters.length + 1);
+  const parts = descending ? [values, nulls] : [nulls, values];
   return {
-    sql:
-      `SELECT * FROM muon_kv WHERE ${ALIVE} AND key >= (SELECT $1::text) AND key < (SELECT $2::text) AND key > $3
-      ORDER BY key ${hiddenLimit(rows)}`,
-    parameters: [`${table}/`, `${table}0`, after?.key ?? ""],
+    select: (limit) => limit(parts.map(({ select }) => `(${select(limit)})`).join(" UNION ALL ")),
+    parameters: [...values.parameters, ...nulls.parameters],
   };
 }
 
-/** Looks up one value after the other, because many other rows may lie between them. The join keeps the order of the list. */
-function byValues({ table, order, after, rows }: Walk, values: readonly DbValue[]): Select {
+/** Bounds that the planner cannot read rule out the indexes of fields, which are partial. */
+function byKeys({ table, after }: Walk): Source {
+  const select = `SELECT * FROM muon_kv WHERE ${ALIVE}
+    AND key >= (SELECT $1::text) AND key < (SELECT $2::text) AND key > $3 ORDER BY key`;
+  return { select: (limit) => limit(select), parameters: [`${table}/`, `${table}0`, after?.key ?? ""] };
+}
+
+/**
+ * Looks up one value after the other, because many other rows may lie between them. The join keeps the order of the list.
+ *
+ * @param position The number of its parameter.
+ */
+function byValues({ table, order, after }: Walk, values: readonly DbValue[], position: number = 1): Source {
   const { field, descending } = order!;
   const inOrder = (a: DbValue, b: DbValue): number => descending ? compare(b, a) : compare(a, b);
   const left = [...new Set(values)].filter((value) =>
@@ -80,11 +116,14 @@ function byValues({ table, order, after, rows }: Walk, values: readonly DbValue[
     start: value === after?.value ? after.key : descending ? `${table}0` : table,
   }));
   const beyond = descending ? "key < listed.start ORDER BY key DESC" : "key > listed.start ORDER BY key";
+  const ofValue = `SELECT * FROM muon_kv WHERE ${ALIVE} AND ${inTable(table)}
+    AND (${columnsOf(DIALECT, field).join()}) = (listed.rank, listed.text) AND ${beyond}`;
   return {
-    sql: `SELECT one.* FROM json_to_recordset($1::text::json) AS listed(rank float8, text text, start text),
-      LATERAL (SELECT * FROM muon_kv WHERE ${ALIVE} AND ${inTable(table)}
-        AND (${columnsOf(DIALECT, field).join()}) = (listed.rank, listed.text)
-        AND ${beyond} ${hiddenLimit(rows)}) one ${hiddenLimit(rows)}`,
+    select: (limit) =>
+      limit(
+        `SELECT one.* FROM json_to_recordset($${position}::text::json) AS listed(rank float8, text text, start text),
+        LATERAL (${limit(ofValue)}) one`,
+      ),
     parameters: [JSON.stringify(listed)],
   };
 }

@@ -21,8 +21,8 @@ import {
   searchSql,
 } from "../../../os/store/sql_search.ts";
 import type { PostgresSession } from "../client/postgres.ts";
-import { type Source, sourceOf } from "./compound_index.ts";
-import { hiddenLimit, walkSql } from "./index_walk.ts";
+import { sourceOf } from "./compound_index.ts";
+import { limitOf, type Source, walkOf } from "./index_walk.ts";
 import { ALIVE, DIALECT, NARROW_RANGES, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
 
@@ -63,8 +63,8 @@ export async function findRows(
 ): Promise<readonly Row[]> {
   const { table, where, order, offset = 0, limit, bytes, plans = [] } = query;
   if (isInOneIndex(query, hasIndex)) {
-    const { sql, parameters } = walkSql({ ...query, condition: where[0], rows: offset + limit });
-    const page = `SELECT ${COLUMNS} FROM (${sql}) walk LIMIT ${Number(limit)} OFFSET ${Number(offset)}`;
+    const { select, parameters } = walkOf({ ...query, condition: where[0] });
+    const page = `SELECT ${COLUMNS} FROM (${select(limitOf(offset + limit))}) walk OFFSET ${Number(offset)}`;
     return await session.query<Row>(withinBytes(page, bytes), parameters);
   }
   const tries = conditionTries(query, hasIndex, COLUMNS);
@@ -80,9 +80,11 @@ export async function findRows(
     where.some((condition) => isLookup(condition, hasIndex));
   // The planner takes a condition without an index for rare, and would read and sort the whole table.
   const filtersInOrder = order !== undefined && isOrdered && where.some(({ field }) => field !== order.field);
-  if (!isOrdered && tries.length <= 1 && where.length > 0) {
+  if (where.length > 0 && (isOrdered ? order === undefined && tries.length === 0 : tries.length <= 1)) {
     // There is only one way. A try still tells whether that way is long.
-    const [attempt = amongFew(matching({ table, where: [] }), query, COLUMNS)] = tries;
+    const [
+      attempt = isOrdered ? alongOrder(query) : amongFew(matching({ table, where: [] }), query, COLUMNS),
+    ] = tries;
     const { sql, parameters, rows } = attempt(MANY_ROWS + offset + limit);
     const few = await session.query<Row & { readonly complete: boolean }>(sql, parameters);
     if (few[0]!.complete) return few.filter(({ key }) => key !== null);
@@ -107,7 +109,7 @@ export async function countRows(session: Session, filter: Search, hasIndex: HasI
   if (isExact(best, filter)) {
     const { select, parameters } = sourceOf(best, filter);
     const [row] = await session.query<{ count: string }>(
-      `SELECT count(*) FROM (${select("")}) found`,
+      `SELECT count(*) FROM (${select((all) => all)}) found`,
       parameters,
     );
     return Number(row!.count);
@@ -211,7 +213,7 @@ function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Tr
 /** Returns the rows that meet a condition with an index. */
 function matching(filter: DbFilter): Source {
   const { from, sql, parameters } = lookUp(NARROW_RANGES, filter, () => true);
-  return { select: (limit) => `SELECT * FROM ${from} WHERE ${sql} ${limit}`, parameters };
+  return { select: (limit) => limit(`SELECT * FROM ${from} WHERE ${sql}`), parameters };
 }
 
 /** Searches among the rows that meet some of the conditions. It is complete if those are few. */
@@ -219,7 +221,7 @@ function amongFew(source: Source, rest: Search, columns: string): Try {
   const { sql: outer, parameters } = filterOf(source, rest);
   const page = withinBytes(`SELECT ${columns} FROM met WHERE complete AND ${ALIVE} AND ${outer}`, rest.bytes);
   return (rows) => ({
-    sql: `WITH met AS MATERIALIZED (${source.select(hiddenLimit(rows))})
+    sql: `WITH met AS MATERIALIZED (${source.select(limitOf(rows))})
       SELECT complete, page.* FROM (SELECT count(*) < ${rows} AS complete FROM met) counted
       LEFT JOIN LATERAL (${page}) page ON true`,
     parameters,
@@ -229,13 +231,9 @@ function amongFew(source: Source, rest: Search, columns: string): Try {
 
 /** Reads along the index of the query's order, or along that of the keys. */
 function alongOrder(query: DbQuery): Try {
-  const { table, where, order, after, limit } = query;
-  const own = (condition: DbCondition) => narrowsOrder(condition, order);
-  const { sql, parameters } = searchSql(DIALECT, { table, order, after, where: where.filter(own), limit });
-  return inOrder(
-    { select: (limit) => `SELECT * FROM muon_kv WHERE ${sql.replace(/LIMIT \d+$/, limit)}`, parameters },
-    { ...query, where: where.filter((condition) => !own(condition)) },
-  );
+  const condition = query.where.find((one) => narrowsOrder(one, query.order));
+  const where = query.where.filter((other) => other !== condition);
+  return inOrder(walkOf({ ...query, condition }), { ...query, where });
 }
 
 /** Reads the next rows of a source that is in the order of the query. It is complete if they fill the page, or are the last. */
@@ -251,7 +249,7 @@ function inOrder(source: Source, { table, where, has, offset = 0, limit, bytes }
     const rows = most + 2 * (offset + limit);
     // The server reads only as much of `next` as is asked for.
     const sql = `WITH next AS MATERIALIZED (
-        ${source.select(hiddenLimit(rows))}
+        ${source.select(limitOf(rows))}
       ), page AS MATERIALIZED (${page})
       SELECT complete, page.* FROM (
         SELECT CASE WHEN count(*) = ${Number(limit)} OR ${hasBytes} THEN true

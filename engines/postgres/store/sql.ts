@@ -49,7 +49,12 @@ export const ADD_HEAD: string = `INSERT INTO muon_kv_head
   SELECT CASE WHEN to_regproc('muon_kv_write') IS NULL THEN 1 ELSE ${VERSION} END, (SELECT greatest(max(revision), 0) FROM muon_kv)
   WHERE NOT EXISTS (TABLE muon_kv_head)`;
 
-/** The tables of a new store, and the functions for queries. */
+/**
+ * The tables of a new store, and the functions for queries.
+ *
+ * `muon_kv_text` is strict, so an index has a deleted row at a place of its own, which no search reads. An index must not leave
+ * such rows out by its condition: some statements of earlier releases would then not match the index, and read the whole table.
+ */
 const TABLES = `
 CREATE TABLE IF NOT EXISTS muon_kv_head AS SELECT ${VERSION} AS version, 0::bigint AS revision;
 ALTER TABLE muon_kv_head REPLICA IDENTITY FULL;
@@ -67,7 +72,7 @@ BEGIN
 EXCEPTION WHEN data_exception THEN RETURN '-Infinity';
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_kv_text(value bytea, field text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
+CREATE OR REPLACE FUNCTION muon_kv_text(value bytea, field text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
 DECLARE part jsonb;
 BEGIN
   part := convert_from(value, 'UTF8')::jsonb -> field;
@@ -131,7 +136,7 @@ const SWEEP_ROW = `IF step.deleted THEN DELETE FROM muon_kv WHERE key = step.key
  *
  * Earlier releases do not know this function, so they never replace it. It is no overload: they look `muon_kv_write` up by name.
  */
-export const APPLY: string = `
+const APPLY = `
 CREATE OR REPLACE FUNCTION muon_kv_apply(commits jsonb, sweep_from float8) RETURNS SETOF bigint LANGUAGE plpgsql
 ${COMMITS}
   IF sweep_from IS NULL THEN RETURN; END IF;
@@ -148,6 +153,9 @@ ${COMMITS}
     RETURN NEXT floor(extract(epoch FROM reached) * 1000);
   END;
 END $$;`;
+
+/** Updates the functions of an earlier release. The indexes stay valid, because only deleted rows get another place. */
+export const UPDATE_FUNCTIONS: string = `${APPLY} ALTER FUNCTION muon_kv_text(bytea, text) STRICT`;
 
 /**
  * Returns the statements that create what is missing of a store. They keep all rows.
