@@ -80,6 +80,8 @@ export function serveBun(options: HostOptions, { clock }: { readonly clock: Cloc
         data.protocol.socket(opened, data.peer);
       },
       message: ({ data }, message) => data instanceof BunSocket && data.receive(message),
+      ping: ({ data }) => data instanceof BunSocket && data.countFrame(),
+      pong: ({ data }) => data instanceof BunSocket && data.countFrame(),
       drain: ({ data }) => data instanceof BunSocket && data.drained(),
       close: ({ data }, code, reason) => data instanceof BunSocket && data.end(code, reason),
     },
@@ -127,6 +129,8 @@ export class BunSocket extends EventSocket implements MessageSocket {
   readonly protocol: string;
   readonly copies = true;
   readonly closesEarly = true;
+  /** Number of messages, pings and pongs of the client. `undefined`: the application's `idleTimeout` applies instead. */
+  received: number | undefined = 0;
   readonly #socket: NativeSocket;
   #open = true;
   /** Whether this end refused a message and is closing. Later messages are ignored. */
@@ -176,7 +180,12 @@ export class BunSocket extends EventSocket implements MessageSocket {
     this.#socket.terminate();
   }
 
+  countFrame(): void {
+    if (this.received !== undefined) this.received++;
+  }
+
   receive(message: string | Uint8Array): void {
+    this.countFrame();
     if (this.#refused) return;
     if (typeof message === "string" && this.#text) this.tellMessage(utf8(message));
     else if (typeof message === "string") {

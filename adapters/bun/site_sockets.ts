@@ -25,6 +25,10 @@ export class MethodSocket {
   }
 }
 
+function countFrame({ data }: Socket): void {
+  if (data instanceof BunSocket) data.countFrame();
+}
+
 /** The WebSockets of one server. */
 export class SiteSockets {
   /** The option `websocket` of `Bun.serve`. */
@@ -45,7 +49,11 @@ export class SiteSockets {
       maxPayloadLength: Math.max(maxPayloadLength, maxMessage),
       open(socket) {
         const { data } = socket;
-        if (data instanceof MethodSocket) return data.open(socket.data = new BunSocket(socket, data));
+        if (data instanceof MethodSocket) {
+          const opened = socket.data = new BunSocket(socket, data);
+          if (app.idleTimeout !== undefined) opened.received = undefined;
+          return data.open(opened);
+        }
         if (app.message === undefined) {
           return socket.close(1011, "the site needs the option websocket of defineWeb");
         }
@@ -67,8 +75,8 @@ export class SiteSockets {
           ? socket.data.end(code, reason)
           : app.close?.(socket, code, reason);
       },
-      ping: (socket, data) => ofApp.has(socket) ? app.ping?.(socket, data) : undefined,
-      pong: (socket, data) => ofApp.has(socket) ? app.pong?.(socket, data) : undefined,
+      ping: (socket, data) => ofApp.has(socket) ? app.ping?.(socket, data) : countFrame(socket),
+      pong: (socket, data) => ofApp.has(socket) ? app.pong?.(socket, data) : countFrame(socket),
     };
   }
 

@@ -112,7 +112,13 @@ export class Upgrades {
       sockets.removeAllListeners("headers")
         .on("headers", (lines) => headers?.forEach((value, name) => lines.push(`${name}: ${value}`)));
       sockets.handleUpgrade(message, socket, head as Buffer, (accepted) => {
-        opened(new WsSocket(accepted, { copies: false, maxMessage, text }));
+        const wrapped = new WsSocket(accepted, { copies: false, maxMessage, text });
+        if (text) {
+          // Count chunks, not frames: a large message on a slow line may take minutes.
+          wrapped.received = 0;
+          socket.on("data", () => wrapped.received!++);
+        }
+        opened(wrapped);
         socket.resume();
       });
     }, (error) => {

@@ -18,6 +18,8 @@ const ABNORMAL = 1006;
 /** A WebSocket of npm `ws`. */
 export class WsSocket extends EventSocket implements MessageSocket {
   readonly protocol: string;
+  /** Number of chunks that have arrived from a method's client. @default {they are not counted} */
+  received: number | undefined;
   readonly #socket: WebSocket;
   readonly #connection: Socket | undefined;
   readonly #masks: boolean;

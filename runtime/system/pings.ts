@@ -1,5 +1,5 @@
 /**
- * The pings that keep a method's quiet WebSocket open behind a proxy.
+ * The pings that keep a method's quiet WebSocket open behind a proxy, and show whether its client is still there.
  *
  * @module
  */
@@ -14,6 +14,12 @@ export const DENO_IDLE_TIMEOUT = 50;
 
 /** A WebSocket that a server has accepted. */
 export interface PingableSocket extends MessageSocket {
-  /** Sends a ping. The client need not answer. @default {the runtime lets no program send a ping} */
+  /** Sends a ping. @default {the runtime lets no program send a ping} */
   readonly ping?: (() => void) | undefined;
+  /**
+   * A number that grows whenever something arrives from the client, also a pong.
+   *
+   * @default {the runtime or the application decides when a client is gone}
+   */
+  readonly received?: number | undefined;
 }

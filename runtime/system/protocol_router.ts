@@ -5,6 +5,7 @@
  */
 
 import { utf8 } from "../util/bytes.ts";
+import { TOKEN_PREFIX } from "../model/typed_socket.ts";
 import { MuonError } from "../model/errors.ts";
 import type { BareAnswer, HostOptions, Peer, Protocol, RequestHead } from "./host.ts";
 import type { NativeConnection, NativeOptions } from "./native_server.ts";
@@ -248,7 +249,9 @@ export function asksForSocket(head: RequestHead): boolean {
 /** Returns the subprotocols of a `Sec-WebSocket-Protocol` header. Clients separate them with or without a space. */
 export function subprotocols(header: string | null): readonly string[] {
   if (header === null) return [];
-  return header.split(",").map((name) => name.trim()).filter((name) => name !== "");
+  return header.split(",").map((name) => name.trim())
+    // The token of a typed client is no subprotocol that an error may repeat.
+    .filter((name) => name !== "" && !name.startsWith(TOKEN_PREFIX));
 }
 
 function refusal(status: number, error: MuonError): Refusal {

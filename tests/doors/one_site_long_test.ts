@@ -42,6 +42,7 @@ async function buildSite(project: Project, { isNative = false } = {}): Promise<v
   await project.write(
     "old/index.html",
     (await readFile(join(project.folder, "index.html"), "utf8")).replace(", routes: true", "")
+      .replaceAll(/^.*createSocketClient.*$/gm, "")
       .replace("@muon/muon/browser", join(OLD.folder, "toolkit/browser/mod.ts")),
   );
   await project.sh("node node_modules/vite/bin/vite.js build old --base /old/ --outDir ../www/old");
@@ -153,6 +154,13 @@ async function visit(url: string, project: Project, interruptions: (() => Promis
     replies: ["ada (de): Hallo", "ada (de): Tschüss"],
     code: 1000,
   });
+  const typedTalk =
+    `{ const chat = sockets.chat("Hello"); chat.send("~"); chat.end(); Array.fromAsync(chat) }`;
+  assert.deepEqual(await page.evaluate(typedTalk), ["ada (en): Hello", "ada (en): ~"]);
+  assert.equal(
+    await page.evaluate("Array.fromAsync(sockets.report()).catch(({ status }) => status)"),
+    "unauthenticated",
+  );
   await assertMiddlewareGuards(page);
   assert.equal(await requestForMe(page), "GET /me");
 

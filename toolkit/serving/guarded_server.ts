@@ -16,6 +16,7 @@ import type {
   BareAnswer,
   BareRequest,
   MessageSocket,
+  Protocol,
   ProxyAnswer,
   RequestHead,
 } from "../../runtime/system/host.ts";
@@ -26,6 +27,8 @@ import { checkedOption, OptionError } from "../../runtime/config/option_error.ts
 import { Guard, type GuardedRequest, type GuardOptions } from "./guard.ts";
 import type { Ops } from "./ops.ts";
 import { LOGGED } from "../../web/gateway/outside_error.ts";
+import { offersTypedSocket } from "../../web/calls/typed_socket.ts";
+import { TYPED_SOCKET } from "../../runtime/model/typed_socket.ts";
 import { pathOf } from "../../runtime/rest/front_door.ts";
 import { asksForReadiness, readinessAnswer } from "../../runtime/rest/readiness_probe.ts";
 import { responseOf } from "../../runtime/system/response.ts";
@@ -82,22 +85,27 @@ export interface Section extends Handlers, Pick<GuardOptions, "origins" | "types
  */
 export async function serveGuarded(
   line: Pick<CommandLine, "system" | "options" | "tlsEnabled"> & Partial<Pick<CommandLine, "log">>,
-  { address, addressFlag, sockets, section, ops, limits = LIMITS, ...who }: GuardOptions & Handlers & {
-    readonly address: string;
-    /** The flag that sets the address, for errors. @default {`--NAME_address`} */
-    readonly addressFlag?: string;
-    /** Limits for connections, and for the time that a request takes to arrive. @default {LIMITS} */
-    readonly limits?: Limits;
-    /** Adds the paths for operators, which need no token, and counts the requests. */
-    readonly ops?: Ops;
-    /** Serves some paths with other rules. */
-    readonly section?: Section | undefined;
-    /** Takes WebSockets of text. */
-    readonly sockets?: {
-      takesSocket(path: string): boolean;
-      socket(socket: MessageSocket, peer: Peer, head: RequestHead): void;
-    };
-  },
+  { address, addressFlag, sockets, hasTypedSockets, section, ops, limits = LIMITS, ...who }:
+    & GuardOptions
+    & Handlers
+    & {
+      readonly address: string;
+      /** The flag that sets the address, for errors. @default {`--NAME_address`} */
+      readonly addressFlag?: string;
+      /** Limits for connections, and for the time that a request takes to arrive. @default {LIMITS} */
+      readonly limits?: Limits;
+      /** Adds the paths for operators, which need no token, and counts the requests. */
+      readonly ops?: Ops;
+      /** Serves some paths with other rules. */
+      readonly section?: Section | undefined;
+      /** Takes WebSockets of text. */
+      readonly sockets?: {
+        takesSocket(path: string): boolean;
+        socket(socket: MessageSocket, peer: Peer, head: RequestHead): void;
+      };
+      /** Whether `sockets` also serves the browser's typed client. @default {false} */
+      readonly hasTypedSockets?: boolean;
+    },
 ): Promise<GuardedServer> {
   const { name, hosts = [] } = who;
   const { system: { platform }, log } = line;
@@ -156,13 +164,22 @@ export async function serveGuarded(
   if (sockets !== undefined) {
     // These sockets do not come through a door.
     const guard = new Guard({ ...rules, door: undefined });
-    host.mount({
+    const plain: Protocol = {
       name,
       subprotocol: "json",
       text: true,
       matches: (head) => guard.refuse(requestOf(head)) === undefined && sockets.takesSocket(head.path),
       socket: (socket, peer, head) => sockets.socket(socket, peer, head!),
-    });
+    };
+    if (hasTypedSockets) {
+      const isTyped = (head: RequestHead): boolean => offersTypedSocket({ get: (name) => head.header(name) });
+      host.mount({
+        ...plain,
+        subprotocol: TYPED_SOCKET,
+        matches: (head) => isTyped(head) && plain.matches(head),
+      });
+    }
+    host.mount(plain);
   }
   return {
     url: `${tls === undefined ? "http" : "https"}://${host.addresses[0]}`,

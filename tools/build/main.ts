@@ -52,7 +52,12 @@ const STARTS = [
 ];
 
 /** These entries share no chunks with the library, which a page would have to load whole. */
-const BROWSER = ["web/client/mod.js", "web/client/queries.js", "decorators/contract.js"];
+const BROWSER = [
+  "web/client/mod.js",
+  "web/client/queries.js",
+  "web/client/sockets.js",
+  "decorators/contract.js",
+];
 
 /** Is bundled, so that the packed package need not depend on it: see `prepack` in `npm/lifecycle.mjs`. */
 const CBOR_X = join(ROOT, "node_modules", "cbor-x");

@@ -8,7 +8,7 @@ import type { Clock } from "../../plugin.ts";
 import { type Recheck, repeatCheck } from "../../runtime/server/rechecks.ts";
 import { errorText } from "../../runtime/rest/errors.ts";
 import type { PingableSocket } from "../../runtime/system/pings.ts";
-import { utf8 } from "../../runtime/util/bytes.ts";
+import { closeWithError, POLICY_VIOLATION } from "./socket_errors.ts";
 
 /**
  * Returns a socket that repeats a check while it is open. A refusal is its last message. Nothing passes after that, even
@@ -24,12 +24,14 @@ export function checkedSocket(socket: PingableSocket, clock: Clock, check: Reche
     get copies(): boolean {
       return socket.copies;
     },
+    get received(): number | undefined {
+      return socket.received;
+    },
     listen(events) {
       const checks = repeatCheck(clock, check, (error) => {
         isRefused = true;
-        socket.send(utf8(`{"error":${errorText(error)}}`));
-        socket.close(1008);
-        events.close(1008, "");
+        closeWithError(socket, errorText(error), POLICY_VIOLATION);
+        events.close(POLICY_VIOLATION, "");
       });
       socket.listen({
         message(data) {

@@ -82,6 +82,15 @@ export function withProgress(
   return new ErrorWithFacts(error, { notProcessed, ...idempotent && { idempotent } });
 }
 
+/**
+ * As {@link withProgress}, for a WebSocket. If the call has reached no node, the error says so, and the client sends its items
+ * again on its next socket.
+ */
+export function withSocketProgress(error: MuonError, call: BrowserCall, original: Progress): MuonError {
+  if (original.answered || !original.notProcessed) return withProgress(error, call, original);
+  return new ErrorWithFacts(error, { notProcessed: true, ...isInterruption(error) && { repeat: "later" } });
+}
+
 function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: Progress): boolean {
   if (!answered) return notProcessed;
   const started = trailer.get(HANDLER_STARTED);

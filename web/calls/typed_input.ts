@@ -68,6 +68,32 @@ export function typedInput(
   return tag(declared === undefined && fields.length === 0 ? undefined : Object.fromEntries(fields));
 }
 
+/**
+ * Returns an item that the typed client has sent over a WebSocket, with tags.
+ *
+ * @throws {MuonError} `invalid_argument` if the item has other values than the path, or the socket's URL has a query.
+ */
+export function typedItem(
+  { path = {}, query = "", body }: RequestParts,
+  how: Reading & Pick<InputTarget, "hasOneSpelling">,
+): unknown {
+  // A guard may have read the query, whose fields replace those of a plain message.
+  if (query !== "") throw refusal("invalid_argument", "the URL of a typed WebSocket must have no query");
+  const item = untagged(decoded(body!.bytes, how));
+  if (Object.keys(path).length === 0) return tag(item);
+  if (!isPlain(item)) {
+    throw refusal("invalid_argument", "an item must be an object with the fields of the path");
+  }
+  const rest = new Map(Object.entries(item));
+  const inPath = Object.entries(path).map(([name, text]) =>
+    pathField(rest.has(name) ? name : how.shape.nameOf(name), text, rest)
+  );
+  const fields = [...inPath, ...rest];
+  checkEachOnce(fields, how);
+  if (how.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, how.shape);
+  return tag(Object.fromEntries(fields));
+}
+
 function pathField(name: string, text: string, noted: Map<string, unknown>): Field {
   const field = urlField(name, [text], noted);
   if (Array.isArray(field[1]) || isPlain(field[1])) {

@@ -11,7 +11,7 @@ export type {
   MayFailWith,
   SafeResult,
 } from "../../runtime/model/declared_errors.ts";
-export type { Returned } from "../../runtime/model/schema/input.ts";
+export type { Returned, Sendable, SentAs } from "../../runtime/model/schema/input.ts";
 export type { Status } from "../../runtime/model/status.ts";
 export type {
   DeclaredIn,
@@ -23,4 +23,4 @@ export type {
   QueryOptions,
 } from "./query_types.ts";
 export type { CallError, CallErrorOptions } from "./response.ts";
-export type { Remote, Result } from "./types.ts";
+export type { CallOptions, ClientOptions, Remote, Result, Stream } from "./types.ts";

@@ -8,6 +8,7 @@ import { RESERVED_MEMBERS, TYPED_CALL_HEADER } from "../../runtime/model/call.ts
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../runtime/model/idempotency.ts";
 import { encodeEventId, isEventId, LAST_EVENT_ID } from "../../runtime/model/resume.ts";
+import { checkOptions } from "./options.ts";
 import { type Opened, reopening } from "./reopen.ts";
 import { CallError, headerOf, isStream, sendable, silenceError, TOLD } from "./response.ts";
 import { atRoutes, type Open, openResponse, type RouteList, type Send } from "./route_calls.ts";
@@ -114,13 +115,6 @@ interface Call extends CallOptions {
   readonly input: unknown;
   /** The options as they were given. */
   readonly own: CallOptions;
-}
-
-function checkOptions(options: unknown, names: readonly string[]): void {
-  const wrong = typeof options === "object"
-    ? Object.keys(options ?? {}).find((key) => !names.includes(key))
-    : `${options}`;
-  if (wrong !== undefined) throw new TypeError(`"${wrong}" is none of the options ${names.join(", ")}`);
 }
 
 /** Only the response says whether a method streams, so the result is both a promise and a stream. */

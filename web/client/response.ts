@@ -174,7 +174,8 @@ function typeOf(response: Response): string | undefined {
   return headerOf(response, "content-type")?.split(";")[0];
 }
 
-function valueOf(text: string, needsMark?: boolean): unknown {
+/** Reads an output that is tagged JSON. */
+export function valueOf(text: string, needsMark?: boolean): unknown {
   // The dates of a plain response would be texts.
   if (needsMark && text[0] !== TYPED_OUTPUT_MARK) {
     throw new CallError("internal", "the response is not from typedCalls");
@@ -186,12 +187,13 @@ function valueOf(text: string, needsMark?: boolean): unknown {
   }
 }
 
-function unreadable(cause?: unknown): CallError {
+/** Creates the error for a response that is malformed. */
+export function unreadable(cause?: unknown): CallError {
   return new CallError("internal", "the response cannot be read", { cause });
 }
 
 /** Returns `undefined` if the text is not an error of the gateway. */
-function errorOf(text: string): CallError | undefined {
+export function errorOf(text: string): CallError | undefined {
   try {
     const sent = JSON.parse(text);
     if (!STATUSES.includes(sent.status) || typeof sent.detail !== "string") return undefined;

@@ -102,7 +102,7 @@ export interface Stream<T> extends AsyncIterable<T> {
 /** Typed client of a service class. It needs only an `import type` of the class. */
 export type Client<T> = { readonly [K in keyof T & string]: Remote<T[K]> };
 
-/** A service method as the client has it. A browser cannot call a method that takes a stream. */
+/** A service method as the client has it. A method that takes a stream needs `createSocketClient`. */
 export type Remote<F> = F extends (...parameters: infer A) => infer R
   ? A extends [] ? (input?: void, options?: CallOptions) => Result<R>
   : F extends (input: infer P, ctx: never) => unknown ? (

@@ -7,6 +7,7 @@
 import { MuonError } from "../../runtime/model/errors.ts";
 import { readRequestBody } from "../../runtime/rest/body.ts";
 import { headersWithCookieToken, requestWithCookieToken } from "../../runtime/rest/cookie_token.ts";
+import { errorText } from "../../runtime/rest/errors.ts";
 import { textOf } from "../../runtime/rest/field_value.ts";
 import { readFields } from "../../runtime/rest/fields.ts";
 import { type Answer, checkHostAndOrigin, type Visit } from "../../runtime/rest/front_door.ts";
@@ -15,7 +16,13 @@ import { refuse, RestServer, ROUTES_ONLY, withoutInternal } from "../../runtime/
 import { alwaysReconnects } from "../../runtime/rest/route_events.ts";
 import type { RouteMatch } from "../../runtime/rest/route_table.ts";
 import { pageHeaders } from "../../runtime/system/cors.ts";
-import type { BareAnswer, BareRequest, MessageSocket, RequestHead } from "../../runtime/system/host.ts";
+import type {
+  BareAnswer,
+  BareHeaders,
+  BareRequest,
+  MessageSocket,
+  RequestHead,
+} from "../../runtime/system/host.ts";
 import { subprotocols } from "../../runtime/system/protocol_router.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import { CallHeaders } from "../../runtime/transport/http/headers.ts";
@@ -27,6 +34,17 @@ import { MethodRouter } from "../calls/router.ts";
 import { serveSocket, type SocketCall, wantsSocket } from "../calls/sockets.ts";
 import { callStyleOf, queryOf } from "../calls/typed_call.ts";
 import { withRoomForBase64 } from "../calls/typed_client.ts";
+import {
+  checkMeantMethod,
+  headersWithSocketToken,
+  isRefusedOverSocket,
+  isTypedSocket,
+  offersTypedSocket,
+  openingTypedSocket,
+  PROTOCOL_HEADER,
+  refusalOverSocket,
+} from "../calls/typed_socket.ts";
+import { calledByName } from "../routing/by_name.ts";
 import { typedCalls } from "../handlers/typed_calls.ts";
 import { type Passed, pathsOfHandler, type Unrouted } from "../routing/handler.ts";
 import { withDownloadPolicy } from "../routing/page_policy.ts";
@@ -82,6 +100,9 @@ export class Dispatcher {
   answer(request: BareRequest, arrival: ApiArrival): Answer {
     const { reconnectStreams, errorAnswer } = this.settings;
     let answer = this.#dispatch(request, arrival);
+    if (arrival.isUpgrade && isRefusedOverSocket(request, this.settings.cors)) {
+      return andThen(answer, (final) => final.error ? refusalOverSocket(errorText(final.error)) : final);
+    }
     if (reconnectStreams) answer = withRetryForEventSource(answer, request);
     if (errorAnswer === undefined) return answer;
     return andThen(answer, (final) => final.error === undefined ? final : errorAnswer(final, request));
@@ -180,8 +201,9 @@ export class Dispatcher {
     }
     const head = headOf(visit.request);
     const { admitted, serve } = this.socket(head, match, visit);
-    const offersJson = subprotocols(head.header("sec-websocket-protocol")).includes("json");
-    const headers: BareAnswer["headers"] = offersJson ? { "sec-websocket-protocol": "json" } : {};
+    if (isTypedSocket(visit.request)) return admitted.then(() => openingTypedSocket(serve));
+    const offersJson = subprotocols(head.header(PROTOCOL_HEADER)).includes("json");
+    const headers: BareAnswer["headers"] = offersJson ? { [PROTOCOL_HEADER]: "json" } : {};
     return admitted.then(() => ({ status: 101, headers, body: null, opened: serve }));
   }
 
@@ -193,16 +215,21 @@ export class Dispatcher {
   ): { readonly admitted: Promise<unknown>; serve(socket: MessageSocket): void } {
     const { backend, clock, limits, readsQueryToken } = this.settings;
     const head = readsQueryToken ? headWithToken(sent, target) : sent;
-    const headers = headersWithCookieToken({
+    const sentHeaders: BareHeaders = {
       get: (name) => head.header(name),
       forEach: head.forEach?.bind(head) ?? ((told) => {
         for (const name of SOCKET_METADATA) if (head.header(name) !== null) told(head.header(name)!, name);
       }),
-    }, page);
+    };
+    const isTyped = offersTypedSocket(sentHeaders);
+    const headers = headersWithCookieToken(headersWithSocketToken(sentHeaders) ?? sentHeaders, page);
     const given = new CallHeaders(headers);
-    const passed = new Promise<Passed>((resolve) => resolve(this.#admit({ headers }, arrival, target)));
+    const passed = new Promise<Passed>((resolve) => {
+      if (isTyped) checkMeantMethod(headers, target);
+      resolve(this.#admit({ headers }, arrival, target));
+    });
     const admitted = passed.then(async ({ added, without }) => ({
-      target: await backend.choose(target),
+      target: isTyped ? calledByName(await backend.choose(target), "browser") : await backend.choose(target),
       metadata: withoutInternal(given.metadata(limits.maxMetadata), without).with(added),
       peer: arrival.peer,
     }));
@@ -212,7 +239,7 @@ export class Dispatcher {
     const begun = Promise.withResolvers<SocketCall>();
     const ended = begun.promise.then((one) => one.signal.aborted ? undefined : backend.acceptSocket(one));
     const call = (one: SocketCall): Promise<void> => (begun.resolve(one), ended);
-    const how = { call, clock, limits, parameters, query, admitted };
+    const how = { call, clock, limits, parameters, query, isTyped, admitted };
     return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), how) };
   }
 

@@ -20,7 +20,7 @@ import { isStream, single } from "../../runtime/util/async.ts";
 import { MappedStream } from "../../runtime/util/map_stream.ts";
 import { errorForOutside, LOGGED } from "./outside_error.ts";
 import { RETRY_AFTER } from "../routing/absences.ts";
-import { taggedJson, withProgress } from "../calls/typed_client.ts";
+import { taggedJson, withProgress, withSocketProgress } from "../calls/typed_client.ts";
 import { askingForJson, jsonOfOutput } from "./json_outputs.ts";
 import type { Forward } from "./queued_calls.ts";
 import { type ExposedMethod, takesStream } from "../routing/routes.ts";
@@ -157,9 +157,10 @@ function isAway(thrown: unknown): boolean {
 export function socketForwarder(options: ForwardOptions): (call: SocketCall) => Promise<void> {
   const { mesh, streams, limits = LIMITS } = options;
   const [json, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
+  const tagged = taggedJson(limits);
   return async ({ target, metadata, input, signal, send }) => {
     const decode = (bytes: Uint8Array): unknown =>
-      withNativeTypes(Shape.of(target.input), json.decode(bytes));
+      target.tagged ? tagged.decode(bytes) : withNativeTypes(Shape.of(target.input), json.decode(bytes));
     const stopped = new AbortController();
     const call = {};
     streams?.add(call, streamOf(target, () => stopped.abort(leftEndless())));
@@ -169,15 +170,20 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
       ...streams && target.endless && READER_REOPENS,
       ...patienceFor(target),
       ...target.weights && { weights: target.weights },
-      ...askingForJson(mesh),
+      ...!target.tagged && askingForJson(mesh),
     };
     try {
       const value = input instanceof Uint8Array ? decode(input) : new MappedStream(input, decode);
       for await (const item of mesh.call(target.service, target.endpoint, value, how)) {
-        if (item !== undefined) await send(jsonOfOutput(item, outputs));
+        if (target.tagged) await send(jsonOfOutput(item, tagged));
+        else if (item !== undefined) await send(jsonOfOutput(item, outputs));
       }
     } catch (error) {
-      throw loggedForOutside(stopped.signal.reason ?? error, { ...options, target });
+      const thrown = stopped.signal.reason ?? error;
+      const visible = loggedForOutside(thrown, { ...options, target });
+      throw target.tagged
+        ? withSocketProgress(visible, { target, metadata }, MuonError.from(thrown))
+        : visible;
     } finally {
       streams?.delete(call);
     }

@@ -19,9 +19,14 @@ export interface Passage {
 }
 
 /** Returns the passage of a WebSocket, which the middleware sees with the HTTP method of its route. */
-export function socketPassage(request: Request, method: string): Passage {
+export function socketPassage(
+  request: Request,
+  method: string,
+  shownHeaders: Headers = request.headers,
+): Passage {
+  const isUnchanged = method === request.method && shownHeaders === request.headers;
   return {
-    shown: method === request.method ? request : rebuilt(request, { method, body: null }),
+    shown: isUnchanged ? request : rebuilt(request, { method, headers: shownHeaders, body: null }),
     forDoor: ({ url, headers }) => rebuilt(request, { url, method: "GET", headers, body: null }),
   };
 }

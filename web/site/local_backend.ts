@@ -7,6 +7,7 @@
 import { joinMarshals, type Marshal, typeOf } from "../../runtime/codec/codec.ts";
 import { onDroppedKey } from "../../runtime/codec/dropped_keys.ts";
 import type { EndpointDefinition, ServiceDefinition } from "../../runtime/model/definition.ts";
+import { Metadata } from "../../runtime/model/metadata.ts";
 import type { ServiceRecord } from "../../runtime/model/record/record.ts";
 import { type AnySchema, jsonSchema } from "../../runtime/model/schema/schema.ts";
 import { errorForOutside } from "../../runtime/rest/outside_error.ts";
@@ -16,7 +17,6 @@ import { endpointMetadata } from "../../runtime/server/records.ts";
 import type { Exposure } from "../routing/exposure.ts";
 import type { MuonError } from "../../runtime/model/errors.ts";
 import { withoutInternal } from "../../runtime/rest/rest_server.ts";
-import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { IncomingCall } from "../../runtime/transport/transport.ts";
 import type { Backend } from "../calls/backend.ts";
 import { taggedJson, withProgress } from "../calls/typed_client.ts";
@@ -56,6 +56,11 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
     typeOf(schema)?.marshal(JSON_TYPE, tagged, onDroppedKey(definitions.get(record), log)) ?? tagged;
   // Only for methods that are used: an isolate would otherwise convert every schema for its first request.
   const prepared = new Map<ExposedMethod["method"], ExposedMethod>();
+  const settingsFor: NonNullable<Backend["settingsFor"]> = (target) => {
+    const typed = target.tagged ? endpointOf(target) : undefined;
+    const marshal = typed && joinMarshals(taggedFor(typed.input, target), taggedFor(typed.output, target));
+    return { marshal, shown: shownFor(target) };
+  };
   return {
     routes,
     catalog: {
@@ -71,17 +76,15 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
       }
       return found;
     },
-    settingsFor(target) {
-      const typed = target.tagged ? endpointOf(target) : undefined;
-      const marshal = typed && joinMarshals(taggedFor(typed.input, target), taggedFor(typed.output, target));
-      return { marshal, shown: shownFor(target) };
-    },
+    settingsFor,
     accept,
     acceptSocket: (call) =>
       new Promise((resolve, reject) => {
-        const fail = (error: MuonError): void =>
-          reject(errorForOutside(error, call.target.service, { isReply: true }));
-        accept(incomingOf(call, (error) => error === undefined ? resolve() : fail(error)));
+        const { marshal } = settingsFor(call.target);
+        accept(incomingOf(call, marshal, (error, trailer = Metadata.EMPTY) => {
+          if (error === undefined) resolve();
+          else reject(shownFor(call.target)({ error, trailer }, call).error);
+        }));
       }),
   };
 }
@@ -111,7 +114,15 @@ function prepare(
   };
 }
 
-function shownFor(target: ExposedMethod): HttpCall["shown"] {
+/** An error with its trailer. */
+interface Failure {
+  readonly error: MuonError;
+  readonly trailer: Metadata;
+}
+
+function shownFor(
+  target: ExposedMethod,
+): (failure: Failure, call: { readonly metadata: Metadata }) => Failure {
   return ({ error, trailer }, { metadata }) => {
     const outside = errorForOutside(error, target.service, { isReply: true });
     const progress = { trailer, id: error.id, answered: true, notProcessed: error.notProcessed };
@@ -125,13 +136,14 @@ function shownFor(target: ExposedMethod): HttpCall["shown"] {
 /** Returns a call over a WebSocket as the server takes it. The server calls `stop` when the caller's permission ends. */
 function incomingOf(
   { target: { service, endpoint }, metadata, peer, input, signal, send }: SocketCall,
-  ended: (error?: MuonError) => void,
+  marshal: Marshal | undefined,
+  ended: (error?: MuonError, trailer?: Metadata) => void,
 ): IncomingCall & { stop(error: MuonError): void } {
   const handler = new AbortController();
   let isOver = false;
-  const end = (error?: MuonError): void => {
+  const end = (error?: MuonError, trailer?: Metadata): void => {
     isOver = true;
-    ended(error);
+    ended(error, trailer);
   };
   async function* messages(): AsyncGenerator<Uint8Array, void> {
     for await (const message of input instanceof Uint8Array ? [input] : input) {
@@ -144,6 +156,7 @@ function incomingOf(
   const call: ReturnType<typeof incomingOf> = {
     head: { service, endpoint, metadata, contentType: JSON_TYPE, timeout: 0, idempotent: false },
     peer,
+    marshal,
     body: input instanceof Uint8Array ? input : undefined,
     messages: messages(),
     hidesUnknownErrors: true,

@@ -19,6 +19,7 @@ import { responseOf } from "../../runtime/system/response.ts";
 import { isPromise } from "../../runtime/util/async.ts";
 import type { RouteFinder } from "../calls/router.ts";
 import { wantsSocket } from "../calls/sockets.ts";
+import { headersWithSocketToken, isRefusedOverSocket, refusalOverSocket } from "../calls/typed_socket.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import { forwardedAddress } from "../access/client_address.ts";
 import { spellingOf } from "../static/spelling.ts";
@@ -99,6 +100,8 @@ export class Middleware {
       const visit = { request: sent, path: pathOf(sent), headers: corsFor(sent) };
       return { response: responseOf(refuseAstray(visit, router)) };
     }
+    // Read now: Deno forgets the headers of a request that a route has upgraded.
+    const refusesOverSocket = arrival.isUpgrade && isRefusedOverSocket(sent, this.#options.cors);
     const delivery = { isHttps: this.#isForwardedHttps(sent), isNative: arrival.connection !== undefined };
     // The port responds itself to a method that no `Request` can have.
     let request = isWebRequest(sent) ? undefined : this.#requests.of(sent, delivery);
@@ -136,6 +139,11 @@ export class Middleware {
       forRoutes.onResponse?.(response?.status ?? 500);
     }
     const { answer } = handler;
+    if (refusesOverSocket && response.status >= 300) {
+      const refused = await forTypedClient(response, pathOf(request), { stage: "in middleware" });
+      const upgrade = refusalOverSocket(await refused.text());
+      return { response: responseOf({ ...upgrade, status: 204 }), upgrade };
+    }
     if (call && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
       return { response: await forTypedClient(response, pathOf(request), call) };
     }
@@ -195,7 +203,8 @@ export class Middleware {
     const imitated = mayBeByName ? imitation(request, this.#options) : undefined;
     if (imitated !== undefined || !wantsSocket(request)) return imitated;
     const target = router.match(request, routeAt)?.target;
-    return target && socketPassage(request, target.route?.method ?? "POST");
+    return target &&
+      socketPassage(request, target.route?.method ?? "POST", headersWithSocketToken(request.headers));
   }
 
   /**

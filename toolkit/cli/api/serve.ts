@@ -202,6 +202,7 @@ async function start(
       hasApp: false,
       ...needs,
       sockets: gateway,
+      hasTypedSockets: true,
       isReady: () => routeOf("GET", READINESS) === undefined ? gateway.isReady() : undefined,
       ops,
     });

@@ -17,7 +17,7 @@ const CORE = "muon/inferred";
 /** A program with services imports one of these. */
 const MAIN_ENTRIES = ["muon", "muon/edge"];
 /** A page imports no main entry. */
-const PAGE_ENTRIES = ["muon/contract", "muon/browser", "muon/query"];
+const PAGE_ENTRIES = ["muon/contract", "muon/browser", "muon/browser/sockets", "muon/query"];
 
 /** The companions by the entries that load them. Any other entry exports the few types that it needs itself. */
 export const COMPANIONS: ReadonlyMap<string, string> = new Map([
@@ -25,6 +25,7 @@ export const COMPANIONS: ReadonlyMap<string, string> = new Map([
   ["muon/edge", CORE],
   ["muon/contract", "muon/inferred/contract"],
   ["muon/browser", "muon/inferred/browser"],
+  ["muon/browser/sockets", "muon/inferred/browser"],
   ["muon/query", "muon/inferred/browser"],
   ["muon/os", "muon/inferred/os"],
   ["muon/os/services", "muon/inferred/os"],

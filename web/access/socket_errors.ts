@@ -1,0 +1,31 @@
+/**
+ * How an error ends the WebSocket of a method: as the last message, and with a close code that tells whether to connect again.
+ *
+ * @module
+ */
+
+import { isEndOfEndless } from "../../runtime/model/endless.ts";
+import type { MuonError } from "../../runtime/model/errors.ts";
+import type { MessageSocket } from "../../runtime/system/host.ts";
+import { utf8 } from "../../runtime/util/bytes.ts";
+
+/** The close code after which a client should not connect again with the same credentials. */
+export const POLICY_VIOLATION = 1008;
+const INTERNAL_ERROR = 1011;
+/** The close code after which a client should connect again. */
+const SERVICE_RESTART = 1012;
+
+/** Sends an error, which is given as JSON, and closes the socket. */
+export function closeWithError(socket: MessageSocket, error: string, code: number): void {
+  socket.send(utf8(`{"error":${error}}`));
+  socket.close(code);
+}
+
+/** Returns the close code for the error of a call that the site has admitted. */
+export function closeCodeOf(error: MuonError): number {
+  if (isEndOfEndless(error)) return SERVICE_RESTART;
+  // After a logout, a guard ends the open socket, and `allow` refuses the next socket.
+  const isLoggedOut = error.id === "muon.permission" ||
+    error.id === "muon.auth" && error.status === "unauthenticated";
+  return isLoggedOut ? POLICY_VIOLATION : INTERNAL_ERROR;
+}

@@ -1,0 +1,85 @@
+/**
+ * Reads the subprotocols with which the browser's typed client opens a WebSocket. `runtime/model/typed_socket.ts` describes
+ * them.
+ *
+ * @module
+ */
+
+import { MuonError } from "../../runtime/model/errors.ts";
+import { METHOD_PREFIX, TOKEN_PREFIX, TYPED_SOCKET } from "../../runtime/model/typed_socket.ts";
+import { type Cors, pageHeaders } from "../../runtime/system/cors.ts";
+import type { BareHeaders, BareRequest, MessageSocket, ProxyAnswer } from "../../runtime/system/host.ts";
+import { subprotocols } from "../../runtime/system/protocol_router.ts";
+import type { ExposedMethod } from "../routing/routes.ts";
+import { closeWithError, POLICY_VIOLATION } from "../access/socket_errors.ts";
+import { wantsSocket } from "./sockets.ts";
+
+/** The header in which a client offers subprotocols, and in which the server names its choice. */
+export const PROTOCOL_HEADER = "sec-websocket-protocol";
+
+/** Whether a request is the typed client's request for a WebSocket. */
+export function isTypedSocket(request: BareRequest): boolean {
+  return wantsSocket(request) && offersTypedSocket(request.headers);
+}
+
+/** Whether the headers of a WebSocket's request ask for typed messages. */
+export function offersTypedSocket(headers: Pick<BareHeaders, "get">): boolean {
+  return subprotocols(headers.get(PROTOCOL_HEADER)).includes(TYPED_SOCKET);
+}
+
+/** Returns headers in which the token has moved from the subprotocols to `authorization`; `undefined` if there is none. */
+export function headersWithSocketToken(headers: BareHeaders): Headers | undefined {
+  const token = offeredValue(headers, TOKEN_PREFIX);
+  if (token === undefined) return undefined;
+  const moved = new Headers();
+  headers.forEach((value, name) => name.startsWith(":") || moved.append(name, value));
+  moved.set(PROTOCOL_HEADER, subprotocols(headers.get(PROTOCOL_HEADER)).join(", "));
+  // The error of `Headers` would show the token. What no header can carry is no valid token either.
+  moved.set("authorization", `Bearer ${token.replaceAll(/[^ -~]/g, "?")}`);
+  return moved;
+}
+
+/**
+ * Checks that a path has led to the method that the client means. A value in the path may spell the route of another method.
+ *
+ * @throws {MuonError} `invalid_argument`, if the client has named another method.
+ */
+export function checkMeantMethod(headers: BareHeaders, { service, member, endpoint }: ExposedMethod): void {
+  const meant = offeredValue(headers, METHOD_PREFIX) ?? "";
+  if (meant === `${service}/${member}` || meant === `${service}/${endpoint}`) return;
+  const detail = `this path is not that of ${
+    JSON.stringify(meant.slice(0, 200))
+  }: it leads to another method`;
+  throw new MuonError("invalid_argument", detail, { id: "muon.api", notProcessed: true });
+}
+
+/**
+ * Whether a refusal is sent through the socket instead of as a response. A page cannot read the response to a failed
+ * handshake, and would take a refusal for an outage. A foreign page must not read the refusal, so it gets no socket.
+ */
+export function isRefusedOverSocket(request: BareRequest, cors: Cors): boolean {
+  return isTypedSocket(request) && cors.pageOf(request.method, pageHeaders(request)) !== "foreign";
+}
+
+/** Returns the response that opens a typed socket, and passes that socket to `opened`. */
+export function openingTypedSocket(opened: (socket: MessageSocket) => void): ProxyAnswer {
+  return { status: 101, headers: { [PROTOCOL_HEADER]: TYPED_SOCKET }, body: null, opened };
+}
+
+/** Returns the response that opens a typed socket only to send an error, which is given as JSON. */
+export function refusalOverSocket(error: string): ProxyAnswer {
+  return openingTypedSocket((socket) => {
+    socket.listen({ message() {}, drain() {}, close() {} });
+    closeWithError(socket, error, POLICY_VIOLATION);
+  });
+}
+
+function offeredValue(headers: BareHeaders, prefix: string): string | undefined {
+  const offered = headers.get(PROTOCOL_HEADER)?.split(",").map((name) => name.trim());
+  const encoded = offered?.find((name) => name.startsWith(prefix))?.slice(prefix.length);
+  try {
+    return encoded && decodeURIComponent(encoded);
+  } catch {
+    return encoded;
+  }
+}

@@ -1,0 +1,220 @@
+/**
+ * A call of a method that takes a stream. It may use several WebSockets, one after the other: after its token was renewed, and
+ * after an interruption.
+ *
+ * @module
+ */
+
+import { declaredOf } from "../../runtime/model/declared_detail.ts";
+import { type Opened, reopening } from "./reopen.ts";
+import { CallError, sendable, silenceError, valuesOf } from "./response.ts";
+import type { RouteList } from "./route_calls.ts";
+import { ROUTES_PATH } from "./route_form.ts";
+import { type Named, routeRequest } from "./route_request.ts";
+import { unlessSilent } from "./silence.ts";
+import { runSocket } from "./socket_connection.ts";
+import { tag } from "./tagged_json.ts";
+import type { CallToken } from "./tokens.ts";
+import type { ClientOptions, Stream } from "./types.ts";
+
+/** What the calls of a client share. */
+export interface SocketCaller extends Pick<ClientOptions, "routes" | "reconnect" | "credentials" | "fetch"> {
+  /** The URL, without a slash at its end. */
+  readonly url: string;
+  /** The routes of the contract, if the client has one. */
+  readonly declared: RouteList | undefined;
+  /** Returns the token of a call. */
+  readonly token: (stopped: Promise<never>) => CallToken;
+}
+
+/** What a page has asked for. */
+export interface SocketRequest {
+  readonly named: Named;
+  /** The first item of the input. @default {the call begins without an item} */
+  readonly first: unknown;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** The message that ends the input. */
+const END = "";
+
+/** A running call. Its socket opens at once. */
+export class SocketCall implements Stream<unknown> {
+  readonly #client: SocketCaller;
+  readonly #named: Named;
+  /** Aborted when the call is over, with the error for later items. */
+  readonly #over = new AbortController();
+  /** Resolves when the method has ended, and rejects with the error of the call. */
+  readonly #result: Promise<void>;
+  readonly #outputs: unknown[] = [];
+  /** Messages that wait for a socket. */
+  #unsent: string[] = [];
+  /** Messages that were sent before the handler is known to run. They are sent again if the site says that it has not run. */
+  #unconfirmed: string[] | undefined;
+  /** The socket, from the time at which the site has admitted the call. */
+  #socket: WebSocket | undefined;
+  /** The token of the last socket, if `reconnect` may open that socket again. */
+  #liveToken: CallToken | undefined;
+  #hasOneOutput = false;
+  #isInputEnded = false;
+  /** Wakes the loop that waits for an output. */
+  #wake: (() => void) | undefined;
+
+  constructor(client: SocketCaller, { named, first, signal }: SocketRequest) {
+    this.#client = client;
+    this.#named = named;
+    const { signal: over } = this.#over;
+    signal?.addEventListener("abort", this.cancel, { signal: over });
+    over.addEventListener("abort", () => this.#wake?.());
+    const stopped = new Promise<never>((_, reject) =>
+      over.addEventListener("abort", () => reject(over.reason))
+    );
+    if (signal?.aborted) this.cancel();
+    this.#result = Promise.race([stopped, this.#run(first, stopped)]);
+    this.#result.then(
+      () => this.#over.abort(new CallError("failed_precondition", "the method has ended")),
+      (error) => this.#over.abort(error),
+    );
+  }
+
+  readonly send = (item: unknown): void => {
+    this.#over.signal.throwIfAborted();
+    if (this.#isInputEnded) throw new CallError("failed_precondition", "the input has ended");
+    this.#send(sendable("the item", () => JSON.stringify(tag(item))));
+  };
+
+  readonly end = (): Promise<unknown> => {
+    if (!this.#isInputEnded) this.#send(END);
+    this.#isInputEnded = true;
+    const output = this.#result.then(() => this.#hasOneOutput ? this.#outputs[0] : undefined);
+    // The loop over a method that streams gets the error, and nobody awaits this promise.
+    output.catch(() => {});
+    return output;
+  };
+
+  readonly cancel = (): void => {
+    if (!this.#over.signal.aborted) this.#outputs.length = 0;
+    this.#over.abort(new CallError("canceled", "the call was canceled"));
+  };
+
+  [Symbol.asyncIterator](): AsyncIterator<unknown, void> {
+    return {
+      next: async () => {
+        while (this.#outputs.length === 0 && !this.#over.signal.aborted) {
+          const earlier = this.#wake;
+          await new Promise<void>((resolve) =>
+            this.#wake = () => (earlier?.(), resolve(), this.#wake = undefined)
+          );
+        }
+        if (this.#outputs.length > 0) return { done: false, value: this.#outputs.shift() };
+        return { done: true, value: await this.#result };
+      },
+      return: () => {
+        this.cancel();
+        return Promise.resolve({ done: true, value: undefined });
+      },
+    };
+  }
+
+  #send(message: string): void {
+    // A socket that is closing would drop the message.
+    if (this.#socket?.readyState !== WebSocket.OPEN) return void this.#unsent.push(message);
+    this.#unconfirmed?.push(message);
+    this.#socket.send(message);
+  }
+
+  async #run(first: unknown, stopped: Promise<never>): Promise<void> {
+    const tagged = sendable("the input", () => tag(first));
+    const open = (): Promise<void> => this.#connectWithToken(tagged, this.#client.token(stopped));
+    if (!this.#client.reconnect) return await open();
+    // A socket passes its outputs on by itself, so only its end is reported to `reopening`.
+    await reopening(() => open().then(() => ({}) as Opened), stopped, () => this.#liveToken);
+  }
+
+  /** Opens a socket, and opens a second socket if the token was refused before the handler ran. */
+  async #connectWithToken(first: unknown, callToken: CallToken): Promise<void> {
+    const token = await callToken.current;
+    const refusal = await this.#connect(first, { callToken, token });
+    if (refusal === undefined) return;
+    const mayRenew = refusal.status === "unauthenticated" && !declaredOf(refusal);
+    const renewed = mayRenew ? await callToken.renew() : undefined;
+    const last = renewed && renewed !== token
+      ? await this.#connect(first, { callToken, token: renewed })
+      : refusal;
+    if (last !== undefined) throw last;
+  }
+
+  /** Runs the method over one socket. Returns the error if the handler has certainly not run, and throws any other error. */
+  async #connect(
+    first: unknown,
+    { callToken, token }: { readonly callToken: CallToken; readonly token: string | undefined },
+  ): Promise<CallError | undefined> {
+    try {
+      await runSocket(this.#client.url + await this.#pathOf(first, token), {
+        named: this.#named,
+        token,
+        signal: this.#over.signal,
+        onMethod: ({ streams, endless }, socket) => {
+          // A refusal would have come before the first heartbeat.
+          if (this.#socket === socket) return this.#unconfirmed = undefined;
+          this.#hasOneOutput = !streams;
+          if (endless) this.#liveToken = callToken;
+          this.#begin(socket, first);
+        },
+        onOutput: (output) => {
+          this.#unconfirmed = undefined;
+          this.#outputs.push(output);
+          this.#wake?.();
+        },
+      });
+      return undefined;
+    } catch (thrown) {
+      const error = thrown as CallError;
+      if (this.#socket === undefined) return error;
+      if (!error.notProcessed || this.#unconfirmed === undefined) throw error;
+      this.#unsent = this.#unconfirmed.concat(this.#unsent);
+      return error;
+    } finally {
+      this.#socket = undefined;
+    }
+  }
+
+  /** Sends the first item, and all messages that have waited. */
+  #begin(socket: WebSocket, first: unknown): void {
+    const waiting = this.#unsent.filter((message) => message !== END);
+    this.#socket = socket;
+    this.#unsent = [];
+    this.#unconfirmed = [];
+    if (first !== tag(undefined)) socket.send(JSON.stringify(first));
+    for (const message of waiting) this.#send(message);
+    if (this.#isInputEnded) this.#send(END);
+  }
+
+  /** Returns the path of the method, with the values of the first item. */
+  async #pathOf(first: unknown, token: string | undefined): Promise<string> {
+    const named = this.#named;
+    const { declared, routes } = this.#client;
+    const { http = "" } = (declared ?? (routes ? await this.#listedRoutes(token) : {}))[named.method] ?? {};
+    const path = http.split(" ")[1] ?? `/${named.service}/${named.method}`;
+    if (!path.includes("/:")) return path;
+    return sendable("the input", () => routeRequest({ named, path, input: first }, { http })).path.split(
+      "?",
+    )[0]!;
+  }
+
+  async #listedRoutes(token: string | undefined): Promise<RouteList> {
+    const { url, credentials = "same-origin", fetch: fetchResponse = fetch } = this.#client;
+    const list = `${url}${ROUTES_PATH}`;
+    try {
+      const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
+      const init = { headers, credentials, signal: this.#over.signal };
+      const request = new Request(`${list}?${new URLSearchParams(this.#named)}`, init);
+      return (await valuesOf(await unlessSilent(fetchResponse(request), silenceError)).next())
+        .value as RouteList;
+    } catch (cause) {
+      // The error of `Headers` would show the token, so only an error of the site is passed on.
+      const error = cause instanceof CallError ? cause : new CallError("unavailable", "check the network");
+      throw new CallError(error.status, `GET ${list} has failed: ${error.detail}`, error);
+    }
+  }
+}
