@@ -13,6 +13,7 @@ import { settingsIn } from "./options.ts";
 import type { EngineParts } from "./parts.ts";
 import { ERROR_ID } from "./replay/facts.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
+import { ClaimOwners } from "./run/claim_owners.ts";
 import { Endings } from "./run/endings.ts";
 import { Worker } from "./run/worker.ts";
 import { Gates } from "./store/gates.ts";
@@ -47,6 +48,7 @@ export function createEngine(
     runs,
     gates: new Gates(runs, workflow, clock),
     endings: new Endings(),
+    owners: new ClaimOwners(workflow, context),
     system,
     log: log.with({ service, workflow: member }),
     findSibling,

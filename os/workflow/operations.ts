@@ -139,7 +139,7 @@ export class Operations {
 
   /** Marks a run as canceled. A run that has not begun has nothing to undo, and ends at once. */
   async cancel({ id, byParent }: RunRequest & Pick<Head, "byParent">, call: Patience): Promise<void> {
-    const { workflow: { settings: { retention } }, runs, gates, endings } = this.#parts;
+    const { workflow: { settings: { retention } }, runs, gates, endings, owners } = this.#parts;
     const updated = await this.#update(id, call, async (head, now) => {
       if (head.canceled) return undefined;
       if (head.ended !== undefined) throw tooLate(id, head, "cannot be canceled");
@@ -158,6 +158,7 @@ export class Operations {
       };
     });
     if (updated?.head.ended !== undefined) endings.ended(id, { state: "canceled" });
+    else if (updated !== undefined) void owners.notify(updated);
   }
 
   /** Makes a blocked run due now. */

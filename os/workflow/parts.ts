@@ -9,6 +9,7 @@ import type { WorkflowMethod } from "../../runtime/model/workflow.ts";
 import type { Logger } from "../../runtime/system/log.ts";
 import type { System } from "../../runtime/system/platform.ts";
 import type { NamedWorkflow } from "./replay/replay.ts";
+import type { ClaimOwners } from "./run/claim_owners.ts";
 import type { Endings } from "./run/endings.ts";
 import type { Gates } from "./store/gates.ts";
 import type { Head } from "./store/head.ts";
@@ -24,6 +25,8 @@ export interface EngineParts extends HasEdition {
   readonly gates: Gates;
   /** The ends of its runs on this node. */
   readonly endings: Endings;
+  /** Names this node in its claims, and reaches the owners of other claims. */
+  readonly owners: ClaimOwners;
   /** Clock, random numbers and platform. */
   readonly system: System;
   /** Adds the service and the workflow to each line. */

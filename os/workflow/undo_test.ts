@@ -137,7 +137,7 @@ describe("a cancel", () => {
     await world.clock.advance(0);
     await run().cancel();
     await assert.rejects(run().send("stop"), { status: "failed_precondition", detail: /is canceled/ });
-    assert.deepEqual([await world.state(run(), 3_500), done], ["undoing", ["a"]]);
+    assert.deepEqual([await world.state(run(), 400), done], ["undoing", ["a"]]);
     assert.deepEqual([await world.state(run(), 4_500), done], ["canceled", ["a", "undo a canceled"]]);
   });
 

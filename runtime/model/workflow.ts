@@ -104,6 +104,12 @@ export interface WorkflowInspector {
   respond(request: unknown): AsyncIterable<unknown>;
 }
 
+/**
+ * The action of `Debug.Workflows` with which a node asks another node to read the head of a run again. It changes and reveals
+ * nothing, so it needs no proof of the owner, which nodes on different hosts could not give each other.
+ */
+export const REREAD = "reread";
+
 /** What a job has if its method is a workflow. */
 export interface WorkflowDefinition {
   /** The version that new runs get. */

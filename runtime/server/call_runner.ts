@@ -12,6 +12,7 @@ import { MuonError } from "../model/errors.ts";
 import { ENDED_BY_STOP } from "../model/http_response.ts";
 import { withoutAddresses } from "../rest/without_addresses.ts";
 import type { Clock, Timer } from "../system/clock.ts";
+import { unwrapAbort } from "../system/causes.ts";
 import { uuid } from "../system/entropy.ts";
 import type { IncomingCall } from "../transport/transport.ts";
 import type { HttpCall } from "../transport/http/inbound.ts";
@@ -198,11 +199,12 @@ export class CallRunner {
     this.#outcomes.succeeded(entry, context, started, how);
   }
 
-  #fail(call: IncomingCall, entry: TableEntry, { error, started, context }: Failed): void {
+  #fail(call: IncomingCall, entry: TableEntry, { error: thrown, started, context }: Failed): void {
     this.#streams?.delete(call);
     const { clock, recorder, entropy } = this.#options;
     const over = call.over || (call.deadline !== undefined && clock.now() >= call.deadline - SLACK);
     const service = entry.service.name;
+    const error = over && context !== undefined ? unwrapAbort(thrown, context.signal) : thrown;
     const failure = asReply(error, { entry, over });
     const declared = declaredOf(failure)?.type;
     if (declared !== undefined && context !== undefined) {

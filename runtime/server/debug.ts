@@ -19,6 +19,7 @@ import type { Share } from "../model/senders.ts";
 import type { SiteReport } from "../model/site_stats.ts";
 import type { Decision } from "../model/selection.ts";
 import type { ExplainRequest, Recent, RecentRequest } from "../model/span.ts";
+import { REREAD } from "../model/workflow.ts";
 import { LATENCY_BUCKETS } from "../util/latency.ts";
 import { describeService } from "./describe_service.ts";
 import type { Concern } from "./edition_rows.ts";
@@ -329,9 +330,9 @@ export function* debugEntries(service: ServiceEntry, info: DebugInfo): Iterable<
       );
     },
     Workflows: async (input, context) => {
-      await recordsFor(context, { service, info });
-      const { name, jobs } = service.definition;
       const { workflow: wanted, ...request } = Object(input);
+      if (request.action !== REREAD) await recordsFor(context, { service, info });
+      const { name, jobs } = service.definition;
       const workflow = findWorkflow(jobs, wanted)?.workflow;
       if (workflow === undefined) throw ownError("not_found", `${name} has no such workflow`);
       return (await workflow.inspect(context, name)).respond(request);

@@ -34,6 +34,23 @@ export function withCauses(text: string, error: unknown): string {
   return shown.map((message) => shortened(redactError(message))).join("; caused by: ");
 }
 
+/**
+ * Returns the reason of an aborted signal if an error has that reason among its causes, and otherwise the error. Libraries
+ * wrap the reason in errors of their own, which would look like faults of the handler.
+ */
+export function unwrapAbort(error: unknown, { aborted, reason }: AbortSignal): unknown {
+  try {
+    let cause = error;
+    for (let depth = 0; aborted && cause !== undefined && depth <= MOST_CAUSES; depth++) {
+      if (cause === reason) return reason;
+      cause = causeOf(cause);
+    }
+  } catch {
+    // A getter of the error has thrown, so the error is reported as it is.
+  }
+  return error;
+}
+
 function causeOf(error: unknown): unknown {
   if (!isError(error)) return undefined;
   return error instanceof AggregateError ? error.cause ?? error.errors[0] : error.cause;

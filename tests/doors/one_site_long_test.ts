@@ -150,10 +150,6 @@ async function visit(url: string, project: Project, interruptions: (() => Promis
   await shows(page, "stream", "open");
   await upload(page, project, "first.png");
   assert.equal(await page.evaluate("interruptions"), 0);
-  assert.deepEqual(await talk(page, "/rooms/chat?lang=de", ["Hallo", "Tschüss"]), {
-    replies: ["ada (de): Hallo", "ada (de): Tschüss"],
-    code: 1000,
-  });
   const typedTalk =
     `{ const chat = sockets.chat("Hello"); chat.send("~"); chat.end(); Array.fromAsync(chat) }`;
   assert.deepEqual(await page.evaluate(typedTalk), ["ada (en): Hello", "ada (en): ~"]);
@@ -161,6 +157,10 @@ async function visit(url: string, project: Project, interruptions: (() => Promis
     await page.evaluate("Array.fromAsync(sockets.report()).catch(({ status }) => status)"),
     "unauthenticated",
   );
+  assert.deepEqual(await talk(page, "/rooms/chat?lang=de", ["Hallo", "Tschüss"]), {
+    replies: ["ada (de): Hallo", "ada (de): Tschüss"],
+    code: 1000,
+  });
   await assertMiddlewareGuards(page);
   assert.equal(await requestForMe(page), "GET /me");
 

@@ -12,6 +12,7 @@ import {
 } from "../../mod.ts";
 import type { Service as RunningService } from "../../runtime/service/service.ts";
 import { createVirtualSystem, inMemory, VirtualClock } from "../../testing.ts";
+import { until } from "../../testing/conformance/real_time.ts";
 
 type Line = Record<string, unknown> & { readonly message: string };
 
@@ -230,4 +231,31 @@ test("a caller that gives up at its deadline, which the server sees a little lat
   const statuses = lines.map(({ status }) => status);
   await Promise.all([service.stop(), clock.advance(5_000)]);
   assert.deepEqual(statuses, ["canceled", "deadline_exceeded"]);
+});
+
+test("a handler that wraps the reason of its aborted signal logs no internal error, unlike one with another cause", async () => {
+  const ended = [];
+  @Service("logged.model")
+  class Model {
+    @Method({ input: z.boolean(), output: z.string() })
+    async *answer(wrapsReason, { signal }) {
+      yield "first";
+      if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve));
+      ended.push(wrapsReason);
+      throw new Error("outer", {
+        cause: new Error("inner", { cause: wrapsReason ? signal.reason : "a bug" }),
+      });
+    }
+  }
+  const { service, lines, line } = await serving({}, (one) => void one.handle(Model));
+  await using _ = { [Symbol.asyncDispose]: () => service.stop() };
+  await using mesh = await connect({ registry: "memory", broker: "memory", logLevel: "error" });
+  for (const wrapsReason of [true, false]) {
+    for await (const _ of mesh.client("logged.model").answer(wrapsReason)) break;
+    await until(() => ended.includes(wrapsReason));
+  }
+  await line(({ level }) => level === "error");
+  const errors = lines.filter(({ level }) => level === "error");
+  assert.equal(errors.length, 1);
+  assert.match(JSON.stringify(errors), /a bug/);
 });

@@ -6,7 +6,7 @@
 
 import { MuonError } from "../../../runtime/model/errors.ts";
 import { traceIdOf, TRACEPARENT } from "../../../runtime/model/trace.ts";
-import type { ExportedJournal, WorkflowInspector } from "../../../runtime/model/workflow.ts";
+import { type ExportedJournal, REREAD, type WorkflowInspector } from "../../../runtime/model/workflow.ts";
 import { accountIn } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
 import { exportJournal } from "../replay/exported.ts";
@@ -51,6 +51,7 @@ export function inspectorOf(engine: Engine): WorkflowInspector {
  */
 async function* respond(engine: Engine, failed: FailedIndex, request: unknown): AsyncIterable<unknown> {
   const { parts } = engine;
+  if (Object(request).action === REREAD) return void engine.worker.slots?.touch(Object(request).id);
   const { action, id, exact, runs, noEffect, for: purpose, served = [], protocol: _, ...filter } = requestOf(
     request,
   );

@@ -14,6 +14,7 @@ import { Metadata } from "../../../runtime/model/metadata.ts";
 import type { SpanEnd } from "../../../runtime/model/span.ts";
 import { isSampled, TRACEPARENT } from "../../../runtime/model/trace.ts";
 import { joinSpan } from "../../../runtime/server/call_span.ts";
+import { unwrapAbort } from "../../../runtime/system/causes.ts";
 import { type Carrier, ServerCall } from "../../../runtime/server/server_call.ts";
 import type { Logger } from "../../../runtime/system/log.ts";
 import { digest } from "../../responses/digest.ts";
@@ -165,11 +166,12 @@ export class Attempt implements Carrier {
       return { kind: "ok", type, name, began, time: Math.floor(clock.wall()), value };
     } catch (thrown) {
       const error = MuonError.from(thrown);
-      end = { status: error.status, detail: error.detail.slice(0, MAX_DETAIL) };
-      failure = thrown;
+      failure = this.#controller === undefined ? thrown : unwrapAbort(thrown, this.#controller.signal);
+      const shown = failure === thrown ? error : MuonError.from(failure);
+      end = { status: shown.status, detail: shown.detail.slice(0, MAX_DETAIL) };
       ctx.log.warn(`${type} failed`, {
         attempt: this.#step.failures + 1,
-        error: loggable(thrown),
+        error: loggable(failure),
         ...hintFor(thrown),
       });
       if (ctx.span === undefined) recorder?.keep({ ...what, ...end, ms: clock.wall() - began }, traceparent);

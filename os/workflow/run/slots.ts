@@ -6,7 +6,6 @@
 
 import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
 import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
-import { uuid } from "../../../runtime/system/entropy.ts";
 import { wakeParent } from "../parts.ts";
 import { deleteRun } from "../store/deletion.ts";
 import {
@@ -95,13 +94,13 @@ export class Slots {
 
   /** Returns a head with a new claim of this node. */
   claimed(head: Head): Head {
-    const { system: { clock, entropy }, workflow } = this.#options.parts;
+    const { system: { clock }, workflow, owners } = this.#options.parts;
     const takeovers = head.owner === undefined ? head.takeovers : (head.takeovers ?? 0) + 1;
     return {
       ...head,
       // A blocked run stays blocked until its replay has succeeded.
       ...head.state === "waiting" && { state: "running", reason: undefined },
-      owner: uuid(entropy),
+      owner: owners.newOwner(),
       due: Math.ceil(clock.wall() + leaseOf({ takeovers }, workflow.settings.lease)),
       unclaimed: undefined,
       requeued: undefined,

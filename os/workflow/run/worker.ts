@@ -13,6 +13,7 @@ import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../store/announ
 import { bucketOf } from "../../store/kv.ts";
 import type { EngineParts } from "../parts.ts";
 import { DueRuns } from "./due_runs.ts";
+import { SlotWaits } from "./slot_waits.ts";
 import { Slots } from "./slots.ts";
 import { Wakeup } from "./wakeup.ts";
 
@@ -141,6 +142,7 @@ export class Worker {
     stopping.addEventListener("abort", wakeup.raise);
     const isNotified = !endsWhenIdle &&
       await wakeup.followInVirtualTime({ store, clock }, keys.of("due"), stopping);
+    const waits = new SlotWaits(this.#parts);
     let pollAt = -Infinity;
     const announced = (): void => {
       pollAt = Math.min(pollAt, clock.now() + untilBeat(clock, POLL));
@@ -161,12 +163,14 @@ export class Worker {
       if (slots.room === 0 && (isNotified || clock.now() >= pollAt)) this.#next = -Infinity;
       const needsSlot = slots.room === 0 && this.#next <= clock.wall();
       this.#isBehind ||= needsSlot;
+      waits.watch(slots);
       await wakeup.wait((raise): Timer | undefined => {
         if (needsSlot) return undefined;
         if (isNotified) return this.#next === Infinity ? undefined : clock.at!(this.#next, raise);
         return clock.after(Math.max(0, Math.min(pollAt - clock.now(), this.#next - clock.wall())), raise);
       });
     }
+    waits.stop();
     await slots.drained();
     this.#slots = undefined;
   }

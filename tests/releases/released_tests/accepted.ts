@@ -17,6 +17,13 @@ export const ACCEPTED: readonly AcceptedFailure[] = [
     reason: "For each of two codecs, the test expects three installers. The error names that of the project.",
   })),
   {
+    file: "os/workflow/undo_test.ts",
+    test: "aborts a running step on another node, waits for it, and passes its output to the undo",
+    kind: "private detail",
+    reason:
+      "The test expects that a cancellation takes the whole third of a lease, which was only its limit.",
+  },
+  {
     file: "runtime/registry/denokv/denokv_test.ts",
     test: "a missing package causes an error that says how to install it",
     kind: "text of a message",
