@@ -97,7 +97,7 @@ export class ObjectStore implements Db {
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {
     const page = await this.#link(
       query.has?.length || query.offset ? "findWithOptions" : "find",
-      query.order === undefined ? query : { ...query, withRowsRead: true },
+      query.where.length === 0 && !query.has?.length ? query : { ...query, withRowsRead: true },
       options?.signal,
     );
     return "rowsRead" in page ? withRowsRead(page.entries, page.rowsRead) : page;

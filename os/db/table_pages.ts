@@ -16,8 +16,9 @@ import { bytesIn, PAGE_BYTES } from "../store/ranges.ts";
 import { isList } from "../store/sql_search.ts";
 import { searchable } from "./databases.ts";
 import { countInParts, findInParts } from "./long_lists.ts";
+import type { DeclaredIndexes } from "./query_advice.ts";
 import { withParsedValues } from "./row_values.ts";
-import { type DeclaredIndexes, SlowQueries } from "./slow_queries.ts";
+import { SlowQueries } from "./slow_queries.ts";
 
 /** Number of rows that are read at a time, at first. */
 export const PAGE = 256;
@@ -62,25 +63,17 @@ export class TablePages {
     { offset, after, ...query }: Omit<DbQuery, "limit">,
     { wanted = () => Infinity, warns = false }: PageOptions = {},
   ): AsyncGenerator<readonly KvEntry[], void> {
-    const shared = this.#shared;
-    const now = () => shared.context?.system.clock.now() ?? 0;
     for (let size = PAGE; wanted() > 0; offset = 0) {
       const page = { ...query, ...(offset ? { offset } : {}), after, limit: Math.min(wanted(), size) };
       const entries = await this.use("find", async (db, options) => {
         this.#check(db, page);
-        const began = now();
+        const began = this.#now();
         const bounded = db.name === "muon" ? page : { ...page, bytes: PAGE_BYTES };
         const entries = await findInParts(db, bounded, options);
-        const took = now() - began;
+        const took = this.#now() - began;
         // The service muon.db takes no larger pages, and knows no declarations.
         if (db.name !== "muon") size = Math.max(size, grownSize(entries, { took, where: query.where }));
-        if (warns && shared.context !== undefined) {
-          (shared.slowQueries ??= new SlowQueries(shared.store, shared)).note(db, {
-            query: page,
-            entries,
-            took,
-          });
-        }
+        if (warns) this.#slowQueries?.note(db, { query: page, result: entries, took });
         return entries;
       });
       yield entries;
@@ -92,9 +85,12 @@ export class TablePages {
 
   /** Returns the number of rows that match. */
   count(filter: DbFilter): Promise<number> {
-    return this.use("count", (db, options) => {
+    return this.use("count", async (db, options) => {
       this.#check(db, filter);
-      return countInParts(db, filter, options);
+      const began = this.#now();
+      const count = await countInParts(db, filter, options);
+      this.#slowQueries?.note(db, { query: filter, result: count, took: this.#now() - began });
+      return count;
     });
   }
 
@@ -126,6 +122,15 @@ export class TablePages {
   use<T>(operation: string, work: (db: Db, options: KvOptions) => Promise<T>): Promise<T> {
     const { name, store } = this.#shared;
     return store.use((kv, options) => work(searchable(kv), options), this.#call, `${operation} ${name}`);
+  }
+
+  #now(): number {
+    return this.#shared.context?.system.clock.now() ?? 0;
+  }
+
+  get #slowQueries(): SlowQueries | undefined {
+    const shared = this.#shared;
+    return shared.context && (shared.slowQueries ??= new SlowQueries(shared.store, shared));
   }
 
   /** Returns the entries that have one of some stored values in a unique field. */

@@ -12,6 +12,7 @@ import {
   checkCompoundReads,
   checkLongTexts,
   checkSlowQueryWarning,
+  checkUnsortedWarnings,
   fillOrders,
 } from "../../tests/support/suites/compound_indexes.ts";
 import { SqliteKv } from "./drivers/sqlite/sqlite.ts";
@@ -115,4 +116,11 @@ test("a query that reads thousands of rows names its index, once", async () => {
   await using store = new SqliteKv(path, manualWall().system);
   await fillOrders(store);
   await checkSlowQueryWarning(withStore({ kv: `sqlite:${path}` }));
+});
+
+test("a slow loop, count or search in a list names its index or order, once", async () => {
+  const path = join(folder, "unsorted.db");
+  await using store = new SqliteKv(path, manualWall().system);
+  await fillOrders(store);
+  await checkUnsortedWarnings(withStore({ kv: `sqlite:${path}` }));
 });

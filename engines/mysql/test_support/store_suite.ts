@@ -36,6 +36,7 @@ import {
   checkCompoundReads,
   checkLongTexts,
   checkSlowQueryWarning,
+  checkUnsortedWarnings,
   fillOrders,
 } from "../../../tests/support/suites/compound_indexes.ts";
 import { checkListReads } from "../../../tests/support/suites/list_reads.ts";
@@ -153,6 +154,13 @@ export function testMysql(engine: "mariadb" | "mysql", part: "quick" | "slow"): 
           return { rows: await readSoFar() - before };
         });
       }
+    });
+
+    quick("a slow loop or count names its index or order, once", async () => {
+      await using database = await newDatabase();
+      await using store = await openStore(database.url);
+      await fillOrders(store.kv as Db);
+      await checkUnsortedWarnings(withStore({ kv: database.url }), { indexesLists: false });
     });
 
     quick("an index of several fields takes texts of any length", async () => {

@@ -14,6 +14,7 @@ import {
   checkCompoundReads,
   checkLongTexts,
   checkSlowQueryWarning,
+  checkUnsortedWarnings,
   fillOrders,
 } from "../../../tests/support/suites/compound_indexes.ts";
 import { without } from "../../../tools/programs.ts";
@@ -176,6 +177,13 @@ describe("indexes of several fields in the store postgres", { skip }, () => {
     await using store = await open(url);
     await fillOrders(store);
     await checkSlowQueryWarning(withStore({ kv: url }));
+  });
+
+  test("a slow loop, count or search in a list names its index or order, once", async () => {
+    const { url } = await newDatabase();
+    await using store = await open(url);
+    await fillOrders(store);
+    await checkUnsortedWarnings(withStore({ kv: url }));
   });
 });
 

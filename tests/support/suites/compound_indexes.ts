@@ -16,6 +16,7 @@ import { search } from "../../../os/store/memory_search.ts";
 import { type AnyQuery, compile, positionOf } from "../../../os/store/query.ts";
 import { addIndex } from "../../../os/store/query_abilities.ts";
 import { lineLogger } from "../../../runtime/system/log.ts";
+import type { System } from "../../../runtime/system/platform.ts";
 import { utf8 } from "../../../runtime/util/bytes.ts";
 import { until } from "../../../testing/conformance/real_time.ts";
 import { withStore } from "../stores.ts";
@@ -179,20 +180,74 @@ export async function checkLongTexts(url: string, { sortsLongTexts = true } = {}
   }
 }
 
+/** Returns a system in which each query seems slow, so that a store that does not count its rows is examined. */
+async function slowSystem(options: MeshOptions): Promise<System> {
+  const machine = options.system ?? await system();
+  let skipped = 0;
+  const now = (): number => machine.clock.now() + (skipped += 5);
+  return { ...machine, clock: { now, after: machine.clock.after, wall: Date.now } };
+}
+
+/**
+ * Checks the warnings for queries without an order, counts and lists, in a store with the rows of {@link fillOrders}.
+ *
+ * @param options Those of a mesh with that store.
+ */
+export async function checkUnsortedWarnings(
+  options: MeshOptions,
+  { indexesLists = true } = {},
+): Promise<void> {
+  const warnings: string[] = [];
+  const log = lineLogger((line) => line.includes("thousands of rows") && warnings.push(line), {
+    time: false,
+  });
+  await using mesh = await connect({ ...options, system: await slowSystem(options), log });
+  const db = await mesh.use(databases).of("orders").open() as Db;
+  const index = ["at", ["customer", "at"]] as const;
+  for (const item of index) await addIndex(db, { table: "orders", field: String(item) });
+  const orders = mesh.use(table("orders", z.any(), { index }));
+  const find = (query: object) => Array.fromAsync(orders.find({ limit: 20, ...query }));
+  // Each of these has an index that is short or serves it, or most rows match.
+  for (
+    const where of [{ customer: "c1" }, { at: 0 }, { at: { from: 11_990 }, cents: 5 }, {
+      customer: "c1",
+      cents: 5,
+    }]
+  ) {
+    await find({ where });
+    await orders.count({ where });
+  }
+  await find({ where: { state: "paid" } });
+  await find({ where: { tags: { has: 1 } } });
+  await orders.count({ where: { state: "paid" } });
+  await orders.count({ where: { at: { from: 100 } } });
+  const expected = [
+    'index="cents"',
+    'index=["customer", "state"]',
+    'order="at"',
+    ...indexesLists ? ['index="tags[]"'] : [],
+  ];
+  for (let n = 0; n < 2; n++) {
+    await find({ where: { tags: { has: 7 } } });
+    await find({ where: { cents: -1 } });
+    await find({ where: { at: { from: 9_000 } }, limit: 900 });
+    await orders.count({ where: { customer: "large", state: "open" } });
+  }
+  await until(() => warnings.length >= expected.length);
+  const named = warnings.map((line) => {
+    const [, name, value] = / table=orders (\w+)=(".*")$/.exec(line.trim())!;
+    return `${name}=${JSON.parse(value!)}`;
+  });
+  assert.deepEqual(named.sort(), expected.sort());
+}
+
 /**
  * Checks the warning of a missing index in a store with the rows of {@link fillOrders}, and without indexes.
  *
  * @param options Those of a mesh with that store.
  */
 export async function checkSlowQueryWarning(options: MeshOptions): Promise<void> {
-  const machine = options.system ?? await system();
-  let skipped = 0;
-  // Each page seems slow, so a store that does not count its rows is examined.
-  const clock = {
-    now: () => machine.clock.now() + (skipped += 5),
-    after: machine.clock.after,
-    wall: Date.now,
-  };
+  const slow = await slowSystem(options);
   const large = { where: { customer: "large" }, limit: 20 };
   const cure = ["customer", "at"] as const;
   const declarations: (string | typeof cure)[][] = [[], ["customer"], ["customer", "at"], ["at", cure]];
@@ -201,14 +256,14 @@ export async function checkSlowQueryWarning(options: MeshOptions): Promise<void>
     const log = lineLogger((line) => line.includes("thousands of rows") && warnings.push(line), {
       time: false,
     });
-    await using mesh = await connect({ ...options, system: { ...machine, clock }, log });
+    await using mesh = await connect({ ...options, system: slow, log });
     const db = await mesh.use(databases).of("orders").open() as Db;
     for (const item of index) await addIndex(db, { table: "orders", field: String(item) });
     const orders = mesh.use(table("orders", z.any(), { index }));
     const find = (query: object) => Array.fromAsync(orders.find(query));
-    // These have no condition, have no order, or read few rows.
+    // These have no condition, or read few rows.
     await find({ order: "-cents", limit: 20 });
-    await find({ where: { cents: -1 }, limit: 20 });
+    await find({ where: { state: "paid" }, limit: 20 });
     if (index.includes("customer")) await find({ where: { customer: "c1" }, order: "-state", limit: 20 });
     if (index.includes("at")) await find({ where: { state: "paid" }, order: "-at", limit: 20 });
     for (let n = 0; n < 2; n++) await find({ ...large, order: "-at" });
