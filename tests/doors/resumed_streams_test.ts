@@ -76,6 +76,7 @@ const Rows = contract("rows", {
   named: stream,
   live: { ...stream, http: "POST /live", endless: true },
   kinds: { ...stream, http: "GET /kinds" },
+  empty: { ...stream, output: Row.optional(), http: "GET /empty" },
   failing: { ...stream, http: "GET /failing" },
   long: { ...stream, http: "GET /long" },
 });
@@ -104,6 +105,9 @@ class RowService {
   async *kinds(_, ctx) {
     if (lastEventIdOf(ctx) !== undefined) return yield { id: `after ${lastEventIdOf(ctx)}` };
     yield* [{ id: 2n ** 64n + 1n }, {}, { id: 0 }];
+  }
+  async *empty() {
+    yield* [undefined, { id: 1 }];
   }
   async *failing() {
     yield { id: 1 };
@@ -147,6 +151,7 @@ test("a bigint and 0 are ids, an item without an id keeps the last one, and an i
   await site.each(async ({ address }) => {
     const url = `http://${address}`;
     const read = async (path) => await (await fetch(url + path, { headers: EVENTS })).text();
+    assert.deepEqual(idsIn(await read("/empty")), ["1", "end"]);
     const big = 2n ** 64n + 1n;
     assert.deepEqual(idsIn(await read("/kinds")), [`${big}`, "0", "end"]);
     const rows = createClient(Rows, { url, reconnect: true, fetch: cutting(/^[^]*?\{\}\n\n/, 1).fetch });
