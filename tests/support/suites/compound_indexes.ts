@@ -222,20 +222,29 @@ export async function checkUnsortedWarnings(
   await orders.count({ where: { state: "paid" } });
   await orders.count({ where: { at: { from: 100 } } });
   const expected = [
-    'index="cents"',
-    'index=["customer", "state"]',
-    'order="at"',
-    ...indexesLists ? ['index="tags[]"'] : [],
+    'orders index="cents"',
+    'orders index=["customer", "state"]',
+    'visits order="at"',
+    ...indexesLists ? ['orders index="tags[]"'] : [],
   ];
+  // The later half of the visits also has the later keys.
+  for (let first = 0; first < 5_000; first += 1_000) {
+    const times = Array.from({ length: 1_000 }, (_, n) => first + n);
+    await db.commit(
+      times.map((at) => ({ key: `visits/${10_000 + at}`, value: utf8(JSON.stringify({ at })) })),
+    );
+  }
+  await db.index("visits", "at");
+  const visits = mesh.use(table("visits", z.any(), { index: ["at"] }));
   for (let n = 0; n < 2; n++) {
     await find({ where: { tags: { has: 7 } } });
     await find({ where: { cents: -1 } });
-    await find({ where: { at: { from: 9_000 } }, limit: 900 });
+    await Array.fromAsync(visits.find({ where: { at: { from: 2_500 } }, limit: 20 }));
     await orders.count({ where: { customer: "large", state: "open" } });
   }
-  await until(() => warnings.length >= expected.length);
+  await until(() => warnings.length >= expected.length, { state: () => warnings.join("") });
   const named = warnings.map((line) => {
-    const [, name, value] = / table=orders (\w+)=(".*")$/.exec(line.trim())!;
+    const [, name, value] = / table=(\w+ \w+)=(".*")$/.exec(line.trim())!;
     return `${name}=${JSON.parse(value!)}`;
   });
   assert.deepEqual(named.sort(), expected.sort());
