@@ -11,6 +11,7 @@ import { MuonError, valueText } from "../../runtime/model/errors.ts";
 import type { AnyResource, Resource, ResourceFact } from "../../runtime/model/resource.ts";
 import type { StandardSchemaV1 } from "../../runtime/model/schema/schema.ts";
 import { waitAtMost } from "../../runtime/system/clock.ts";
+import { isPromise } from "../../runtime/util/async.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { warnOfNames } from "../../runtime/util/unknown_options.ts";
 import {
@@ -455,11 +456,21 @@ export class TableCore extends BucketCore {
       for (const entry of entries) {
         const stored = tryParse(entry);
         const position = positionOf(entry, compiled, stored);
-        const row = await this.decodeOrSkip(entry, onInvalid, stored);
+        // Most schemas are synchronous, and each `await` costs as much as a small schema.
+        const decoding = onInvalid === undefined
+          ? this.decode(entry, stored)
+          : this.decodeOrSkip(entry, onInvalid, stored);
+        const row = isPromise(decoding) ? await decoding : decoding;
         if (row === undefined) continue;
         limit--;
-        yield { ...row, cursor: cursorOf(position, compiled) };
-        await this.#shared.store.loop.next();
+        yield {
+          key: row.key,
+          value: row.value,
+          revision: row.revision,
+          cursor: cursorOf(position, compiled),
+        };
+        const pause = this.#shared.store.loop.next();
+        if (pause !== undefined) await pause;
       }
     }
   }
