@@ -484,6 +484,17 @@ runs together.`,
       ...rows("workflow_one", "rate", { "one run at a time": [OWN, PEER] }),
       ...rows("workflow_many", "rate", { "50 runs at a time": [OWN, PEER] }),
     ],
+  }, {
+    text:
+      `The same engines among 100,000 finished runs, which SQL has copied from one run. The figure is the CPU time of the node
+and of PostgreSQL together. Both engines are asked in their own process. The overview is compared with that among 1,000 runs.`,
+    head: "CPU among 100,000 runs, ms",
+    rows: [
+      ...rows("workflow_history_waiting", "cpu", { "list the one run that waits": ["muon", PEER] }),
+      ...rows("workflow_history_latest", "cpu", { "list the latest 50 runs": ["muon", PEER] }),
+      ...rows("workflow_history_new", "cpu", { "a new run of ten steps": ["muon", PEER] }),
+      ...rows("workflow_history_overview", "cpu", { "the overview": ["muon", "muon among 1,000"] }),
+    ],
   }],
 };
 

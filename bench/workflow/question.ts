@@ -3,7 +3,7 @@
  *
  * @module
  */
-import type { Program, Question } from "../question.ts";
+import type { Program, Question, Variant } from "../question.ts";
 import { STEPS } from "./steps.ts";
 
 const server: Program = { script: "writers/server.ts", args: ["postgres", "0"] };
@@ -77,10 +77,56 @@ const growth: Question = {
   ],
 };
 
+/** Asks what some work costs among 100,000 finished runs, and among 1,000. */
+function history(kind: string, what: string): Question {
+  const variant = (name: string, script: string, runsPerCall: number): Variant => (
+    {
+      name,
+      kind: name === "DBOS" ? "peer" : "muon",
+      server,
+      load: { script, args: [kind, `${runsPerCall}`] },
+    }
+  );
+  return {
+    name: `workflow_history_${kind}`,
+    asks:
+      `How much CPU time do a node and PostgreSQL need ${what}, among 100,000 finished runs of ${STEPS} steps?`,
+    needs: ["postgres"],
+    calls: 100,
+    quickCalls: 2,
+    rounds: 5,
+    warmupRounds: 5,
+    variants: [
+      variant("muon", "workflow/muon_history.ts", 1_000),
+      variant("muon among 1,000", "workflow/muon_history.ts", 10),
+      ...kind === "overview" ? [] : [variant("DBOS", "peers/dbos.ts", 1_000)],
+    ],
+    measures: [
+      { key: "cpu", title: "CPU", unit: "ms", ratio: true },
+      { key: "server", title: "of it in PostgreSQL", unit: "ms" },
+    ],
+    baseline: kind === "overview" ? "muon among 1,000" : "DBOS",
+    figures: ({ load: { cpu, calls }, serverCpu }) => (
+      { cpu: (cpu! + serverCpu) / calls! / 1_000, server: serverCpu / calls! / 1_000 }
+    ),
+    goals: [{
+      says: "CPU ≤ 2 × that among 1,000 runs",
+      measure: "cpu",
+      divide: "muon",
+      by: "muon among 1,000",
+      atMost: 2,
+    }],
+  };
+}
+
 const questions: readonly Question[] = [
   steps("one", { inflight: 1, calls: 600, goal: 1.2 }),
   steps("many", { inflight: 50, calls: 6_000, goal: 4 }),
   growth,
+  history("waiting", "to list the one run that waits"),
+  history("latest", "to list the latest 50 runs"),
+  history("overview", "for the overview of a workflow"),
+  history("new", "for a new run"),
 ];
 
 export default questions;

@@ -60,7 +60,9 @@ async function resultOf(
 ): Promise<unknown> {
   const { method, url } = request;
   const { searchParams, search } = new URL(url);
-  const { service, workflow, limit, noEffect, ...query } = Object.fromEntries(searchParams);
+  const { service, workflow, limit, noEffect, latest, olderThan, ...query } = Object.fromEntries(
+    searchParams,
+  );
   const { action = query.id === undefined ? "list" : "show" } = query;
   const expected = CHANGES.includes(action) ? "POST" : "GET";
   if (method !== expected) throw ownError("invalid_argument", `The action ${action} needs ${expected}`);
@@ -91,6 +93,8 @@ async function resultOf(
     action,
     limit: limit && Number(limit),
     noEffect: noEffect === "true" || noEffect,
+    latest: latest === "true" || latest,
+    olderThan: olderThan && Number(olderThan),
   } as OperatorRequest;
   if (action === "values") return valuesOf(await found.ask({ ...asked, action: "export" }));
   if (action === "select") return await select(found.ask, asked);

@@ -42,7 +42,7 @@ export class DueWork {
           this.#schedules.push(scheduler);
         } else if (scheduler instanceof WorkflowScheduler) {
           this.#workflows.push({
-            isWorking: async () => (await scheduler.engineOf(name, jobs)).worker.slots?.isEmpty === false,
+            isWorking: async () => (await scheduler.engineOf(name, jobs)).worker.isWorking,
             hasDueRuns: async () => (await (await scheduler.inspectorOf(name, jobs)).backlog()).overdue > 0,
           });
         }

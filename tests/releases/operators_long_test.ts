@@ -16,11 +16,12 @@ import { serverOrSkip } from "../support/server.ts";
 const ORDERS = "tests/support/failing_orders.ts";
 const MENDED = "tests/fixtures/releases/mended_orders.ts";
 const old = release("eefecb9");
+const last = release("fca51196");
 const postgres = await serverOrSkip("postgres");
 
 /** Returns functions that start a node, and run a command, with the code in a folder. */
-function cluster(store) {
-  cpSync(join(ROOT, ORDERS), join(old.folder, ORDERS));
+function cluster(store, { folder } = old) {
+  cpSync(join(ROOT, ORDERS), join(folder, ORDERS));
   const home = mkdtempSync(join(old.folder, "home-"));
   const registryAddress = join(home, "registry");
   const kv = store ?? `sqlite://${join(home, "kv.db")}`;
@@ -62,7 +63,13 @@ test(
     await using first = await node(old.folder, true);
     await startOrders(first, { fails: 3, waits: 3 });
     await hasEnded(3);
-    for (const line of ["retry orders fulfil fails-1", "cancel orders fulfil --state waiting --yes"]) {
+    for (
+      const line of [
+        "retry orders fulfil fails-1",
+        "cancel orders fulfil --state waiting --yes",
+        "orders fulfil --latest",
+      ]
+    ) {
       const { code, text } = await muon(`workflows ${line}`);
       assert.deepEqual([code, /nodes of orders are too old/.test(text)], [1, true], text);
     }
@@ -81,6 +88,31 @@ test(
       (await muon("workflows orders fulfil --state done")).text.match(/^fails/gm)?.length === 3
     );
     assert.match((await muon("workflows orders fulfil --group x")).text, /group: must be/);
+  },
+);
+
+test(
+  "lists of the latest runs and deletions by a filter find a node that knows them",
+  { skip: last.skip },
+  async () => {
+    const { node, muon, hasEnded } = cluster(undefined, last);
+    await using stack = new AsyncDisposableStack();
+    await startOrders(stack.use(await node(last.folder, true)), { fails: 3, waits: 1 });
+    await hasEnded(3);
+    const lines = {
+      "orders fulfil --latest --first 1": /^waits-1 /m,
+      "orders fulfil --older_than 0s": /^fails-3 /m,
+      "delete orders fulfil --state failed --yes": /Deleted 3 of 3/,
+    };
+    for (const line of Object.keys(lines)) assert.match((await muon(`workflows ${line}`)).text, /too old/);
+    for (let more = 0; more < 3; more++) stack.use(await node(last.folder, true));
+    stack.use(await node(ROOT, true));
+    for (const [line, expected] of Object.entries(lines)) {
+      assert.match(
+        (await muon(`workflows ${line}`)).text,
+        expected,
+      );
+    }
   },
 );
 

@@ -56,6 +56,9 @@ export async function changeMany(
     }
   } finally {
     io.out(io.json ? `${jsonLine(summary)}\n` : summaryText(summary));
+    for (const { reason, count, ids } of io.json ? [] : summary.warned ?? []) {
+      writeNote(io, `Warning for ${runsText(count)} (${idsText(ids, count)}): ${reason}`);
+    }
   }
   return summary.refused.length === 0 ? 0 : 1;
 }
@@ -63,6 +66,8 @@ export async function changeMany(
 async function confirm(io: Io, { action, noEffect }: BulkChange, count: number): Promise<void> {
   const effect = action === "cancel"
     ? " and undo their steps"
+    : action === "delete"
+    ? " for good"
     : noEffect
     ? " and repeat their calls with new keys"
     : "";
@@ -86,10 +91,14 @@ function summaryText({ action, selected, done, skipped, refused, left }: Summary
     ...skipped === 0 ? [] : [`${skipped} skipped: no longer what was counted`],
     ...refused.flatMap(({ reason, count, ids }) => [
       `${count} refused: ${reason}`,
-      `  ${ids.join(", ")}${count > ids.length ? ", …" : ""}`,
+      `  ${idsText(ids, count)}`,
     ]),
     ...left === 0 ? [] : [`${left} left: repeat the command to go on`],
   ].map((line) => `${clean(line)}\n`).join("");
+}
+
+function idsText(ids: readonly string[], count: number): string {
+  return `${ids.join(", ")}${count > ids.length ? ", …" : ""}`;
 }
 
 function runsText(count: number): string {

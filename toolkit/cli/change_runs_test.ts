@@ -78,6 +78,23 @@ test("one command retries a group of failures, and nothing is charged or shipped
   assert.equal((await shop.json("orders"))[0].failed, 5);
 });
 
+test("delete asks, and takes only the runs that ended long enough ago", async () => {
+  await using shop = await shopWith({ fails: 120, blocks: 1, waits: 1 });
+  await shop.clock.advance(60_000);
+  await shop.startOrders({ declined: 2 });
+  const command = "workflows delete orders fulfil --older_than 30s";
+  assert.match((await shop.muon(command, { stdin: "n\n" })).err, /delete 120 runs for good/);
+  for (const filter of ["", "--prefix=", "--older_than=", "--older_than=-1s", "--state done --latest"]) {
+    assert.equal((await shop.muon(`workflows delete orders fulfil --yes ${filter}`.trim())).code, 2, filter);
+  }
+  assert.equal((await shop.muon(command, { stdin: "y\n" })).out, "Deleted 120 of 120 runs\n");
+  const ids = async (flags) => (await shop.json(`orders fulfil ${flags}`.trim())).runs.map(({ id }) => id);
+  assert.deepEqual(await ids(""), ["blocks-1", "declined-1", "declined-2", "waits-1"]);
+  assert.deepEqual(await ids("--latest"), ["declined-1", "declined-2", "blocks-1", "waits-1"]);
+  assert.equal((await shop.json("delete orders fulfil --older_than 0s --yes")).done, 2);
+  assert.deepEqual(await ids(""), ["blocks-1", "waits-1"]);
+});
+
 test("resume and cancel take only the runs that fit", async () => {
   await using shop = await shopWith({ blocks: 11, waits: 2, fails: 1 });
   shop.orders.hasTypo = false;

@@ -13,17 +13,18 @@ import {
   type RunCriteria,
   type RunFilter,
 } from "../../os/workflow/inspect/messages.ts";
+import { groupOfState } from "../../os/workflow/store/head.ts";
 import type { OwnFlagValues } from "../../plugin.ts";
 import { wrongUse } from "./command.ts";
 import { OUT_FLAG } from "./output_file.ts";
 
 const HELP = "muon help workflows";
-const CRITERIA = ["state", "prefix", "step", "group"] as const;
-const PAGING = ["after", "first"] as const;
+const CRITERIA = ["state", "prefix", "step", "group", "older_than"] as const;
+const PAGING = ["after", "first", "latest"] as const;
 /** The state that all runs have which an action changes. */
 const STATES: Readonly<Partial<Record<BulkAction, RunState>>> = { retry: "failed", resume: "blocked" };
 
-type RunAction = BulkAction | "delete" | "export";
+type RunAction = BulkAction | "export";
 
 /** What the words of the command say. */
 export interface Words extends Readonly<Partial<Record<"service" | "workflow" | "id", string>>> {
@@ -37,6 +38,8 @@ export const FLAGS = {
   step: { type: "string", help: "Only runs that have failed or are blocked in this step" },
   group: { type: "string", help: "Only runs of this group of failures, as the overview names it" },
   account: { type: "string", help: "Only runs of this account; with ID, whose run is meant" },
+  older_than: { type: "period", help: "Only runs that ended at least this long ago, such as 30d" },
+  latest: { type: "boolean", help: "List the latest runs first, by their start" },
   after: { type: "string", help: "Continue a list after this id" },
   first: { type: "number", help: `List so many runs (default: ${PAGE_SIZE.usual})` as string },
   yes: { type: "boolean", help: "Change all runs that fit the filter without a question" },
@@ -62,11 +65,11 @@ export function readWords(words: readonly string[], flags: Flags): Words {
   // `show` lets a service have the name of an action.
   const [service, workflow, id, extra] = words.slice(action !== undefined || words[0] === "show" ? 1 : 0);
   // An empty variable of a script must not choose all runs.
-  const hasFilter = CRITERIA.some((name) => flags[name]);
+  const hasFilter = CRITERIA.some((name) => flags[name]) || flags.older_than === 0;
   const isComplete = id !== undefined || (isBulk(action) && workflow !== undefined && hasFilter);
   if (extra !== undefined || (action !== undefined && !isComplete)) {
     throw wrongUse(
-      "Write an action, and then SERVICE WORKFLOW ID. For retry, resume and cancel, a filter such as --state can replace ID",
+      "Write an action, and then SERVICE WORKFLOW ID. For retry, resume, cancel and delete, a filter such as --state can replace ID",
       HELP,
     );
   }
@@ -75,7 +78,8 @@ export function readWords(words: readonly string[], flags: Flags): Words {
 
 /** @throws {CommandError} If a flag does not fit the words. */
 export function checkFlags({ action, workflow, id }: Words, flags: Flags): void {
-  const filter = [...CRITERIA, ...PAGING].find((name) => flags[name] !== undefined);
+  const isGiven = (name: keyof Flags): boolean => flags[name] !== undefined && flags[name] !== false;
+  const filter = [...CRITERIA, ...PAGING].find(isGiven);
   if (filter !== undefined && (workflow === undefined || id !== undefined)) {
     throw wrongUse(`--${filter} is for a list of runs: name a service and a workflow, and no id`, HELP);
   }
@@ -92,13 +96,21 @@ export function checkFlags({ action, workflow, id }: Words, flags: Flags): void 
     .find((name) => flags[name] === "");
   if (empty !== undefined) throw wrongUse(`--${empty} is empty`, "give it a value, or leave it out");
   if (!changesMany) return;
-  const paging = PAGING.find((name) => flags[name] !== undefined);
+  const paging = PAGING.find(isGiven);
   if (paging !== undefined) {
     throw wrongUse(`--${paging} is only for lists: an action takes all runs that fit`, HELP);
   }
   const state = STATES[action];
   if (state !== undefined && (flags.state ?? state) !== state) {
     throw wrongUse(`${action} is only for runs in the state ${state}`, HELP);
+  }
+  if (
+    action === "delete" && RUN_STATES.some((state) => state === flags.state && groupOfState(state) === "live")
+  ) {
+    throw wrongUse("With a filter, delete is only for runs that have ended: done, failed or canceled", HELP);
+  }
+  if (flags.older_than !== undefined && (action === "resume" || action === "cancel")) {
+    throw wrongUse(`--older_than chooses runs that have ended, and ${action} is not for these`, HELP);
   }
 }
 
@@ -115,11 +127,18 @@ export function checkGuest({ action, id }: Words, { values, no_effect: noEffect 
 }
 
 /** Returns what the flags ask of a run. */
-export function criteriaOf({ state, prefix, step, group, account }: Flags): RunCriteria {
+export function criteriaOf({ state, prefix, step, group, account, older_than: age }: Flags): RunCriteria {
   if (state !== undefined && !RUN_STATES.includes(state as RunState)) {
     throw wrongUse(`--state must be one of ${RUN_STATES.join(", ")}`, HELP);
   }
-  return { state: state as RunState | undefined, prefix: prefix || undefined, step, group, account };
+  return {
+    state: state as RunState | undefined,
+    prefix: prefix || undefined,
+    step,
+    group,
+    account,
+    olderThan: age && Math.ceil(age),
+  };
 }
 
 /** Returns the filter of a list. */
@@ -127,5 +146,5 @@ export function filterOf(flags: Flags): RunFilter & { readonly limit: number } {
   const { after, first = PAGE_SIZE.usual } = flags;
   const criteria = criteriaOf(flags);
   if (!Number.isInteger(first) || first < 1) throw wrongUse("--first must be a whole number from 1", HELP);
-  return { ...criteria, after: after || undefined, limit: first };
+  return { ...criteria, after: after || undefined, latest: flags.latest || undefined, limit: first };
 }

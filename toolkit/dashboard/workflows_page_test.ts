@@ -110,11 +110,21 @@ describe("the page for workflows", { skip: without("chromium") }, () => {
     await shows("waits for delivered");
   });
 
+  test("lists the latest runs first", async () => {
+    await ship("p-5").start("");
+    await open("");
+    await lists("p-1,p-2,p-3,p-4,p-5");
+    await page.select(".runs select[name=order]", "latest");
+    await page.waitForFunction(() => document.querySelector(".runs .row")?.textContent === "p-5");
+    await page.select(".runs select[name=order]", "id");
+    await lists("p-1,p-2,p-3,p-4,p-5");
+  });
+
   test("turns pages, finds an id that looks like markup, and cancels its run after a question", async () => {
     for (const id of [STRANGE_ID, ...Array(48).keys()]) await ship(String(id)).start("");
     await open("");
     await press("Further runs");
-    await lists("p-2,p-3,p-4");
+    await lists("p-2,p-3,p-4,p-5");
     await page.type(".runs input", "<i");
     await lists(STRANGE_ID);
     await page.click(".runs .row");

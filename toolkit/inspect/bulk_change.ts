@@ -48,7 +48,8 @@ export class BulkChange {
     this.noEffect = noEffect;
     this.#line = line;
     this.#nodes = new WorkflowNodes(line, signal);
-    this.#criteria = criteria;
+    // By this field, a node that cannot delete many runs refuses the request as too new, and another node gets it.
+    this.#criteria = action === "delete" ? { ...criteria, olderThan: criteria.olderThan ?? 0 } : criteria;
     this.#signal = signal;
     this.#known = known;
   }

@@ -17,7 +17,7 @@ import {
   type Responses,
   type WorkflowSummary,
 } from "../../os/workflow/inspect/messages.ts";
-import { lacksNoEffect } from "../../os/workflow/inspect/request.ts";
+import { refusesField } from "../../os/workflow/inspect/request.ts";
 import { ERROR_ID } from "../../os/workflow/replay/facts.ts";
 import type { ServiceRecord } from "../../plugin.ts";
 import { WORKFLOW } from "../../runtime/model/workflow.ts";
@@ -217,10 +217,11 @@ export function isUnreachable({ status }: MuonError): boolean {
 }
 
 /** Whether a node has refused a request because its release does not know it. */
-function isTooNew({ action, protocol }: OperatorRequest, error: MuonError): boolean {
+function isTooNew({ action, protocol, for: purpose }: OperatorRequest, error: MuonError): boolean {
   return error.status === "invalid_argument" &&
     (action === "orphans" || action === "retried" || (protocol !== undefined && error.id !== ERROR_ID) ||
-      lacksNoEffect(error));
+      refusesField(error, "noEffect", "latest", "olderThan") ||
+      (purpose === "delete" && refusesField(error, "for")));
 }
 
 /** A second node could renew a key that has taken effect meanwhile. Selected runs have marks against that. */

@@ -35,6 +35,13 @@ import {
 import { Watches, type WatchSession } from "../../../os/store/watches.ts";
 import { Feeds } from "../../../os/store/drivers/feeds.ts";
 import { endOfRange, PageSizes } from "../../../os/store/ranges.ts";
+import {
+  momentOf,
+  positionOf,
+  type Writes,
+  type WritesQuery,
+  WRITTEN_SINCE,
+} from "../../../os/store/written_since.ts";
 
 /**
  * After so long without a change, a watch checks that it has missed none, in ms. The time grows with its number of keys
@@ -149,6 +156,18 @@ export class EtcdKv implements Kv {
 
   watch(prefix: string, options?: KvOptions): AsyncIterable<KvChange> {
     return this.#watches.run((session) => this.#follow(prefix, session), options);
+  }
+
+  /** etcd forgets no revision of an entry that exists, but reads all entries of the prefix to compare them. */
+  async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery, options?: KvOptions): Promise<Writes> {
+    const { header } = await this.#client.call<RawRange>("kv/range", this.#key(prefix), options);
+    const origin = `etcd ${header.cluster_id} ${this.#prefix}`;
+    const from = Number(momentOf(since, origin));
+    const now = { position: positionOf(origin, header.revision), askAgainIn: Infinity };
+    if (!(from <= Number(header.revision))) return { ...now, entries: undefined };
+    const newer = { ...this.#range(prefix), min_mod_revision: String(from + 1), limit };
+    const { kvs = [], more } = await this.#client.call<RawRange>("kv/range", newer, options);
+    return { ...now, entries: more ? undefined : kvs.map((pair) => this.#entryOf(pair)) };
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -48,6 +48,8 @@ import {
 import { MysqlWatches } from "./watch.ts";
 import { becomeWriter, MysqlWriter } from "./writer.ts";
 import { endOfRange } from "../../../os/store/ranges.ts";
+import { type Writes, type WritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
+import { writtenSince } from "./written_since.ts";
 
 /** Begins a dump. Its session is idle for as long as the reader of the dump is busy. */
 const SNAPSHOT =
@@ -176,6 +178,10 @@ export class MysqlKv implements Db, WithOrigin {
       },
     );
     yield* this.#entries(link, "", options);
+  }
+
+  [WRITTEN_SINCE](asked: WritesQuery, options?: KvOptions): Promise<Writes> {
+    return this.#reader.run((query) => writtenSince(query, this.#options.table, asked), options);
   }
 
   [READ_ORIGIN]({ create }: { readonly create: boolean }): Promise<number | undefined> {

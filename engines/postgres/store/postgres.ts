@@ -65,6 +65,8 @@ import { ALIVE, CANDIDATES, withinBytes } from "./sql.ts";
 import { entryOf, PostgresWatches, type Row } from "./watch.ts";
 import { type CommitOptions, PostgresWriter } from "./writer.ts";
 import { endOfRange, inPages, PAGE_BYTES } from "../../../os/store/ranges.ts";
+import { type Writes, type WritesQuery, WRITTEN_SINCE } from "../../../os/store/written_since.ts";
+import { writtenSince } from "./written_since.ts";
 
 const SELECT = `SELECT key, value, revision FROM muon_kv WHERE ${ALIVE}`;
 /** A limit that the planner cannot read makes it prefer an index scan. A bitmap scan would visit removed rows again and again. */
@@ -189,6 +191,10 @@ export class PostgresKv implements Db, WithOrigin, WithAnnouncements {
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
     return this.#watches.run((session) => this.#changes.shared.follow(prefix, session, options), options);
+  }
+
+  [WRITTEN_SINCE](query: WritesQuery, options?: KvOptions): Promise<Writes> {
+    return this.#reader.run((session, { version }) => writtenSince(session, version, query), options);
   }
 
   [FOLLOW_ANNOUNCEMENTS](bucket: string, announced: () => void, signal: AbortSignal): Promise<boolean> {

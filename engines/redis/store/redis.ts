@@ -29,9 +29,19 @@ import { SharedWatches } from "../../../os/store/shared_watches.ts";
 import { Watches } from "../../../os/store/watches.ts";
 import { nameIn } from "../../../runtime/system/namespace.ts";
 import { bytesIn, endOfRange, PageSizes } from "../../../os/store/ranges.ts";
+import {
+  momentOf,
+  positionOf,
+  type Writes,
+  type WritesQuery,
+  WRITTEN_SINCE,
+} from "../../../os/store/written_since.ts";
 
 /** How often a watch looks for changes if none is announced, in ms. */
 const LOOK = 5_000;
+
+/** For a reader of writes: how soon it should ask again in ms, the most changes that it reads, and how far it may lag in µs. */
+const WRITES = { askAgainIn: 10_000, most: 100_000, lag: 10_000_000 } as const;
 
 /** How far a watch has read. A server that lost its data has another first revision. */
 interface Seen {
@@ -113,6 +123,33 @@ export class RedisKv implements Kv {
 
   watch(prefix: string, options?: KvWatchOptions): AsyncIterable<KvChange> {
     return this.#watches.run((session) => this.#shared.follow(prefix, session, options), options);
+  }
+
+  async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery, caller: KvOptions = {}): Promise<Writes> {
+    const [head, , changes] = this.#layout.keys;
+    return await this.#run(async (client): Promise<Writes> => {
+      const [first, revision] = await client.hmget(head, "first", "revision");
+      const origin = `redis ${first}`;
+      const from = Number(momentOf(since, origin));
+      const unknown: Writes = {
+        entries: undefined,
+        position: positionOf(origin, revision ?? 0),
+        askAgainIn: WRITES.askAgainIn,
+      };
+      if (!(from <= Number(revision))) return unknown;
+      const [names, forgotten] = await Promise.all([
+        client.zrangebyscore(changes, `(${from}`, "+inf", "LIMIT", 0, WRITES.most),
+        client.hget(head, "forgotten"),
+      ]);
+      const keys = names.filter((name) => name.startsWith(prefix));
+      if (from < Number(forgotten) || names.length === WRITES.most || keys.length > limit) return unknown;
+      const entries = await Promise.all(keys.map((key) => this.#read(client, key)));
+      return {
+        ...unknown,
+        entries: entries.filter((entry) => entry !== undefined),
+        ...keys.length === 0 && Number(revision) - from < WRITES.lag && { position: since! },
+      };
+    }, { caller });
   }
 
   async #readChanges(feed: BucketFeed): Promise<void> {

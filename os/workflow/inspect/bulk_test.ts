@@ -65,7 +65,7 @@ test("a wrong request about many runs gets a clear error", async () => {
   await world.node(fails);
   await assert.rejects(ask(world, { action: "select" }), /needs for/);
   await assert.rejects(ask(world, { action: "retry", state: "failed" }), /needs the id/);
-  await assert.rejects(ask(world, { action: "delete", runs: [] }), /Only retry, resume, cancel/);
+  await assert.rejects(ask(world, { action: "show", runs: [] }), /Only retry, resume, cancel/);
   await assert.rejects(ask(world, { action: "retry", runs: ["1"] }), /runs: must be/);
   await assert.rejects(ask(world, { action: "list", group: "ship" }), /group: must be/);
 });

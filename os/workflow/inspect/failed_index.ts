@@ -8,6 +8,7 @@ import type { KvStep } from "../../store/kv.ts";
 import type { EngineParts } from "../parts.ts";
 import { indexValue, type StoredHead } from "../store/head.ts";
 import { idOf } from "../store/keys.ts";
+import type { RunIndex } from "../store/run_index.ts";
 import { causeOf, groupOf, isFault, stepPatternOf } from "./causes.ts";
 import { mergedGroups } from "./failure_groups.ts";
 import { type FailureGroup, type FailurePage, PAGE_SIZE, type RunFilter } from "./messages.ts";
@@ -24,22 +25,25 @@ const DAY = 86_400_000;
 /** The failed runs of one workflow, as one node sees them. */
 export class FailedIndex {
   readonly #parts: EngineParts;
+  readonly #index: RunIndex;
   /** The stored id after which the search continues. */
   #after: string | undefined;
   #slices = 0;
   #trustedUntil = -Infinity;
   #searching: Promise<boolean> | undefined;
 
-  constructor(parts: EngineParts) {
+  constructor(parts: EngineParts, index: RunIndex) {
     this.#parts = parts;
+    this.#index = index;
   }
 
   /**
-   * Continues the search for failed runs without a key, and returns whether the index is complete. The search is repeated
-   * after a while, because an older node may still run. The more runs there are, the longer that while is.
+   * Returns whether the index is complete, as it is with the index of runs. Without that, it continues the search for failed
+   * runs without a key. The search is repeated after a while, because an older node may still run. The more runs there are,
+   * the longer that while is.
    */
   async search(): Promise<boolean> {
-    if (this.#parts.system.clock.now() < this.#trustedUntil) return true;
+    if (await this.#index.update() || this.#parts.system.clock.now() < this.#trustedUntil) return true;
     return await (this.#searching ??= this.#searchSlice().finally(() => this.#searching = undefined));
   }
 

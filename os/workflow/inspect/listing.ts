@@ -1,17 +1,22 @@
 /**
- * Lists and counts runs. Each function reads a limited number of entries, however many runs there are.
+ * Lists and counts runs.
  *
  * @module
  */
 
 import { savesStatements } from "../../../runtime/system/beat.ts";
 import type { WorkflowBacklog } from "../../../runtime/model/workflow.ts";
+import type { KvEntry } from "../../store/kv.ts";
+import type { Engine } from "../engine.ts";
 import type { EngineParts } from "../parts.ts";
-import { type Head, statusOf, type StoredHead, versionIn } from "../store/head.ts";
+import { type Head, saysEnded, statusOf, type StoredHead, versionIn } from "../store/head.ts";
 import { idOf, timeOf } from "../store/keys.ts";
+import type { RunStore } from "../store/run_store.ts";
 import { accountOf } from "./addressing.ts";
 import type { FailedIndex } from "./failed_index.ts";
-import { findRuns, fits } from "./search.ts";
+import { findById, findLatest, groupsFor } from "./indexed_search.ts";
+import { liveDueKeys } from "./live_keys.ts";
+import { findRuns, fits, type Found } from "./search.ts";
 import {
   type ListedRun,
   MOST_COUNTED,
@@ -29,22 +34,27 @@ const AT_ONCE = 50;
 /** How many of the runs that are due next are searched for retries. A retry is due soon, so few runs come before it. */
 const MOST_RETRIED = 100;
 
-/** Returns a page of runs. Blocked and failed runs have an index: for another state, the heads are searched. */
+/** Returns a page of runs. */
 export async function listRuns(
-  { runs }: EngineParts,
-  { limit = PAGE_SIZE.usual, after, ...criteria }: RunFilter,
+  engine: Engine,
+  { limit = PAGE_SIZE.usual, after, latest, ...criteria }: RunFilter,
   failed: FailedIndex,
 ): Promise<RunPage> {
+  const { runs, system: { clock } } = engine.parts;
   const { state, prefix } = criteria;
-  const area = state === "blocked" || (state === "failed" && await failed.search()) ? state : "run";
-  const { found, ...rest } = await findRuns(runs, {
-    area,
-    prefix,
-    after,
-    limit,
-    most: MOST_SEARCHED,
-    keep: (stored) => fits(stored, criteria),
-  });
+  const now = clock.wall();
+  const keep = (stored: StoredHead): boolean => fits(stored, criteria, now);
+  const wanted = { prefix, after, limit, most: MOST_SEARCHED, keep };
+  const find = async (): Promise<Found> => {
+    if (latest) return await findLatest(engine, groupsFor(criteria), wanted);
+    if (state === "blocked") return await findRuns(runs, { ...wanted, area: state });
+    if (state === "failed") {
+      return await findRuns(runs, { ...wanted, area: await failed.search() ? state : "run" });
+    }
+    return await findById(engine, groupsFor(criteria), wanted) ??
+      await findRuns(runs, { ...wanted, area: "run" });
+  };
+  const { found, ...rest } = await find();
   return { runs: found.map(listed), ...rest };
 }
 
@@ -54,14 +64,35 @@ function listed(stored: StoredHead): ListedRun {
 }
 
 /** Returns the runs that will repeat a failed step or undo, oldest first. Blocked runs have their own index. */
-export async function retriedRuns({ runs }: EngineParts): Promise<ListedRun[]> {
+export async function retriedRuns(engine: Engine): Promise<ListedRun[]> {
+  const { runs } = engine.parts;
   const due = await runs.list(runs.keys.of("due"), { limit: MOST_RETRIED });
+  const heads = await headsOf(runs, due.filter(({ value }) => !saysEnded(value)));
+  const isCrowded = due.length === MOST_RETRIED && heads.filter(isLive).length < due.length;
+  return withLive(heads, isCrowded ? await firstLiveRuns(engine, MOST_COUNTED) : [])
+    .filter(({ head }) => isRetried(head)).map(listed).sort((a, b) => a.started - b.started)
+    .slice(0, MOST_RETRIED);
+}
+
+async function headsOf(runs: RunStore, keys: readonly KvEntry[]): Promise<(StoredHead | undefined)[]> {
   const heads: (StoredHead | undefined)[] = [];
-  for (let at = 0; at < due.length; at += AT_ONCE) {
-    heads.push(...await Promise.all(due.slice(at, at + AT_ONCE).map(({ key }) => runs.head(idOf(key)))));
+  for (let at = 0; at < keys.length; at += AT_ONCE) {
+    heads.push(...await Promise.all(keys.slice(at, at + AT_ONCE).map(({ key }) => runs.head(idOf(key)))));
   }
-  return heads.flatMap((stored) => stored !== undefined && isRetried(stored.head) ? [listed(stored)] : [])
-    .sort((a, b) => a.started - b.started);
+  return heads;
+}
+
+function isLive(stored: StoredHead | undefined): stored is StoredHead {
+  return stored !== undefined && stored.head.ended === undefined;
+}
+
+/** Ended runs may fill the first due keys, and hide the live runs behind them. The index of runs has only live runs. */
+async function firstLiveRuns(engine: Engine, limit: number): Promise<readonly StoredHead[]> {
+  return (await findById(engine, ["live"], { limit, most: limit, keep: isLive }))?.found ?? [];
+}
+
+function withLive(heads: readonly (StoredHead | undefined)[], more: readonly StoredHead[]): StoredHead[] {
+  return [...new Map([...heads.filter(isLive), ...more].map((stored) => [stored.id, stored])).values()];
 }
 
 /** A step gets the time `until` only through a failed attempt. */
@@ -70,13 +101,13 @@ function isRetried({ state, ended, open = [] }: Head): boolean {
     open.some(({ type, until }) => (type === "step" || type === "undo") && until !== undefined);
 }
 
-/** Counts the blocked runs, and finds the oldest due run. */
+/** Counts the blocked runs, and finds the live run that has been due for longest. */
 export async function backlogOf({ runs, system: { clock } }: EngineParts): Promise<WorkflowBacklog> {
   const now = Math.floor(clock.wall());
   const poll = savesStatements(clock);
   const [blocked, [oldest]] = await Promise.all([
     runs.list(runs.keys.of("blocked"), { limit: MOST_COUNTED, poll }),
-    runs.list(runs.keys.of("due"), { before: runs.keys.due(now), limit: 1, poll }),
+    liveDueKeys(runs, { before: now, limit: 1, poll }),
   ]);
   return { blocked: blocked.length, overdue: oldest === undefined ? 0 : now - timeOf(oldest.key) };
 }
@@ -86,20 +117,15 @@ export async function backlogOf({ runs, system: { clock } }: EngineParts): Promi
  *
  * @param mostRead How many runs of a higher version are read, to see whether they are only due for their deletion.
  */
-export async function summaryOf(
-  parts: EngineParts,
-  mostRead: number = MOST_COUNTED,
-): Promise<WorkflowSummary> {
-  const { runs, workflow: { settings: { version } } } = parts;
+export async function summaryOf(engine: Engine, mostRead: number = MOST_COUNTED): Promise<WorkflowSummary> {
+  const { runs, workflow: { settings: { version } } } = engine.parts;
   const [backlog, due] = await Promise.all([
-    backlogOf(parts),
+    backlogOf(engine.parts),
     runs.list(runs.keys.of("due"), { limit: MOST_COUNTED }),
   ]);
-  const ids = due.filter(({ value }) => versionIn(value) > version).map(({ key }) => idOf(key));
-  let newer = ids.length;
-  for (let at = 0; at < Math.min(ids.length, mostRead); at += AT_ONCE) {
-    const some = await Promise.all(ids.slice(at, at + AT_ONCE).map((id) => runs.head(id)));
-    newer -= some.filter((stored) => stored === undefined || stored.head.ended !== undefined).length;
-  }
-  return { version, ...backlog, newer };
+  const higher = due.filter(({ value }) => !saysEnded(value) && versionIn(value) > version);
+  const heads = await headsOf(runs, higher.slice(0, mostRead));
+  const live = withLive(heads, due.length === MOST_COUNTED ? await firstLiveRuns(engine, mostRead) : []);
+  const newer = live.filter(({ head }) => head.version > version && head.due !== undefined).length;
+  return { version, ...backlog, newer: Math.min(MOST_COUNTED, newer + higher.length - heads.length) };
 }

@@ -11,7 +11,7 @@ import type { ChildRun, OpenTask, RunState, RunStatus } from "../flow.ts";
 /** The actions that change a run. */
 export const CHANGES: readonly string[] = ["cancel", "resume", "retry", "delete"];
 /** The actions that can change many runs with one request. */
-export const BULK_ACTIONS = ["retry", "resume", "cancel"] as const;
+export const BULK_ACTIONS = ["retry", "resume", "cancel", "delete"] as const;
 /** The most runs that one request changes. */
 export const MOST_CHANGED = 100;
 /** The value of {@link OperatorRequest.protocol}. */
@@ -33,7 +33,7 @@ export interface Changed {
 }
 
 /** The response to each action. A change of several `runs` responds with a {@link BulkOutcome} instead. */
-export interface Responses extends Readonly<Record<BulkAction | "delete", Changed>> {
+export interface Responses extends Readonly<Record<BulkAction, Changed>> {
   /** What needs attention. */
   readonly summary: WorkflowSummary;
   /** The runs that fit a filter. */
@@ -69,12 +69,16 @@ export interface RunCriteria {
   readonly group?: string | undefined;
   /** Only runs that this account has started. Beside an id, it says whose run is meant. */
   readonly account?: string | undefined;
+  /** Only runs that have ended at least so many ms ago. */
+  readonly olderThan?: number | undefined;
 }
 
 /** Chooses the runs of a list. */
 export interface RunFilter extends RunCriteria {
   /** `next` of the page before. */
   readonly after?: string | undefined;
+  /** Whether a list begins with the run that has started last. @default {the order of the ids} */
+  readonly latest?: boolean | undefined;
   /** The most runs to return. */
   readonly limit?: number | undefined;
 }
@@ -134,6 +138,8 @@ export interface BulkOutcome {
   readonly skipped: number;
   /** The other runs, the most frequent reason first. */
   readonly refused: readonly Refusal[];
+  /** The deleted runs that must not be started again with the same cause, and why. @default {none} */
+  readonly warned?: readonly Refusal[];
 }
 
 /** Failed runs whose steps and errors differ at most in ids, numbers and quoted texts. */
@@ -196,7 +202,7 @@ export interface OrphanedWorkflow extends Pick<WorkflowBacklog, "overdue"> {
   readonly service: string;
   /** Its stored name. */
   readonly workflow: string;
-  /** Number of its due runs, up to {@link MOST_COUNTED}. */
+  /** Number of its due runs, without those that have ended unless all have, up to {@link MOST_COUNTED}. */
   readonly due: number;
   /** Whether all these runs have ended, and are only due for their deletion. */
   readonly haveEnded: boolean;
@@ -205,11 +211,11 @@ export interface OrphanedWorkflow extends Pick<WorkflowBacklog, "overdue"> {
 /** A run in a list. `open` has only its first tasks. */
 export type ListedRun = Omit<RunStatus, "unread"> & RunAccount;
 
-/** Runs in the order of their ids. */
+/** Runs in the order of their ids, or the latest first. */
 export interface RunPage {
   /** At most as many as the filter allows. */
   readonly runs: readonly ListedRun[];
-  /** The id after which the search goes on. Even an empty page can have it. @default {there are no further runs} */
+  /** Where the search goes on. Even an empty page can have it. @default {there are no further runs} */
   readonly next?: string;
 }
 

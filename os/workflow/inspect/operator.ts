@@ -10,14 +10,13 @@ import { type ExportedJournal, REREAD, type WorkflowInspector } from "../../../r
 import { accountIn } from "../accounts.ts";
 import type { Engine } from "../engine.ts";
 import { exportJournal } from "../replay/exported.ts";
-import { ERROR_ID, type Fact, type TaskFact } from "../replay/facts.ts";
-import { labelOf } from "../replay/tasks.ts";
+import { ERROR_ID, type Fact } from "../replay/facts.ts";
 import { MOST_LISTED } from "../run/heads.ts";
-import { statusOf, type StoredHead } from "../store/head.ts";
+import { statusOf } from "../store/head.ts";
 import { isOwned, publicId } from "../store/run_id.ts";
-import type { RunStore } from "../store/run_store.ts";
 import { accountOf, storedIdOf } from "./addressing.ts";
 import { changeRuns, selectRuns } from "./bulk.ts";
+import { NOT_AGAIN, warningOfDeletion } from "./deletion_warning.ts";
 import { FailedIndex } from "./failed_index.ts";
 import { backlogOf, listRuns, retriedRuns, summaryOf } from "./listing.ts";
 import { BULK_ACTIONS, type BulkAction, type Changed, type RunDetails } from "./messages.ts";
@@ -35,7 +34,7 @@ const indexes = new WeakMap<Engine, FailedIndex>();
 
 /** Returns the inspector of a workflow. */
 export function inspectorOf(engine: Engine): WorkflowInspector {
-  const failed = indexes.get(engine) ?? new FailedIndex(engine.parts);
+  const failed = indexes.get(engine) ?? new FailedIndex(engine.parts, engine.worker.index);
   indexes.set(engine, failed);
   return {
     ended: engine.parts.endings.counts,
@@ -56,21 +55,22 @@ async function* respond(engine: Engine, failed: FailedIndex, request: unknown): 
     request,
   );
   if (noEffect && action !== "resume") throw wrongRequest("Only resume takes noEffect");
+  if (filter.latest && action !== "list") throw wrongRequest("Only list takes latest");
   if (runs !== undefined) {
     const bulk = BULK_ACTIONS.find((name) => name === action);
     if (bulk === undefined || id !== undefined) {
       throw wrongRequest(`Only ${BULK_ACTIONS.join(", ")} take runs, and then no id`);
     }
     yield await changeRuns(engine, bulk, { ...filter, runs, noEffect });
-  } else if (action === "summary") yield await summaryOf(parts, filter.limit);
-  else if (action === "list") yield await listRuns(parts, filter, failed);
+  } else if (action === "summary") yield await summaryOf(engine, filter.limit);
+  else if (action === "list") yield await listRuns(engine, filter, failed);
   else if (action === "index") yield { isComplete: await failed.search() };
   else if (action === "failures") yield await failed.page(filter);
   else if (action === "orphans") yield { orphans: await orphansOf(parts, served) };
-  else if (action === "retried") yield { runs: await retriedRuns(parts) };
+  else if (action === "retried") yield { runs: await retriedRuns(engine) };
   else if (action === "select") {
     if (purpose === undefined) throw wrongRequest(`The action select needs for: ${BULK_ACTIONS.join(", ")}`);
-    yield await selectRuns(parts.runs, purpose, filter);
+    yield await selectRuns(engine, purpose, filter);
   } else if (id === undefined) throw wrongRequest(`The action ${action} needs the id of a run`);
   else {
     const stored = exact && filter.account === undefined
@@ -84,7 +84,7 @@ async function* respond(engine: Engine, failed: FailedIndex, request: unknown): 
 
 async function change(
   { parts: { runs, log, workflow: { service } }, operations }: Engine,
-  action: BulkAction | "delete" | "resumeWithNewKey",
+  action: BulkAction | "resumeWithNewKey",
   id: string,
 ): Promise<Changed> {
   if (action === "resume") {
@@ -104,28 +104,8 @@ async function change(
   await operations[action]({ id }, { service, remaining: () => Infinity });
   log.info("an operator has changed a run", { run: id, action });
   if (warning === undefined) return { id: publicId(id) };
-  log.warn("a deleted run must not be started again with the same cause", { run: id, reason: warning });
+  log.warn(NOT_AGAIN, { run: id, reason: warning });
   return { id: publicId(id), warning };
-}
-
-/** A provider answers the key of a charge with its old success, also after the refund. */
-async function warningOfDeletion(runs: RunStore, { id, head }: StoredHead): Promise<string | undefined> {
-  // The keys of any other run depend on the time of its start.
-  if ((head.causes ?? head.parent) === undefined) return undefined;
-  const undone = (await runs.journal(id, head)).facts.find((fact): fact is TaskFact =>
-    "name" in fact && (fact.type === "undo" || (fact.type === "call" && fact.kind === "error"))
-  );
-  if (undone === undefined) return undefined;
-  const what = undone.type === "undo"
-    ? `has run ${labelOf(undone)}`
-    : `has a child that may have undone its steps, in ${labelOf(undone)}`;
-  const repeat = head.parent === undefined
-    ? "the same event or request starts it again"
-    : "its parent starts it again";
-  const whose = head.parent === undefined ? "the run" : "a new run of its parent";
-  return `The run "${publicId(id)}" ${what}. ` +
-    `If ${repeat}, its steps get the same keys, so a charge that was refunded counts as paid. ` +
-    `For new keys, start ${whose} with a new event id or idempotencyKey, or under another id`;
 }
 
 async function detailsOf({ parts: { runs, system }, worker }: Engine, id: string): Promise<RunDetails> {

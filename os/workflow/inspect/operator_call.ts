@@ -15,7 +15,7 @@ import { isUnavailable } from "../../store/kv.ts";
 import { ERROR_ID } from "../replay/facts.ts";
 import { RUN_ID } from "../schemas.ts";
 import type { OperatorRequest } from "./messages.ts";
-import { lacksNoEffect } from "./request.ts";
+import { refusesField } from "./request.ts";
 
 /** A run of some service, and what to do with it. */
 export interface NamedRun
@@ -54,11 +54,11 @@ export async function changeAsOperator(
     } catch (error) {
       const refusal = MuonError.from(error);
       const isTooOld = refusal.status === "invalid_argument" &&
-        (refusal.id !== ERROR_ID || lacksNoEffect(refusal));
+        (refusal.id !== ERROR_ID || refusesField(refusal, "noEffect"));
       // A second node could renew a key that has taken effect meanwhile.
       const mayRepeat = isUnavailable(error) && (!run.noEffect || refusal.notProcessed);
       if (signal.aborted || !(mayRepeat || isTooOld)) throw error;
-      failure = lacksNoEffect(refusal)
+      failure = refusesField(refusal, "noEffect")
         ? ownError("unimplemented", `The nodes of ${service} are too old for noEffect`)
         : error;
     }

@@ -7,10 +7,8 @@
 import type { EngineParts } from "../parts.ts";
 import { DUE, idOf, Keys, timeOf, workflowOf } from "../store/keys.ts";
 import { RunStore } from "../store/run_store.ts";
+import { liveDueKeys } from "./live_keys.ts";
 import { MOST_COUNTED, type OrphanedWorkflow } from "./messages.ts";
-
-/** Heads that are read at the same time. */
-const HEADS = 20;
 
 /**
  * Returns the workflows that have due runs in the store of this node, of all services.
@@ -35,16 +33,17 @@ export async function orphansOf(
     const end = `${runs.keys.of("due")}:`;
     if (end > after) after = end;
     if (served.includes(`${service}/${workflow}`) || !(timeOf(first.key) <= now)) continue;
-    const due = await runs.list(runs.keys.of("due"), { before: runs.keys.due(now + 1), limit: MOST_COUNTED });
-    const haveEnded = due.length < MOST_COUNTED && await haveAllEnded(runs, due.map(({ key }) => idOf(key)));
-    orphans.push({ service, workflow, due: due.length, overdue: now - timeOf(first.key), haveEnded });
+    const live = await liveDueKeys(runs, { before: now + 1, limit: MOST_COUNTED, mostRead: MOST_COUNTED });
+    const haveEnded = live.length === 0;
+    const due = haveEnded
+      ? await runs.list(runs.keys.of("due"), { before: runs.keys.due(now + 1), limit: MOST_COUNTED })
+      : live;
+    orphans.push({
+      service,
+      workflow,
+      due: due.length,
+      overdue: now - timeOf((live[0] ?? first).key),
+      haveEnded,
+    });
   }
-}
-
-async function haveAllEnded(runs: RunStore, ids: readonly string[]): Promise<boolean> {
-  for (let from = 0; from < ids.length; from += HEADS) {
-    const heads = await Promise.all(ids.slice(from, from + HEADS).map((id) => runs.head(id)));
-    if (heads.some((stored) => stored !== undefined && stored.head.ended === undefined)) return false;
-  }
-  return true;
 }

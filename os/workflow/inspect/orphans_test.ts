@@ -31,8 +31,8 @@ test("the search for runs without code tells ended runs from others, and reads f
   const [{ orphans }] = await debugAsOwner(world, "Debug.Workflows", request);
   assert.deepEqual(orphans.map(Object.values), [
     ["a", "ended", 3, 500, true],
-    ["a", "late/one", 22, 500, false],
-    ["b", "many", 1_000, 500, false],
+    ["a", "late/one", 1, 479, false],
+    ["b", "many", 1_000, 500, true],
     ["c", "now", 1, 0, false],
   ]);
   assert.ok(node.operations.length < 50, `${node.operations.length} operations`);

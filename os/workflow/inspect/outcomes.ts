@@ -18,16 +18,21 @@ const OTHER = "Other reasons";
 
 /** Returns one outcome for all runs of some outcomes. */
 export function sumOfOutcomes(outcomes: readonly BulkOutcome[]): BulkOutcome {
-  const groups = Map.groupBy(outcomes.flatMap(({ refused }) => refused), ({ reason }) => patternOf(reason));
-  const refused = [...groups].map(([pattern, same]) =>
-    sumOf(same, same.every(({ reason }) => reason === same[0]!.reason) ? same[0]!.reason : pattern)
-  ).sort((a, b) => Number(a.reason === OTHER) - Number(b.reason === OTHER) || b.count - a.count);
-  if (refused.length > MOST_REASONS) refused.push(sumOf(refused.splice(MOST_REASONS - 1), OTHER));
+  const warned = byReason(outcomes.flatMap(({ warned = [] }): readonly Refusal[] => warned));
   return {
     done: outcomes.reduce((sum, { done }) => sum + done, 0),
     skipped: outcomes.reduce((sum, { skipped }) => sum + skipped, 0),
-    refused,
+    refused: byReason(outcomes.flatMap(({ refused }) => refused)),
+    ...warned.length > 0 && { warned },
   };
+}
+
+function byReason(parts: readonly Refusal[]): Refusal[] {
+  const sums = [...Map.groupBy(parts, ({ reason }) => patternOf(reason))].map(([pattern, same]) =>
+    sumOf(same, same.every(({ reason }) => reason === same[0]!.reason) ? same[0]!.reason : pattern)
+  ).sort((a, b) => Number(a.reason === OTHER) - Number(b.reason === OTHER) || b.count - a.count);
+  if (sums.length > MOST_REASONS) sums.push(sumOf(sums.splice(MOST_REASONS - 1), OTHER));
+  return sums;
 }
 
 function sumOf(refusals: readonly Refusal[], reason: string): Refusal {

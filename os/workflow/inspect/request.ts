@@ -35,6 +35,13 @@ import {
 /** The id of a run in the store. It is longer if an account owns the run. */
 const STORED_ID: Field = { ...RUN_ID, accepts: (id) => isKey(id) && utf8(id).length <= 161 };
 
+/** A stored id. In a list of the latest runs, the time of a start comes before it. */
+const CURSOR: Field = {
+  ...STORED_ID,
+  accepts: (after) =>
+    STORED_ID.accepts(typeof after === "string" ? after.replace(/^\d{1,15}:(?=.)/s, "") : after),
+};
+
 const SELECTED_RUN: Field = {
   expected: "a run that the action select has returned",
   json: { type: "object" },
@@ -60,7 +67,9 @@ const REQUEST = fields<OperatorRequest>({
   step: optional(TEXT),
   group: optional(matching(/^[\da-f]{8}$/, "the 8 characters that name a group of failures")),
   account: optional(TEXT),
-  after: optional(STORED_ID),
+  olderThan: optional(integer(0, Number.MAX_SAFE_INTEGER)),
+  after: optional(CURSOR),
+  latest: optional(BOOLEAN),
   limit: optional(integer(1, PAGE_SIZE.most)),
   exact: optional(BOOLEAN),
   noEffect: optional(BOOLEAN),
@@ -84,10 +93,13 @@ export function requestOf(input: unknown): OperatorRequest {
   }
 }
 
-/** Whether a node has refused a request because its release lacks the field `noEffect`. */
-export function lacksNoEffect({ details = [] }: MuonError): boolean {
+/** Whether a node has refused one of some fields of a request. If their values are valid, its release lacks that field. */
+export function refusesField(
+  { details = [] }: MuonError,
+  ...names: readonly (keyof OperatorRequest)[]
+): boolean {
   const issues = details.find(({ type }) => type === "muon.Issues")?.value;
-  return Array.isArray(issues) && issues.some(({ path }) => path === "noEffect");
+  return Array.isArray(issues) && issues.some(({ path }) => names.includes(path));
 }
 
 /** Returns the error for a wrong request. Tools tell it by its `id` from the error of a node that is too old. */

@@ -30,11 +30,19 @@ export interface Search {
   keep(stored: StoredHead): boolean;
 }
 
-/** Returns runs in the order of their stored ids. `next` is the `after` of a further search, if there may be more. */
+/** What a search has found. */
+export interface Found {
+  /** At most as many runs as its limit. */
+  readonly found: readonly StoredHead[];
+  /** The `after` of a further search, if there may be more. */
+  readonly next?: string | undefined;
+}
+
+/** Returns runs in the order of their stored ids. */
 export async function findRuns(
   runs: RunStore,
   { area, prefix, after, limit, most, keep }: Search,
-): Promise<{ readonly found: readonly StoredHead[]; readonly next?: string | undefined }> {
+): Promise<Found> {
   const batch = area === "run" ? BATCH.heads : BATCH.index;
   const found: StoredHead[] = [];
   let last = after;
@@ -58,10 +66,18 @@ export async function findRuns(
   return { found, next: last };
 }
 
-/** Whether a run fits all criteria. */
-export function fits(stored: StoredHead, { prefix, state, account, step, group }: RunCriteria): boolean {
+/** Whether a run fits all criteria. `now`: ms since the epoch. */
+export function fits(
+  stored: StoredHead,
+  { prefix, state, account, step, group, olderThan }: RunCriteria,
+  now: number,
+): boolean {
   const { id, head } = stored;
   if (state !== undefined && head.state !== state) return false;
+  // The clock of the node that has ended a run may be ahead.
+  if (olderThan !== undefined && (head.ended === undefined || Math.max(0, now - head.ended) < olderThan)) {
+    return false;
+  }
   if (prefix !== undefined && !publicId(id).startsWith(prefix)) return false;
   if (account !== undefined && head.account !== account) return false;
   if (step === undefined && group === undefined) return true;

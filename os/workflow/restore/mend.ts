@@ -28,6 +28,11 @@ export interface MendOptions {
 /** Mends the runs of a workflow. Returns the number of repairs. */
 export async function mendRuns(runs: RunStore, options: MendOptions): Promise<number> {
   const entries = new RestoredEntries(runs, options.signal);
+  // The index of runs may be from other moments than the heads. Without this entry, a node checks all of it.
+  const progress = await runs.get(runs.keys.progress);
+  if (progress !== undefined) {
+    await runs.commit([{ key: progress.key, value: null, revision: progress.revision }]);
+  }
   const places = new Places(entries);
   await places.read();
   const ids = new Set<string>();

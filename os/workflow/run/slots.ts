@@ -7,20 +7,10 @@
 import { captureContext, type RunInContext } from "../../../runtime/system/async_context.ts";
 import { sleep, waitAtMost } from "../../../runtime/system/clock.ts";
 import { wakeParent } from "../parts.ts";
-import { deleteRun } from "../store/deletion.ts";
-import {
-  dueAt,
-  type Head,
-  indexValue,
-  leaseOf,
-  MAX_TAKEOVERS,
-  type StoredHead,
-  SUSPECT_TAKEOVERS,
-} from "../store/head.ts";
-import { isAwaited } from "../store/notices.ts";
+import { type Head, leaseOf, MAX_TAKEOVERS, type StoredHead, SUSPECT_TAKEOVERS } from "../store/head.ts";
 import { tidyAfterRestart } from "../store/restarts.ts";
 import { publicId } from "../store/run_id.ts";
-import type { DueRun } from "./due_runs.ts";
+import { type DueRun, mendingDueKey } from "./due_runs.ts";
 import { type ClaimedRun, Execution, type ExecutionOptions } from "./execution.ts";
 import type { Claim } from "./ownership.ts";
 import { ParkedRuns } from "./parked_runs.ts";
@@ -32,6 +22,8 @@ export interface SlotsOptions extends ExecutionOptions {
   readonly onFree: (due: number | undefined) => void;
   /** Called when further runs have got their turns. */
   readonly onAdmitted: () => void;
+  /** Called if a run that seemed due has ended, and only waits for its deletion. */
+  readonly onEnded: () => void;
 }
 
 interface Slot {
@@ -51,8 +43,6 @@ const PAUSE = 1_000;
 const GRACE = 1_000;
 /** How long a node tries to park its runs after the time for its stop is over, in ms. */
 const HAND_OVER = 1_000;
-/** How much longer a child is kept whose parent has not read its result yet, in ms. */
-const KEPT_FOR_PARENT = 3_600_000;
 
 /** The runs of one workflow that this node works on. */
 export class Slots {
@@ -121,8 +111,10 @@ export class Slots {
   /** Claims a run that a look has found. Returns `false` if there is no slot for it. */
   take(run: DueRun): boolean {
     return this.#occupy(run.id, async (slot) => {
-      const stored = await this.#options.parts.runs.head(run.id);
-      await (stored?.head.due === run.time ? this.#claim(slot, stored) : this.#mendDueKey(run, stored));
+      const { runs } = this.#options.parts;
+      const stored = await runs.head(run.id);
+      if (stored?.head.due === run.time) await this.#claim(slot, stored);
+      else await runs.commit(mendingDueKey(runs, run.entry, stored));
     });
   }
 
@@ -199,7 +191,7 @@ export class Slots {
 
   async #claim(slot: Slot, stored: StoredHead): Promise<void> {
     const { runs, gates, log, system: { clock } } = this.#options.parts;
-    if (stored.head.ended !== undefined) return await this.#expire(stored);
+    if (stored.head.ended !== undefined) return this.#options.onEnded();
     // A node of preview 4 does not know that a run which was retried can be in a queue, and has woken it.
     if (stored.head.queued !== undefined) {
       return void await runs.replace(stored, { ...stored.head, due: undefined });
@@ -249,19 +241,6 @@ export class Slots {
     else slot.isTouched = true;
   }
 
-  async #expire(stored: StoredHead): Promise<void> {
-    const { runs, workflow: { settings: { retention } }, system: { clock } } = this.#options.parts;
-    const { head } = stored;
-    if (head.deleting) return await deleteRun(runs, stored);
-    // The retention may have been raised since the run has ended.
-    let keptUntil = head.ended! + retention;
-    if (keptUntil <= clock.wall()) {
-      if (!await isAwaited(runs, head)) return await deleteRun(runs, stored);
-      keptUntil = clock.wall() + KEPT_FOR_PARENT;
-    }
-    await runs.replace(stored, { ...head, due: dueAt(keptUntil) });
-  }
-
   /** Reads the journal of a run, or only its new facts if this node still has the run's method. */
   async #read({ id, head }: StoredHead): Promise<Omit<ClaimedRun, "claim">> {
     const { runs } = this.#options.parts;
@@ -298,19 +277,5 @@ export class Slots {
   #hasSuspect(): boolean {
     const execution = this.#suspect?.execution;
     return this.#suspect !== undefined && (execution === undefined || execution.head.takeovers !== undefined);
-  }
-
-  /**
-   * Usually another node has moved the key since the look, and then this commit is refused. A key can only disagree with
-   * its head for good after a restore of a backup that was no snapshot.
-   */
-  async #mendDueKey({ id, entry }: DueRun, stored: StoredHead | undefined): Promise<void> {
-    const { runs } = this.#options.parts;
-    const due = stored?.head.due;
-    await runs.commit([
-      runs.unchanged(stored ?? { id, revision: 0 }),
-      { key: entry.key, value: null, revision: entry.revision },
-      ...due === undefined ? [] : [{ key: runs.keys.due(due, id), value: indexValue(stored!.head) }],
-    ]);
   }
 }

@@ -12,8 +12,10 @@ import { sleep, type Timer } from "../../../runtime/system/clock.ts";
 import { FOLLOW_ANNOUNCEMENTS, type WithAnnouncements } from "../../store/announcements.ts";
 import { bucketOf } from "../../store/kv.ts";
 import type { EngineParts } from "../parts.ts";
+import { RunIndex } from "../store/run_index.ts";
 import { DueRuns } from "./due_runs.ts";
 import { SlotWaits } from "./slot_waits.ts";
+import { Expiry } from "./expiry.ts";
 import { Slots } from "./slots.ts";
 import { Wakeup } from "./wakeup.ts";
 
@@ -26,7 +28,10 @@ const EDGE_SHIFT = 9 * 60_000;
 
 /** Works on the runs of one workflow. */
 export class Worker {
+  /** Finds runs by their state and their start. */
+  readonly index: RunIndex;
   readonly #parts: EngineParts;
+  readonly #expiry: Expiry;
   readonly #due: DueRuns;
   readonly #wakeup = new Wakeup();
   #slots: Slots | undefined;
@@ -42,6 +47,19 @@ export class Worker {
   constructor(parts: EngineParts) {
     this.#parts = parts;
     this.#due = new DueRuns(parts.runs, parts.system.clock, parts.workflow.settings.version);
+    this.index = new RunIndex(parts);
+    this.#expiry = new Expiry(parts, {
+      isBusy: () => this.#slots?.isEmpty === false,
+      onDue: (time) => {
+        if (time <= parts.system.clock.wall()) this.#due.rewind();
+        this.expect(time);
+      },
+    });
+  }
+
+  /** Whether this node works on a run, or deletes some. */
+  get isWorking(): boolean {
+    return this.#slots?.isEmpty === false || this.#expiry.isWorking;
   }
 
   /** The runs that this node works on; `undefined` before its start, and in a request on the edge. */
@@ -76,6 +94,7 @@ export class Worker {
     await Promise.all([
       this.#work(job, { stopping: job.stopping, endsWhenIdle: false }),
       this.#applyLimit(job.stopping),
+      this.index.followUntil(job.stopping),
     ]);
   }
 
@@ -86,8 +105,9 @@ export class Worker {
     const timer = clock.after(EDGE_SHIFT, () => shift.abort());
     await this.#work(job, { stopping: shift.signal, endsWhenIdle: true });
     timer.cancel();
-    const { next } = await this.#due.look({ room: 0, ahead: Infinity, skips: () => false });
-    return next;
+    this.#due.rewind();
+    const { next, expired } = await this.#due.look({ room: 0, ahead: Infinity, skips: () => false });
+    return Math.min(next, expired?.from ?? Infinity);
   }
 
   /** Aborts all steps and leaves their runs to other nodes, because the time for the stop is over. */
@@ -132,6 +152,10 @@ export class Worker {
       host: job.host,
       isStopping: () => stopping.aborted,
       onAdmitted: () => this.expect(clock.wall()),
+      onEnded: () => {
+        this.#due.suspectEnded();
+        this.expect(clock.wall());
+      },
       onFree: (due) => {
         this.expect(due);
         if (endsWhenIdle || this.#next <= clock.wall()) wakeup.raise();
@@ -156,7 +180,7 @@ export class Worker {
         const period = this.#hearsOthers && slots.isEmpty ? SLOW_BEAT : POLL;
         pollAt = clock.now() + untilBeat(clock, period);
         void this.#followOthers(announced, stopping);
-        await this.#look(job, slots, isNotified ? Infinity : period);
+        await this.#look(job, slots, { ahead: isNotified ? Infinity : period, stopping });
       }
       if (stopping.aborted || (endsWhenIdle && slots.isEmpty && this.#next > clock.wall())) break;
       // A full node has not looked, so it looks as soon as a slot is free.
@@ -171,7 +195,7 @@ export class Worker {
       });
     }
     waits.stop();
-    await slots.drained();
+    await Promise.all([slots.drained(), this.#expiry.idle()]);
     this.#slots = undefined;
   }
 
@@ -188,7 +212,11 @@ export class Worker {
     if (!this.#hearsOthers) announced();
   }
 
-  async #look(job: HostedJob, slots: Slots, ahead: number): Promise<void> {
+  async #look(
+    job: HostedJob,
+    slots: Slots,
+    { ahead, stopping }: { readonly ahead: number; readonly stopping: AbortSignal },
+  ): Promise<void> {
     const { log, system: { clock } } = this.#parts;
     const poll = clock.wall() < this.#next;
     this.#next = Infinity;
@@ -197,7 +225,8 @@ export class Worker {
       const look = await this.#due.look({ room: slots.room, ahead, poll, skips: (id) => slots.skips(id) });
       if (this.#isFailing) slots.noteEndOfOutage();
       this.#isFailing = false;
-      if (look.due.length === 0 || !await job.isLeftToOthers?.()) {
+      if ((look.due.length === 0 && look.expired === undefined) || !await job.isLeftToOthers?.()) {
+        if (look.expired !== undefined) this.#expiry.sweep(look.expired, stopping);
         // Starts may have taken the room meanwhile.
         const left = look.due.filter((run) => !slots.take(run));
         next = left[0]?.time ?? look.next;

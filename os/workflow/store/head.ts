@@ -7,6 +7,7 @@
 import type { OpenTask, RunState, RunStatus } from "../flow.ts";
 import type { Explanation } from "../replay/explanation.ts";
 import { decode, encode } from "../replay/facts.ts";
+import type { Group } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 
 /** A signal that no wait has taken. */
@@ -144,6 +145,9 @@ export const MAX_TAKEOVERS = 10;
 /** Takeovers do not make a lease longer than this, in ms. */
 const LONGEST_GROWN_LEASE = 300_000;
 
+/** The tag "self-described CBOR". Decoders pass over it, so every release reads the number that follows. */
+const ENDED_TAG = Uint8Array.of(0xd9, 0xd9, 0xf7);
+
 /** Returns the value that is stored for a head. */
 export function encodeHead(head: Head): Uint8Array {
   const fields = Object.entries(head).filter(([, value]) => value !== undefined);
@@ -158,7 +162,18 @@ export function decodeHead(value: Uint8Array): Head {
 
 /** Returns the value of the keys that list a run as due, blocked or failed. */
 export function indexValue(head: Head): Uint8Array {
-  return encode(storedVersion(head));
+  const version = encode(storedVersion(head));
+  return head.ended === undefined ? version : Uint8Array.of(...ENDED_TAG, ...version);
+}
+
+/** Whether an {@link indexValue} says that its run has ended. Earlier releases say so for no run. */
+export function saysEnded(value: Uint8Array): boolean {
+  return ENDED_TAG.every((byte, at) => value[at] === byte);
+}
+
+/** Returns the part of the index of runs in which a state belongs. */
+export function groupOfState(state: RunState): Group {
+  return state === "done" || state === "failed" || state === "canceled" ? state : "live";
 }
 
 /** Returns the version of a run from its {@link indexValue}. */

@@ -5,7 +5,16 @@
  */
 
 /** The kinds of entries. */
-export type Area = "run" | "log" | "in" | "due" | "blocked" | "failed" | "gate" | "queue";
+export type Area = "run" | "log" | "in" | "due" | "blocked" | "failed" | "gate" | "queue" | "indexed" | Order;
+
+/** The two orders of the index of runs: by id, and the latest start first. */
+export type Order = "state" | "latest";
+
+/** The parts of the index of runs. A run changes between the states of `live` too often to move it each time. */
+export const GROUPS = ["live", "done", "failed", "canceled"] as const;
+
+/** One of {@link GROUPS}. */
+export type Group = typeof GROUPS[number];
 
 /** The prefix of the keys that wake the runs of all workflows. */
 export const DUE = "muon.flow/due/";
@@ -46,10 +55,39 @@ export class Keys {
     return this.under("queue", gate) + String(place).padStart(16, "0");
   }
 
+  /** Returns the key of a run in the index of runs, from its {@link rankOf}. Without that, it is the prefix of a group. */
+  listed(order: Order, group: Group, rank = ""): string {
+    return `${this.of(order)}${group}/${rank}`;
+  }
+
+  /** Returns both keys of a run in the index of runs. */
+  bothListed(group: Group, run: { readonly id: string; readonly started: number }): string[] {
+    return (["state", "latest"] as const).map((order) => this.listed(order, group, rankOf(order, run)));
+  }
+
+  /** Returns the key that says how far the index of runs is complete. */
+  get progress(): string {
+    return this.of("indexed", "progress");
+  }
+
   /** Returns the key that wakes a run. Without an id, it is a bound before all keys of that time. */
   due(time: number, id = ""): string {
     return `${this.of("due")}${String(Math.max(0, Math.floor(time))).padStart(16, "0")}/${escaped(id)}`;
   }
+}
+
+/** Returns a text that sorts as a run does in an order. Stores list keys only upwards, so the time counts down. */
+export function rankOf(
+  order: Order,
+  { id, started }: { readonly id: string; readonly started: number },
+): string {
+  if (order === "state") return escaped(id);
+  return `${String(Number.MAX_SAFE_INTEGER - started).padStart(16, "0")}/${escaped(id)}`;
+}
+
+/** Returns the start of a run from its rank or its key in the order `latest`. */
+export function startIn(rank: string): number {
+  return Number.MAX_SAFE_INTEGER - timeOf(rank);
 }
 
 /** Returns the id of the run with which a key ends. */

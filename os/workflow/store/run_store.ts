@@ -10,7 +10,7 @@ import type { Store, StoreCall } from "../../kv/stores.ts";
 import { sqliteFor, weaknessOf } from "../../store/abilities.ts";
 import type { Kv, KvEntry, KvRange, KvStep } from "../../store/kv.ts";
 import { decode, encode, ERROR_ID, type Fact } from "../replay/facts.ts";
-import { decodeHead, encodeHead, type Head, indexValue, type StoredHead } from "./head.ts";
+import { decodeHead, encodeHead, groupOfState, type Head, indexValue, type StoredHead } from "./head.ts";
 import type { Keys } from "./keys.ts";
 import { publicId } from "./run_id.ts";
 
@@ -52,7 +52,7 @@ export interface JournalEnd extends Pick<Journal, "entries" | "bytes" | "last"> 
 }
 
 /** The most steps of a commit, and the most bytes of a value, that a store must allow. */
-const NEEDS = { steps: 100, maxValue: 900_000 } as const;
+export const NEEDS = { steps: 100, maxValue: 900_000 } as const;
 const JOURNAL_PAGE = 256;
 
 /** @throws {MuonError} `unimplemented`, if a store cannot keep workflows. */
@@ -75,6 +75,8 @@ export function checkAbilities(kv: Kv): void {
 export class RunStore {
   readonly store: Store;
   readonly keys: Keys;
+  /** Called before each commit, with the number of its steps. */
+  onCommit: ((steps: number) => void) | undefined;
 
   constructor(store: Store, keys: Keys) {
     this.store = store;
@@ -108,6 +110,7 @@ export class RunStore {
 
   /** As {@link Kv.commit}. */
   commit(steps: readonly KvStep[], call?: Patience): Promise<number | undefined> {
+    this.onCommit?.(steps.length);
     return this.store.use(
       async (kv, options) => {
         // A store that was away when the service started has not been checked.
@@ -151,13 +154,14 @@ export class RunStore {
   replacing(from: Omit<StoredHead, "head"> & { readonly head?: Head }, head: Head | undefined): KvStep[] {
     const before = this.#indexKeys(from.id, from.head);
     const after = this.#indexKeys(from.id, head);
-    const hasSameVersion = head?.version === from.head?.version && head?.format === from.head?.format &&
-      head?.newKeys === from.head?.newKeys;
-    const added = hasSameVersion ? after.filter((key) => !before.includes(key)) : after;
+    const hasSameValue = head?.version === from.head?.version && head?.format === from.head?.format &&
+      head?.newKeys === from.head?.newKeys && head?.ended === from.head?.ended;
+    const added = hasSameValue ? after.filter((key) => !before.includes(key)) : after;
     return [
       { ...this.unchanged(from), value: head === undefined ? null : encodeHead(head) },
       ...before.filter((key) => !after.includes(key)).map((key): KvStep => ({ key, value: null })),
       ...added.map((key) => ({ key, value: indexValue(head!) })),
+      ...head === undefined || head.deleting ? this.#unlisting(from.id, from.head) : [],
     ];
   }
 
@@ -209,6 +213,14 @@ export class RunStore {
       if (page.length < JOURNAL_PAGE) return read.bytes === 0 ? damaged() : read;
       after = page.at(-1)!.key;
     }
+  }
+
+  /** The index of runs learns only of heads that exist, so a deletion removes the keys itself. */
+  #unlisting(id: string, head: Head | undefined): KvStep[] {
+    if (head === undefined || head.deleting) return [];
+    return [...new Set(["live", groupOfState(head.state)] as const)]
+      .flatMap((group): string[] => this.keys.bothListed(group, { id, started: head.started }))
+      .map((key): KvStep => ({ key, value: null }));
   }
 
   #indexKeys(id: string, head: Head | undefined): string[] {

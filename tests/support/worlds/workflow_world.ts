@@ -22,6 +22,13 @@ import type { WorkflowScheduler } from "../../../os/workflow/workflow.ts";
 import { definePlugin, type PluginContext } from "../../../plugin.ts";
 import { sleep } from "../../../runtime/system/clock.ts";
 import { AuthWorld } from "./auth_world.ts";
+import {
+  momentOf,
+  positionOf,
+  type Writes,
+  type WritesQuery,
+  WRITTEN_SINCE,
+} from "../../../os/store/written_since.ts";
 
 export const MINUTE = 60_000;
 export const DAY = 86_400_000;
@@ -79,11 +86,18 @@ export function checkConditions(steps: readonly KvStep[]): void {
 /** See the module. */
 export class WorkflowWorld extends AuthWorld {
   readonly memory: KvMemory = new KvMemory(this);
+  /** Changes when the store forgets what was written. */
+  origin = "first";
   readonly #polls;
+  readonly #knowsWrites;
 
-  /** @param options `polls`: the nodes ask the store each second, as they do in real time. */
-  constructor({ polls = false } = {}) {
+  /**
+   * @param options `polls`: the nodes ask the store each second, as they do in real time. `knowsWrites`: the store tells
+   * what was written, so that the nodes keep the index of runs.
+   */
+  constructor({ polls = false, knowsWrites = false } = {}) {
     super();
+    this.#knowsWrites = knowsWrites;
     this.#polls = polls;
   }
 
@@ -120,6 +134,8 @@ export class WorkflowWorld extends AuthWorld {
           yield* await through({ name: "list", key, range }, () => Array.fromAsync(kv.list(key, range)));
         },
         watch: (prefix, how) => kv.watch(prefix, how),
+        ...this.#knowsWrites &&
+          { [WRITTEN_SINCE]: (query: WritesQuery) => Promise.resolve(this.#written(query)) },
         [Symbol.asyncDispose]: () => kv[Symbol.asyncDispose](),
       };
     };
@@ -154,6 +170,20 @@ export class WorkflowWorld extends AuthWorld {
       /** For the other nodes, this is a crash: nothing reaches the store any more. */
       cut: () => void (node.around = away),
     });
+  }
+
+  #written({ prefix, since, limit }: WritesQuery): Writes {
+    const from = Number(momentOf(since, this.origin));
+    const all = this.memory.list(prefix);
+    const entries = all.filter(({ revision }) => revision > from);
+    return {
+      entries: Number.isNaN(from) || entries.length > limit ? undefined : entries,
+      position: positionOf(
+        this.origin,
+        all.reduce((last, { revision }) => Math.max(last, revision), from || 0),
+      ),
+      askAgainIn: 60_000,
+    };
   }
 
   /** Waits in virtual time, as the work of a step does. */

@@ -42,6 +42,7 @@ export default defineCommand({
     "workflows orders fulfil order-42 --values",
     "workflows resume orders fulfil order-42",
     "workflows retry orders fulfil --step ship",
+    "workflows delete orders fulfil --state done --older_than 30d",
     "workflows export orders fulfil order-42 --out order-42.json",
   ],
   flags: FLAGS,
@@ -49,9 +50,10 @@ export default defineCommand({
     "RUN is SERVICE WORKFLOW ID. Without ID it lists runs, and without WORKFLOW it lists workflows.\n" +
     "ACTION is show (the default), retry, resume, cancel, delete or export. cancel undoes the steps of a run.\n" +
     "retry continues a failed run that has undone nothing. resume tries a blocked run now.\n" +
-    "With a filter in the place of ID, these three count the runs that fit, ask, and change them all.\n" +
     "delete removes a run that has ended or is blocked, and undoes nothing.\n" +
-    "export prints the journal for replay() of @muon/muon/testing. Runs are listed in the order of their ids.",
+    "With a filter in the place of ID, these four count the runs that fit, ask, and change them all.\n" +
+    "delete then takes only runs that have ended.\n" +
+    "export prints the journal for replay() of @muon/muon/testing. Runs are listed in the order of their ids, or with --latest.",
   needs: "mesh",
   changes: (_, [action = ""]) => CHANGES.includes(action),
   async run(io, line) {

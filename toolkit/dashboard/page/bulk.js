@@ -7,7 +7,9 @@
 import { ask } from "./asked.js";
 import { html, useEffect, useState } from "./preact.js";
 
-/** @import { BulkAction, BulkOutcome, Refusal, RunCriteria, SelectedRun, Selection } from "../../../os/workflow/inspect/messages.ts" */
+/** @import { BulkOutcome, Refusal, RunCriteria, SelectedRun, Selection } from "../../../os/workflow/inspect/messages.ts" */
+
+/** @typedef {keyof typeof VERBS} BulkAction */
 
 /**
  * @typedef {object} Progress

@@ -11,7 +11,8 @@ import { html, useState } from "./preact.js";
 import { awaited, linkTo, Run, stateTag } from "./run.js";
 import { Table } from "./table.js";
 
-/** @import { BulkAction, FailureGroup, RunCriteria, RunPage } from "../../../os/workflow/inspect/messages.ts" */
+/** @import { FailureGroup, RunCriteria, RunPage } from "../../../os/workflow/inspect/messages.ts" */
+/** @import { BulkAction } from "./bulk.js" */
 /** @import { WorkflowOverview } from "../../inspect/workflows.ts" */
 
 const STATES = ["running", "waiting", "undoing", "blocked", "done", "failed", "canceled"];
@@ -139,6 +140,7 @@ function actionsFor({ state, prefix }) {
 function Runs({ overview, recount }) {
   const { service, workflow } = overview;
   const [filter, setFilter] = useState(/** @type {RunCriteria} */ ({}));
+  const [latest, setLatest] = useState(false);
   const [cursors, setCursors] = useState(/** @type {string[]} */ ([]));
   const [bulk, setBulk] = useState(
     /** @type {{ action: BulkAction, key: object } | undefined} */ (undefined),
@@ -149,6 +151,7 @@ function Runs({ overview, recount }) {
     workflow,
     action: "list",
     ...filter,
+    latest: latest || undefined,
     after: cursors.at(-1),
   });
   const { runs = [], next } = page ?? {};
@@ -158,8 +161,13 @@ function Runs({ overview, recount }) {
     setCursors([]);
     setBulk(action && { action, key: {} });
   };
-  const onInput = (/** @type {{ target: HTMLInputElement }} */ { target: { name, value } }) =>
+  const onInput = (/** @type {{ target: HTMLInputElement }} */ { target: { name, value } }) => {
+    if (name === "order") {
+      setLatest(value === "latest");
+      return setCursors([]);
+    }
     choose({ ...filter, ...name === "state" && { group: undefined }, [name]: value || undefined }, undefined);
+  };
   const changed = () => {
     refresh();
     recount();
@@ -201,6 +209,10 @@ function Runs({ overview, recount }) {
         <select name="state" aria-label="State" value=${filter.state ?? ""}>
           <option value="">all states</option>
           ${STATES.map((state) => html`<option>${state}</option>`)}
+        </select>
+        <select name="order" aria-label="Order" value=${latest ? "latest" : "id"}>
+          <option value="id">by id</option>
+          <option value="latest">latest first</option>
         </select>
         ${filter.group &&
           html`<button type="button" title="Remove this filter" onClick=${withoutGroup}>Group ${filter.group} ×</button>`}

@@ -43,6 +43,7 @@ import { inPages } from "../../ranges.ts";
 import { readPage } from "./pages.ts";
 import { TimeBudget } from "./time_budget.ts";
 import { folderToCreate } from "../../../../runtime/system/file_path.ts";
+import { momentOf, positionOf, type Writes, type WritesQuery, WRITTEN_SINCE } from "../../written_since.ts";
 
 /** How long to wait for another process that creates the tables, in ms. */
 const OPENING = 5_000;
@@ -59,6 +60,8 @@ const CHECK = 100;
 const LOG = { background: 2_000, blocking: 32_000, transaction: 3, indexing: 500 } as const;
 /** Shortest pause between two transactions that build an index, in ms. */
 const GAP = 5;
+/** The file remembers only its latest changes. So a reader of writes asks often, in ms, and lags by few changes. */
+const WRITES = { askAgainIn: 1_000, lag: 500 } as const;
 const FILE: FileKind = { name: "store", flag: "--kv sqlite:PATH", id: "muon.kv" };
 
 interface OpenFile {
@@ -210,6 +213,23 @@ export class SqliteKv implements Db, WithOrigin {
       database.exec("INSERT OR IGNORE INTO kv VALUES('', -1 - abs(random() % 1000000000000000), NULL, x'')");
       return read();
     });
+  }
+
+  async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery): Promise<Writes> {
+    const origin = `sqlite ${await this[READ_ORIGIN]({ create: true })}`;
+    const { table } = this.#current() ?? await this.#open();
+    let others = 0;
+    const wants = (key: string): boolean => key.startsWith(prefix) || (others++, false);
+    const { changes, revision } = this.#read(() =>
+      table.changes(wants, { since: Number(momentOf(since, origin) ?? -1), now: this.#system.clock.wall() })
+    );
+    return {
+      entries: changes === undefined || changes.length > limit
+        ? undefined
+        : changes.flatMap((change): KvEntry[] => change.type === "set" ? [change.entry] : []),
+      position: changes?.length === 0 && others < WRITES.lag ? since! : positionOf(origin, revision),
+      askAgainIn: WRITES.askAgainIn,
+    };
   }
 
   async find(query: DbQuery, options?: KvOptions): Promise<readonly KvEntry[]> {

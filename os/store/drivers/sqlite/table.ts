@@ -165,10 +165,11 @@ export class KvTable {
   ): { readonly changes: readonly KeyChange[] | undefined; readonly revision: number } {
     const revision = this.revision();
     if (revision === since) return { changes: [], revision };
-    if (since < Number(this.#forgotten.get()!.revision) || since < 0 || revision < since) {
-      return { changes: undefined, revision };
-    }
+    const isForgotten = (): boolean => since < Number(this.#forgotten.get()!.revision);
+    if (isForgotten() || since < 0 || revision < since) return { changes: undefined, revision };
     const keys = this.#since.all(since).map(({ key }) => String(key)).filter(wants);
+    // Another process may have removed changes between the two statements.
+    if (isForgotten()) return { changes: undefined, revision };
     return { revision, changes: keys.map((key) => this.changeOf(key, now)) };
   }
 

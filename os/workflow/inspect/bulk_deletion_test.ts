@@ -1,0 +1,75 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MuonError } from "../../../mod.ts";
+import { debugAsOwner } from "../../../tests/support/owner_debug.ts";
+import { WorkflowWorld } from "../../../tests/support/worlds/workflow_world.ts";
+
+const ask = async (world, request) =>
+  (await world.until(debugAsOwner(world, "Debug.Workflows", { workflow: "order", ...request })))[0];
+const select = async (world, filter) =>
+  (await ask(world, { action: "select", for: "delete", ...filter })).runs;
+
+for (const knowsWrites of [true, false]) {
+  test(`a filter deletes only runs that ended long enough ago, ${knowsWrites ? "with" : "without"} the index`, async () => {
+    await using world = new WorkflowWorld({ knowsWrites });
+    const node = await world.node(async (ms, flow) => {
+      if (ms < 0) throw new TypeError("a bug");
+      await flow.sleep("nap", ms);
+    }, { retention: Infinity });
+    const naps = { "a-old": 0, "a-recent": 50_000, "a-waits": 1e9, "a-blocked": -1, "b-old": 0 };
+    for (const [id, ms] of Object.entries(naps)) await node.run(id).start(ms);
+    await world.clock.advance(55_000);
+    const ids = async (filter) => (await select(world, filter)).map(({ id }) => id);
+    assert.deepEqual(await ids({ prefix: "a" }), ["a-old", "a-recent"]);
+    assert.deepEqual([await ids({ state: "blocked" }), await ids({ state: "waiting" })], [[], []]);
+    assert.deepEqual(await ids({ olderThan: 30_000 }), ["a-old", "b-old"]);
+    const runs = [...await select(world, { prefix: "a" }), {
+      id: "a-blocked",
+      mark: world.head("a-blocked").started,
+    }];
+    assert.deepEqual(await ask(world, { action: "delete", olderThan: 30_000, runs: runs.slice(0, 2) }), {
+      done: 1,
+      skipped: 1,
+      refused: [],
+    });
+    assert.equal((await ask(world, { action: "delete", runs: runs.slice(2) })).skipped, 1);
+    assert.deepEqual(world.keys().filter((key) => key.includes("a-old")), []);
+    assert.equal(world.keys("run/").length, 4);
+  });
+}
+
+test("neither a filter nor the retention deletes a child whose parent has still to read its result", async () => {
+  await using world = new WorkflowWorld();
+  const pack = {
+    method: (_, flow) => flow.sleep("nap", 1_000).then(() => "packed"),
+    options: { retention: 5_000 },
+  };
+  const node = await world.node((_, flow) => flow.call("parcel", "pack", 1, { id: "p" }), { pack });
+  await node.run().start();
+  await world.clock.advance(0);
+  // A blocked parent is not woken by the end of its child.
+  world.changeHead({ state: "blocked" });
+  await world.clock.advance(10_000);
+  assert.deepEqual(await select(world, { workflow: "pack", state: "done" }), []);
+  const runs = [{ id: "p", mark: world.head("p", "pack").ended }];
+  assert.equal((await ask(world, { workflow: "pack", action: "delete", runs })).skipped, 1);
+  await node.run().resume();
+  assert.equal(await world.until(node.run().result()), "packed");
+  assert.equal((await ask(world, { workflow: "pack", action: "delete", runs })).done, 1);
+});
+
+test("the deletion of many runs warns of those that have undone a step", async () => {
+  await using world = new WorkflowWorld();
+  const node = await world.node(async (undoes, flow) => {
+    await flow.step("charge", () => {}, undoes ? { undo() {} } : {});
+    throw new MuonError("not_found", "Sold out");
+  }, { reuseId: true });
+  for (const id of ["u1", "u2", "plain"]) await node.run(id).start(id !== "plain");
+  await world.clock.advance(0);
+  const { done, warned } = await ask(world, {
+    action: "delete",
+    runs: await select(world, { state: "failed" }),
+  });
+  assert.deepEqual([done, warned.length, warned[0].ids], [3, 1, ["u1", "u2"]]);
+  assert.match(warned[0].reason, /has run the undo of "charge".*under another id$/);
+});
