@@ -25,6 +25,8 @@ interface Progress {
   readonly position: string;
   /** That holds only up to the run with this id, because the comparison of all heads goes on. @default {for all runs} */
   readonly compared?: string;
+  /** The ids of runs that are left to the next round, although they were written before the position. @default {none} */
+  readonly deferred?: readonly string[];
 }
 
 /** The value of a key in the order `state`. */
@@ -46,8 +48,8 @@ interface IndexParts {
 const MOST_WRITTEN = 5_000;
 /** How many heads one round compares, and how many runs are indexed at a time. */
 const SLICE = 500;
-/** A node that changes runs begins a round after this time in ms, or after commits with so many steps. */
-const ROUND = { after: 2_000, steps: 2_500 } as const;
+/** A node that changes runs begins a round after this time in ms, or after so many writes. */
+const ROUND = { after: 2_000, writes: 5_000 } as const;
 /** The pause after a round is at least so many times as long as the store has needed to find the written heads. */
 const SPARING = 20;
 /** The pause after a failure, in ms. */
@@ -60,8 +62,8 @@ export class RunIndex {
   readonly #runs: RunStore;
   readonly #log: Logger;
   readonly #clock: Clock;
-  /** Number of the steps that this node has committed since its last round began. */
-  #steps = 0;
+  /** Number of the writes that this node has committed since its last round began. */
+  #writes = 0;
   /** Ends the pause between two rounds. */
   #pause: AbortController | undefined;
   /** The progress while the workflow has no run. It is not stored, so that an unused store stays empty. */
@@ -76,9 +78,9 @@ export class RunIndex {
     this.#runs = new RunStore(runs.store, runs.keys);
     this.#log = log;
     this.#clock = system.clock;
-    runs.onCommit = (steps) => {
-      const wasBelow = this.#steps < ROUND.steps;
-      if ((this.#steps += steps) >= ROUND.steps && wasBelow) this.#pause?.abort();
+    runs.onCommit = (writes) => {
+      const wasBelow = this.#writes < ROUND.writes;
+      if ((this.#writes += writes) >= ROUND.writes && wasBelow) this.#pause?.abort();
     };
   }
 
@@ -102,7 +104,7 @@ export class RunIndex {
       try {
         if (!await this.#isPossible()) return;
         const { latest, earliest } = this.#next;
-        if (this.#isComparing || began >= (this.#steps > 0 ? earliest : latest)) {
+        if (this.#isComparing || began >= (this.#writes > 0 ? earliest : latest)) {
           await this.#inTurn({ isForList: false });
         }
         isFailing = false;
@@ -124,7 +126,7 @@ export class RunIndex {
     const now = this.#clock.now();
     // A comparison takes at most half of the time.
     if (this.#isComparing) return now - began;
-    return this.#steps < ROUND.steps
+    return this.#writes < ROUND.writes
       ? untilBeat(this.#clock, ROUND.after)
       : Math.max(0, this.#next.earliest - now);
   }
@@ -147,18 +149,34 @@ export class RunIndex {
     const before = stored === undefined ? this.#unstored : decode<Progress>(stored.value);
     this.#isComparing = before?.compared !== undefined;
     if (isForList && this.#isComparing) return false;
-    this.#steps = 0;
+    this.#writes = 0;
     const { entries, position } = await this.#written(before?.position);
-    for (let at = 0; at < (entries?.length ?? 0); at += SLICE) {
-      await this.#index(entries!.slice(at, at + SLICE).map(headIn), { trustsLiveKeys: true });
+    const written = entries === undefined
+      ? []
+      : await this.#withDeferred(entries.map(headIn), before?.deferred);
+    // Most runs that a node has just begun end soon, and then they need keys only once.
+    const young = this.#clock.wall() - ROUND.after;
+    const deferred = isForList
+      ? []
+      : written.filter(({ head }) => head.owner !== undefined && head.started > young)
+        .slice(0, SLICE).map(({ id }) => id);
+    const isDeferred = new Set(deferred);
+    for (let at = 0; at < written.length; at += SLICE) {
+      await this.#index(written.slice(at, at + SLICE).filter(({ id }) => !isDeferred.has(id)), {
+        trustsLiveKeys: true,
+      });
     }
     const from = entries === undefined ? "" : before?.compared;
     const heads = from === undefined ? [] : await this.#compare(from);
     this.#isComparing = heads.length === SLICE;
-    const progress: Progress = { position, ...this.#isComparing && { compared: heads.at(-1)!.id } };
+    const progress: Progress = {
+      position,
+      ...deferred.length > 0 && { deferred },
+      ...this.#isComparing && { compared: heads.at(-1)!.id },
+    };
     const hasRuns = stored !== undefined || heads.length > 0 || Boolean(entries?.length);
     this.#unstored = hasRuns ? undefined : progress;
-    const hasMoved = from !== undefined || entries!.length > 0 ||
+    const hasMoved = from !== undefined || written.length > 0 || before!.deferred !== undefined ||
       (!isForList && position !== before!.position);
     if (hasRuns && hasMoved) {
       const step = { key: runs.keys.progress, value: encode(progress), revision: stored?.revision ?? 0 };
@@ -167,6 +185,17 @@ export class RunIndex {
     }
     if (isForList && this.#isComparing) this.#pause?.abort();
     return progress.compared === undefined;
+  }
+
+  async #withDeferred(
+    written: readonly StoredHead[],
+    deferred: readonly string[] = [],
+  ): Promise<StoredHead[]> {
+    const known = new Set(written.map(({ id }) => id));
+    const others = await Promise.all(
+      deferred.filter((id) => !known.has(id)).map((id) => this.#runs.head(id)),
+    );
+    return [...written, ...others.filter((stored) => stored !== undefined)];
   }
 
   async #written(since: string | undefined): Promise<Writes> {
@@ -231,12 +260,15 @@ export class RunIndex {
       const group = groupOfState(head.state);
       const keysIn = (group: Group): string[] => runs.keys.bothListed(group, { id, started: head.started });
       const [byId, latest] = keysIn(group) as [string, string];
+      const mayBeListedLive = !trustsLiveKeys || await runs.get(keysIn("live")[1]!) !== undefined;
       // Most writes of a live run leave its keys as they are.
-      if (
-        group === "live" && trustsLiveKeys && await runs.get(latest) !== undefined
-      ) return [];
+      if (group === "live" && trustsLiveKeys && mayBeListedLive) return [];
       // Only a retry takes a run out of a final state.
-      const earlier = head.rewrites === undefined ? ["live"] as const : GROUPS;
+      const earlier: readonly Group[] = head.rewrites !== undefined
+        ? GROUPS
+        : mayBeListedLive
+        ? ["live"]
+        : [];
       return [
         runs.unchanged(stored),
         { key: byId, value: encode({ started: head.started, revision } satisfies Listed) },

@@ -137,6 +137,22 @@ test("a run that changes while it is indexed gets the keys of its new state", as
   assert.deepEqual(world.keys("state/"), ["state/done/a", "state/live/b"]);
 });
 
+test("a run that has just begun is left to the next round, but a list has it at once", async () => {
+  for (const isListed of [false, true]) {
+    await using world = new WorkflowWorld({ knowsWrites: true });
+    const node = await world.node((_, flow) => flow.step("work", () => world.sleep(3_000)), {
+      lease: 60_000,
+    });
+    await world.clock.advance(1_500);
+    await node.run().start();
+    await world.clock.advance(1_000);
+    assert.deepEqual(world.keys().filter((key) => /^(state|indexed)/.test(key)), ["indexed/progress"]);
+    if (isListed) assert.deepEqual(await listed(world, { state: "running" }), ["1"]);
+    await world.clock.advance(5_000);
+    assert.deepEqual(world.keys("state/"), ["state/done/1"]);
+  }
+});
+
 test("a list is right if the store takes no writes", async () => {
   await using world = new WorkflowWorld({ knowsWrites: true });
   const node = await world.node(() => {});

@@ -75,8 +75,8 @@ export function checkAbilities(kv: Kv): void {
 export class RunStore {
   readonly store: Store;
   readonly keys: Keys;
-  /** Called before each commit, with the number of its steps. */
-  onCommit: ((steps: number) => void) | undefined;
+  /** Called before each commit, with the number of its writes. */
+  onCommit: ((writes: number) => void) | undefined;
 
   constructor(store: Store, keys: Keys) {
     this.store = store;
@@ -110,7 +110,7 @@ export class RunStore {
 
   /** As {@link Kv.commit}. */
   commit(steps: readonly KvStep[], call?: Patience): Promise<number | undefined> {
-    this.onCommit?.(steps.length);
+    this.onCommit?.(steps.reduce((count, { value }) => value === undefined ? count : count + 1, 0));
     return this.store.use(
       async (kv, options) => {
         // A store that was away when the service started has not been checked.
