@@ -74,7 +74,7 @@ export class SlowQueries {
     const [last, now] = [this.#probed.get(id), this.#store.system.clock.now()];
     // On the edge, each request opens the table anew.
     const inIsolate = this.#store.recent<number>(`probed query ${id}`, PROBE.pause);
-    const lastTook = last !== undefined && now < last.until ? last.took : inIsolate?.get() ?? 0;
+    const lastTook = last !== undefined && now < last.until ? last.took : inIsolate?.get()?.value ?? 0;
     if (took < PROBE.factor * lastTook) return;
     this.#probed.set(id, { took, until: now + PROBE.pause });
     inIsolate?.set(took);
