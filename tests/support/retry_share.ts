@@ -26,19 +26,21 @@ export function testRetryShare({ name, create, skip }: BrokerSuite): void {
       await using harness = await create({ attempts: 1_000_000, capacity: undefined });
       const tried = new Set<string>();
       const delivered: string[] = [];
-      let paused: Promise<void> | undefined;
+      const resumed = Promise.withResolvers<void>();
+      let isPaused = false;
       await harness.there.subscribe(TOPIC, async ({ message: { id } }) => {
         tried.add(id);
-        if (paused !== undefined) delivered.push(id);
-        await paused;
+        if (isPaused) {
+          delivered.push(id);
+          await resumed.promise;
+        }
         return id.startsWith("failing") ? { retry: 5 } : undefined;
       }, { queue: "q", concurrency });
       for (let n = 0; n < FAILING; n++) await harness.here.publish(TOPIC, messageOf(`failing${n}`));
       await until(harness, () => tried.size === FAILING);
 
       // While the handlers wait, all other retries become due, and the good events arrive behind them.
-      const resumed = Promise.withResolvers<void>();
-      paused = resumed.promise;
+      isPaused = true;
       await until(harness, () => delivered.length === concurrency);
       await harness.advance(50);
       const good = Array.from({ length: GOOD }, (_, n) => `good${n}`);
