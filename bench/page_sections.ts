@@ -486,9 +486,8 @@ runs together.`,
     ],
   }, {
     text:
-      `The same engines among 100,000 finished runs, which SQL has copied from one run. The figure is the CPU time of the node
-and of PostgreSQL together. Both engines are asked in their own process. The overview is compared with that among 1,000 runs.`,
-    head: "CPU among 100,000 runs, ms",
+      `The CPU time of the node and PostgreSQL together. The overview is compared with that among 1,000 runs.`,
+    head: "among 100,000 finished runs, ms",
     rows: [
       ...rows("workflow_history_waiting", "cpu", { "list the one run that waits": ["muon", PEER] }),
       ...rows("workflow_history_latest", "cpu", { "list the latest 50 runs": ["muon", PEER] }),
