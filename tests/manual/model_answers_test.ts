@@ -1,18 +1,16 @@
-/** The services of docs/guides/model_answers.md, read by the AI SDK's own chat with its defaults. */
+/** The first service of docs/guides/model_answers.md, read by the AI SDK's own chat. `tests/chat/` runs the rest. */
 // test: once
 // test: installs
 // test: posix
 // test: very heavy
 import assert from "node:assert/strict";
-import { mkdir, readFile, symlink } from "node:fs/promises";
+import { mkdir, symlink } from "node:fs/promises";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import { until } from "../../testing/conformance/real_time.ts";
-import { ROOT } from "../../tools/runtimes.ts";
 import { freePorts } from "../../tools/servers/server.ts";
 import { aiSdkFolder, chatAt, textOf } from "../support/ai_sdk.ts";
-import { Project } from "../support/project.ts";
-import { blocksOf } from "../support/snippets.ts";
+import { blockWith, Project } from "../support/project.ts";
 import { typeErrors } from "../support/type_errors.ts";
 
 /** Sends a word, and the rest when the file `go` exists. It says when it is aborted. */
@@ -53,19 +51,19 @@ before(async () => {
   await symlink(aiSdkFolder(), join(project.folder, "node_modules", "ai"));
   await mkdir(join(project.folder, "src"));
   await project.write("src/model.ts", MODEL);
-  for (const { path, code } of blocksOf(await readFile(join(ROOT, "docs/guides/model_answers.md"), "utf8"))) {
-    if (path !== undefined) await project.write(path, code);
-  }
+  await project.write(
+    "src/assistant.ts",
+    await blockWith("docs/guides/model_answers.md", "// src/assistant.ts"),
+  );
 }, { timeout: 300_000 });
 after(() => project[Symbol.asyncDispose]());
 
-async function serve(file, port) {
-  await project.sh("rm -f go");
+async function serve(port) {
   await project.write(
     "main.ts",
     `import { run } from "@muon/muon";
     import { defineWeb } from "@muon/muon/web";
-    import { Assistant } from "./src/${file}.ts";
+    import { Assistant } from "./src/assistant.ts";
     await run(Assistant, { web: defineWeb(), stopTimeout: 300 });`,
   );
   const service = project.start(`bun main.ts --public_address 127.0.0.1:${port}`);
@@ -94,7 +92,7 @@ test("the types of the guide hold", async () => {
     JSON.stringify({
       compilerOptions: { ...compilerOptions, noEmit: true, allowImportingTsExtensions: true },
       include: [],
-      files: ["src/assistant.ts", "src/lasting_assistant.ts"],
+      files: ["src/assistant.ts"],
     }),
   );
   assert.equal(await typeErrors(join(project.folder, "tsconfig.check.json")), "");
@@ -102,7 +100,7 @@ test("the types of the guide hold", async () => {
 
 test("the chat shows an answer as it grows, and its stop aborts the model", async () => {
   const [port] = await freePorts(1);
-  await using service = await serve("assistant", port);
+  await using service = await serve(port);
   const url = `http://127.0.0.1:${port}`;
   await (await ask(url, "stopped")).chat.stop();
   await service.ready(/the model is aborted/);
@@ -111,33 +109,4 @@ test("the chat shows an answer as it grows, and its stop aborts the model", asyn
   await project.write("go", "");
   await answered;
   assert.deepEqual([chat.status, textOf(chat)], ["ready", ANSWER]);
-});
-
-test("a lasting answer can be stopped, and survives a reload and a deployment", async () => {
-  const [port] = await freePorts(1);
-  await using old = await serve("lasting_assistant", port);
-  const url = `http://127.0.0.1:${port}`;
-  const stopped = await ask(url, "stopped");
-  assert.ok((await fetch(`${url}/api/chat/stopped/stop`, { method: "POST" })).ok);
-  await stopped.answered;
-  await old.ready(/the model is aborted/);
-  assert.deepEqual([stopped.chat.status, textOf(stopped.chat)], ["ready", "Hello"]);
-
-  const empty = await chatAt(url, { id: "new" });
-  await empty.resumeStream();
-  assert.deepEqual([empty.status, empty.messages], ["ready", []]);
-
-  await (await ask(url, "kept")).chat.stop();
-  const reloaded = await chatAt(url, { id: "kept" });
-  const cut = reloaded.resumeStream();
-  await until(() => textOf(reloaded) === "Hello");
-  await old.stop("SIGTERM");
-  await cut;
-  assert.equal(reloaded.status, "error");
-
-  await using _next = await serve("lasting_assistant", port);
-  const resumed = reloaded.resumeStream();
-  await project.write("go", "");
-  await resumed;
-  assert.deepEqual([reloaded.status, reloaded.messages.length, textOf(reloaded)], ["ready", 1, ANSWER]);
 });

@@ -1,0 +1,61 @@
+import { type Context, Method, Service } from "@muon/muon";
+import { allow, type FullFlow, Workflow, workflows } from "@muon/muon/os";
+import { isToolUIPart, type UIMessage } from "ai";
+import * as z from "zod";
+import { chunks, follow, generate } from "./generate.ts";
+import { messages, Post, post, Room } from "./messages.ts";
+
+const Id = z.object({ id: z.string().max(100) });
+const Decision = Id.extend({ approval: z.string().max(100), approved: z.boolean() });
+const signals = { decision: Decision };
+const events = { output: z.unknown(), serverSentEvents: true, endless: true };
+const runOf = (ctx: Context, id: string) => workflows<Answers>(ctx, "answers").answer(id);
+const requestsOf = ({ parts }: UIMessage) =>
+  parts.filter(isToolUIPart).filter((part) => part.state === "approval-requested");
+
+@Service("answers", {
+  edition: 2027,
+  uses: [messages, chunks],
+  interceptors: [allow("*")],
+  forward: ["authorization"], // The guard also covers the workflow.
+  passOn: ["not_found", "failed_precondition"],
+})
+export class Answers {
+  @Method({ input: Post, http: "POST /rooms/:room/questions" })
+  async ask(question: z.infer<typeof Post>, ctx: Context): Promise<void> {
+    await runOf(ctx, `${await post(ctx, question)}-answer`).start({ room: question.room });
+  }
+
+  @Method({ ...events, input: Id, http: "GET /api/chat/:id/stream" })
+  async *replay({ id }: z.infer<typeof Id>, ctx: Context) {
+    yield* follow(ctx, id);
+  }
+
+  @Method({ input: Id, http: "POST /answers/:id/stop" })
+  async stop({ id }: z.infer<typeof Id>, ctx: Context): Promise<void> {
+    await runOf(ctx, id).cancel();
+  }
+
+  @Method({ input: Decision, http: "POST /answers/:id/decisions" })
+  async decide(decision: z.infer<typeof Decision>, ctx: Context): Promise<void> {
+    await runOf(ctx, decision.id).send("decision", decision);
+  }
+
+  @Workflow({ input: Room, signals })
+  async answer({ room }: z.infer<typeof Room>, flow: FullFlow<typeof signals>) {
+    // If the step's node has crashed, nothing else ends the state "writing" of a stopped answer.
+    const undo = (ctx: Context) =>
+      ctx.use(messages).update(`${room}/${flow.id}`, (row) => row && { ...row, state: "incomplete" });
+    const options = { undo, retry: { attempts: 5 } };
+    let content: UIMessage = { id: flow.id, role: "assistant", parts: [] };
+    for (let turn = 0;;) {
+      content = await flow.step(`model ${turn++}`, (ctx) => generate(ctx, room, content), options);
+      if (requestsOf(content).length === 0) return;
+      while (requestsOf(content).length > 0) {
+        const { approval: id, approved } = (await flow.wait(`decision ${turn++}`, "decision")).data;
+        const part = requestsOf(content).find(({ approval }) => approval.id === id);
+        if (part) Object.assign(part, { state: "approval-responded", approval: { id, approved } });
+      }
+    }
+  }
+}
