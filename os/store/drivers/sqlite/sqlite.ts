@@ -218,16 +218,16 @@ export class SqliteKv implements Db, WithOrigin {
   async [WRITTEN_SINCE]({ prefix, since, limit }: WritesQuery): Promise<Writes> {
     const origin = `sqlite ${await this[READ_ORIGIN]({ create: true })}`;
     const { table } = this.#current() ?? await this.#open();
-    let others = 0;
-    const wants = (key: string): boolean => key.startsWith(prefix) || (others++, false);
+    const from = Number(momentOf(since, origin) ?? -1);
     const { changes, revision } = this.#read(() =>
-      table.changes(wants, { since: Number(momentOf(since, origin) ?? -1), now: this.#system.clock.wall() })
+      table.changes(() => true, { since: from, prefix, now: this.#system.clock.wall() })
     );
+    const mayStay = changes?.length === 0 && this.#read(() => table.countSince(from)) < WRITES.lag;
     return {
       entries: changes === undefined || changes.length > limit
         ? undefined
         : changes.flatMap((change): KvEntry[] => change.type === "set" ? [change.entry] : []),
-      position: changes?.length === 0 && others < WRITES.lag ? since! : positionOf(origin, revision),
+      position: mayStay ? since! : positionOf(origin, revision),
       askAgainIn: WRITES.askAgainIn,
     };
   }

@@ -63,6 +63,7 @@ export class KvTable {
   readonly #note: SqlStatement;
   readonly #last: SqlStatement;
   readonly #since: SqlStatement;
+  readonly #countSince: SqlStatement;
   readonly #expired: SqlStatement;
   readonly #nextExpiry: SqlStatement;
   readonly #forgotten: SqlStatement;
@@ -92,7 +93,10 @@ export class KvTable {
     this.#extend = database.prepare(`UPDATE kv SET expires=? WHERE key=? AND ${ALIVE}`);
     this.#note = database.prepare("INSERT OR IGNORE INTO change VALUES(?,?)");
     this.#last = database.prepare("SELECT revision FROM change ORDER BY revision DESC LIMIT 1");
-    this.#since = database.prepare("SELECT DISTINCT key FROM change WHERE revision>? ORDER BY revision");
+    this.#since = database.prepare(
+      "SELECT DISTINCT key FROM change WHERE revision>? AND key>=? AND key<? ORDER BY revision",
+    );
+    this.#countSince = database.prepare("SELECT count(*) AS n FROM change WHERE revision>?");
     this.#expired = database.prepare("SELECT key FROM kv WHERE expires<=? LIMIT 1000");
     this.#nextExpiry = database.prepare("SELECT min(expires) AS expires FROM kv WHERE expires IS NOT NULL");
     this.#forgotten = database.prepare("SELECT coalesce(max(revision), 0) AS revision FROM forgotten");
@@ -161,16 +165,22 @@ export class KvTable {
   /** Returns the changes of some keys after a revision, or `undefined` in their place if some are forgotten. */
   changes(
     wants: (key: string) => boolean,
-    { since, now }: { readonly since: number; readonly now: number },
+    { since, now, prefix = "" }: { readonly since: number; readonly now: number; readonly prefix?: string },
   ): { readonly changes: readonly KeyChange[] | undefined; readonly revision: number } {
     const revision = this.revision();
     if (revision === since) return { changes: [], revision };
     const isForgotten = (): boolean => since < Number(this.#forgotten.get()!.revision);
     if (isForgotten() || since < 0 || revision < since) return { changes: undefined, revision };
-    const keys = this.#since.all(since).map(({ key }) => String(key)).filter(wants);
+    const keys = this.#since.all(since, prefix, endOfRange(prefix, undefined)).map(({ key }) => String(key))
+      .filter(wants);
     // Another process may have removed changes between the two statements.
     if (isForgotten()) return { changes: undefined, revision };
     return { revision, changes: keys.map((key) => this.changeOf(key, now)) };
+  }
+
+  /** Returns the number of remembered changes after a revision. */
+  countSince(since: number): number {
+    return Number(this.#countSince.get(since)!.n);
   }
 
   /** Returns the change that leads to the present state of a key. */
