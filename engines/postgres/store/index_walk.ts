@@ -49,46 +49,24 @@ export function limitOf(rows: number): Limit {
 
 /** Returns the rows that are alive, in their order. */
 export function walkOf(walk: Walk): Source {
-  const { order, condition } = walk;
-  if (order === undefined) {
-    // If the planner takes the table for empty, it reads any of its indexes whole, unless a condition suits only one.
-    return condition === undefined ? byKeys(walk) : inRange(walk, condition);
+  const { table, order, after, condition } = walk;
+  if (order !== undefined && condition !== undefined && "in" in condition) {
+    return byValues(walk, condition.in);
   }
-  if (condition === undefined) return aroundDeletedRows(walk);
-  return "in" in condition ? byValues(walk, condition.in) : inRange(walk, condition);
-}
-
-function inRange({ table, order, after }: Walk, condition: DbCondition | undefined): Source {
-  const isText = condition !== undefined && "from" in condition &&
-    [condition.from, condition.to ?? "", after === undefined ? "" : after.value].every((end) =>
+  // If the planner takes the table for empty, it reads any of its indexes whole, unless a condition suits only one.
+  if (order === undefined && condition === undefined) return byKeys(walk);
+  const range = condition ?? { field: order!.field, from: -Infinity };
+  const isText = "from" in range &&
+    [range.from, range.to ?? "", after === undefined ? "" : after.value].every((end) =>
       typeof end === "string"
     );
-  const where = condition === undefined ? [] : [condition];
+  const where = condition === undefined && after !== undefined ? [] : [range];
   const { sql, parameters } = searchSql(isText ? TEXTS : DIALECT, { table, order, after, where, limit: 0 });
-  const rank = isText ? `${columnsOf(DIALECT, condition.field)[0]} = 'Infinity' AND ` : "";
+  const rank = isText ? `${columnsOf(DIALECT, range.field)[0]} = 'Infinity' AND ` : "";
   return {
     select: (limit) =>
       limit(`SELECT * FROM muon_kv WHERE ${ALIVE} AND ${rank}${sql.replace(/LIMIT 0$/, "")}`),
     parameters,
-  };
-}
-
-/** Reads a whole index in two parts. The deleted rows lie between the rows that have `null` and those that have a value. */
-function aroundDeletedRows(walk: Walk): Source {
-  const { order, after } = walk;
-  const { field, descending } = order!;
-  const isAfterValue = after !== undefined && after.value !== null;
-  if (!descending && isAfterValue) return inRange(walk, undefined);
-  if (descending && after?.value === null) return byValues(walk, [null]);
-  const values = inRange({ ...walk, after: isAfterValue ? after : undefined }, {
-    field,
-    from: -Number.MAX_VALUE,
-  });
-  const nulls = byValues(walk, [null], values.parameters.length + 1);
-  const parts = descending ? [values, nulls] : [nulls, values];
-  return {
-    select: (limit) => limit(parts.map(({ select }) => `(${select(limit)})`).join(" UNION ALL ")),
-    parameters: [...values.parameters, ...nulls.parameters],
   };
 }
 
@@ -99,12 +77,8 @@ function byKeys({ table, after }: Walk): Source {
   return { select: (limit) => limit(select), parameters: [`${table}/`, `${table}0`, after?.key ?? ""] };
 }
 
-/**
- * Looks up one value after the other, because many other rows may lie between them. The join keeps the order of the list.
- *
- * @param position The number of its parameter.
- */
-function byValues({ table, order, after }: Walk, values: readonly DbValue[], position: number = 1): Source {
+/** Looks up one value after the other, because many other rows may lie between them. The join keeps the order of the list. */
+function byValues({ table, order, after }: Walk, values: readonly DbValue[]): Source {
   const { field, descending } = order!;
   const inOrder = (a: DbValue, b: DbValue): number => descending ? compare(b, a) : compare(a, b);
   const left = [...new Set(values)].filter((value) =>
@@ -121,7 +95,7 @@ function byValues({ table, order, after }: Walk, values: readonly DbValue[], pos
   return {
     select: (limit) =>
       limit(
-        `SELECT one.* FROM json_to_recordset($${position}::text::json) AS listed(rank float8, text text, start text),
+        `SELECT one.* FROM json_to_recordset($1::text::json) AS listed(rank float8, text text, start text),
         LATERAL (${limit(ofValue)}) one`,
       ),
     parameters: [JSON.stringify(listed)],

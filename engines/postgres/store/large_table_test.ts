@@ -64,13 +64,12 @@ async function pagesOf(database, work) {
 }
 
 describe("a large table in the store postgres", { skip }, () => {
-  test("deleted rows cost a query nothing, also in the indexes of the last release", async () => {
+  test("deleted rows cost a query nothing", async () => {
     const database = await newDatabase("deleted");
     await using released = await old.openStore(database.url);
-    await released.kv.index("jobs", "at");
-    await fill(database);
     await using store = await open(database.url);
     await store.index("jobs", "at");
+    await fill(database);
     const keys = await Array.fromAsync(store.list("jobs/"), ({ key }) => key);
     while (keys.length > ROWS / 4) {
       await released.kv.commit(keys.splice(0, 500).map((key) => ({ key, value: null })));
@@ -95,24 +94,42 @@ describe("a large table in the store postgres", { skip }, () => {
     assert.ok(await pagesOf(database, () => store.count(compile("jobs", { where: { at: null } }))) < 150);
   });
 
-  test("the last release reads few rows along an index that this release has built", async () => {
-    const database = await newDatabase("shared");
-    await using store = await open(database.url);
-    for (const field of ["at", "state"]) await store.index("jobs", field);
-    await fill(database);
-    await using released = await old.openStore(database.url);
-    for (const field of ["at", "state"]) await released.kv.index("jobs", field);
-    await psql(database, "VACUUM ANALYZE muon_kv");
-    for (const where of [{ kind: 1 }, { at: { in: [1, 2, 3] } }, { state: "open", at: { to: 500 } }]) {
-      const query = compile("jobs", { where, order: "-at", limit: 20 });
-      const expected = await store.find(query);
-      const pages = await pagesOf(
+  for (const builder of ["the last release", "this release"]) {
+    test(`both releases find the same rows along indexes of ${builder}, and these stay intact`, async () => {
+      const database = await newDatabase(builder.split(" ")[0]);
+      await using released = await old.openStore(database.url);
+      await released.kv.get("jobs/1");
+      await fill(database);
+      const buildIndexes = async (kv) => {
+        for (const field of ["at", "state"]) await kv.index("jobs", field);
+      };
+      if (builder === "the last release") await buildIndexes(released.kv);
+      const keys = await Array.fromAsync(released.kv.list("jobs/", { limit: 100 }), ({ key }) => key);
+      await released.kv.commit(keys.map((key) => ({ key, value: null })));
+      await using store = await open(database.url);
+      await buildIndexes(store);
+      await psql(database, "ANALYZE muon_kv");
+      const all = await Array.fromAsync(store.list("jobs/"));
+      for (const where of [{}, { at: null }, { at: { in: [null, 2] } }, { state: "open", at: null }]) {
+        for (const order of [undefined, "at", "-at"]) {
+          const query = compile("jobs", { where, order, limit: 20 });
+          for (const kv of [store, released.kv]) assert.deepEqual(await kv.find(query), search(all, query));
+        }
+        const matching = search(all, { ...compile("jobs", { where }), limit: Infinity });
+        for (const kv of [store, released.kv]) {
+          assert.equal(
+            await kv.count({ table: "jobs", where: compile("jobs", { where }).where }),
+            matching.length,
+          );
+        }
+      }
+      await psql(
         database,
-        async () => assert.deepEqual(await released.kv.find(query), expected),
+        "CREATE EXTENSION amcheck",
+        "SELECT bt_index_check(indexrelid, true) FROM pg_index WHERE indrelid = 'muon_kv'::regclass",
       );
-      assert.ok(pages < 350, `${pages} pages for ${JSON.stringify(where)}`);
-    }
-  });
+    });
+  }
 
   test("the server compiles no page's statement to machine code, if it expects ten million rows", async () => {
     const database = await newDatabase("large");

@@ -20,12 +20,13 @@ import type { KvMigrateOptions, KvMigration, KvStep } from "../../../os/store/kv
 import { compoundDefinition, sortableFunctionSql } from "./compound_index.ts";
 import {
   ADD_HEAD,
+  APPLY,
   DIALECT,
   dialectIn,
   END_OF_FORMAT_1,
   listFunctionSql,
+  NOT_DELETED,
   storeSql,
-  UPDATE_FUNCTIONS,
   VERSION,
   writingSql,
   WRITTEN,
@@ -52,8 +53,7 @@ const MAX_KEY = 2_692;
 
 const HEAD =
   `SELECT version, to_regclass('muon_kv_revisions') IS NOT NULL AND to_regproc('muon_kv_next') IS NOT NULL AND
-  to_regproc('muon_kv_write') IS NOT NULL AS writable, to_regproc('muon_kv_apply') IS NOT NULL AND
-  EXISTS (SELECT FROM pg_proc WHERE oid = to_regproc('muon_kv_text') AND proisstrict) AS current,
+  to_regproc('muon_kv_write') IS NOT NULL AS writable, to_regproc('muon_kv_apply') IS NOT NULL AS current,
   has_function_privilege(to_regproc('muon_kv_apply'), 'EXECUTE') IS TRUE AS "canApply",
   has_table_privilege('muon_kv'::regclass, 'INSERT') AS writes,
   (SELECT relowner::regrole::text FROM pg_class WHERE oid = 'muon_kv'::regclass
@@ -135,7 +135,7 @@ async function updateFunctions(
   { schema, owner }: Readonly<Record<"schema" | "owner", string>>,
 ): Promise<void> {
   await session.script(
-    `SET LOCAL ROLE ${owner}; ${LOCK_TIMEOUT}; ${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${UPDATE_FUNCTIONS}`,
+    `SET LOCAL ROLE ${owner}; ${LOCK_TIMEOUT}; ${SCHEMA_LOCK}; SET LOCAL search_path = ${schema}; ${APPLY}`,
   )
     // The store works without the update. The caller looks at the functions again, and warns.
     .catch(() => {});
@@ -148,7 +148,7 @@ function adviceFor(session: PostgresSession, { current, canApply, writes }: Head
     ? `Run as the owner: GRANT EXECUTE ON FUNCTION ${schema}.muon_kv_apply TO role`
     : creationAdvice("store", "postgres", schema);
   return [
-    `this role cannot use the store's newest functions, so writes and queries get slower after many deletions. ${cure}`,
+    `this role cannot use the store's newest functions, so writes get slower between two vacuums. ${cure}`,
   ];
 }
 
@@ -228,7 +228,7 @@ export async function indexField(
     });
   }
   const definition = (schema: string): string =>
-    `(${columnsOf(dialectIn(schema), field).join()}, key) WHERE ${inTable(table)}`;
+    `(${columnsOf(dialectIn(schema), field).join()}, key) WHERE ${inTable(table)} AND ${NOT_DELETED}`;
   await buildIndex(maintenance, { name, definition }).catch(async (error) => {
     throw await explainLongTexts(maintenance, error, { name, table, field });
   });

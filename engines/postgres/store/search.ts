@@ -23,7 +23,7 @@ import {
 import type { PostgresSession } from "../client/postgres.ts";
 import { sourceOf } from "./compound_index.ts";
 import { limitOf, type Source, walkOf } from "./index_walk.ts";
-import { ALIVE, DIALECT, NARROW_RANGES, withinBytes } from "./sql.ts";
+import { ALIVE, DIALECT, NARROW_RANGES, NOT_DELETED, withinBytes } from "./sql.ts";
 import type { Row } from "./watch.ts";
 
 /** How many rows the tries of the first round parse at most, and the factor from one round to the next. */
@@ -160,7 +160,7 @@ function lookUp(
   const from = `(SELECT one.* FROM json_to_recordset($${
     parameters.length + 1
   }::text::json) AS listed(rank float8, text text),
-    LATERAL (SELECT * FROM muon_kv WHERE ${inTable(search.table)}
+    LATERAL (SELECT * FROM muon_kv WHERE ${NOT_DELETED} AND ${inTable(search.table)}
       AND (${columnsOf(dialect, list.field).join()}) = (listed.rank, listed.text) OFFSET 0) one) looked_up`;
   return { from, sql, parameters: [...parameters, JSON.stringify(pairs)] };
 }
@@ -213,7 +213,7 @@ function conditionTries(search: Search, hasIndex: HasIndex, columns: string): Tr
 /** Returns the rows that meet a condition with an index. */
 function matching(filter: DbFilter): Source {
   const { from, sql, parameters } = lookUp(NARROW_RANGES, filter, () => true);
-  return { select: (limit) => limit(`SELECT * FROM ${from} WHERE ${sql}`), parameters };
+  return { select: (limit) => limit(`SELECT * FROM ${from} WHERE ${NOT_DELETED} AND ${sql}`), parameters };
 }
 
 /** Searches among the rows that meet some of the conditions. It is complete if those are few. */

@@ -21,6 +21,8 @@ export const CHANNEL = "muon_kv";
 export const REMEMBERED = 600_000;
 /** The most rows that one sweep removes or marks as deleted. */
 export const SWEPT = 1_000;
+/** The condition of a field's index. The planner uses such an index only for a statement that repeats this condition. */
+export const NOT_DELETED = "value IS NOT NULL";
 /** The condition for entries that are neither deleted nor expired. */
 export const ALIVE = "value IS NOT NULL AND (expires IS NULL OR expires > statement_timestamp())";
 /** The column of format 2 with the transaction that wrote a row, and its index. */
@@ -50,10 +52,8 @@ export const ADD_HEAD: string = `INSERT INTO muon_kv_head
   WHERE NOT EXISTS (TABLE muon_kv_head)`;
 
 /**
- * The tables of a new store, and the functions for queries.
- *
- * `muon_kv_text` is strict, so an index has a deleted row at a place of its own, which no search reads. An index must not leave
- * such rows out by its condition: some statements of earlier releases would then not match the index, and read the whole table.
+ * The tables of a new store, and the functions for queries. Never change what these functions return, also for a deleted row:
+ * existing indexes would no longer agree with their rows.
  */
 const TABLES = `
 CREATE TABLE IF NOT EXISTS muon_kv_head AS SELECT ${VERSION} AS version, 0::bigint AS revision;
@@ -72,7 +72,7 @@ BEGIN
 EXCEPTION WHEN data_exception THEN RETURN '-Infinity';
 END $$;
 
-CREATE OR REPLACE FUNCTION muon_kv_text(value bytea, field text) RETURNS text LANGUAGE plpgsql IMMUTABLE STRICT AS $$
+CREATE OR REPLACE FUNCTION muon_kv_text(value bytea, field text) RETURNS text LANGUAGE plpgsql IMMUTABLE AS $$
 DECLARE part jsonb;
 BEGIN
   part := convert_from(value, 'UTF8')::jsonb -> field;
@@ -136,7 +136,7 @@ const SWEEP_ROW = `IF step.deleted THEN DELETE FROM muon_kv WHERE key = step.key
  *
  * Earlier releases do not know this function, so they never replace it. It is no overload: they look `muon_kv_write` up by name.
  */
-const APPLY = `
+export const APPLY = `
 CREATE OR REPLACE FUNCTION muon_kv_apply(commits jsonb, sweep_from float8) RETURNS SETOF bigint LANGUAGE plpgsql
 ${COMMITS}
   IF sweep_from IS NULL THEN RETURN; END IF;
@@ -153,9 +153,6 @@ ${COMMITS}
     RETURN NEXT floor(extract(epoch FROM reached) * 1000);
   END;
 END $$;`;
-
-/** Updates the functions of an earlier release. The indexes stay valid, because only deleted rows get another place. */
-export const UPDATE_FUNCTIONS: string = `${APPLY} ALTER FUNCTION muon_kv_text(bytea, text) STRICT`;
 
 /**
  * Returns the statements that create what is missing of a store. They keep all rows.
