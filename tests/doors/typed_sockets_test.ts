@@ -13,7 +13,7 @@ import { until } from "../../testing/conformance/real_time.ts";
 import { isDeclared, safe } from "../../web/client/mod.ts";
 import { createSocketClient } from "../../web/client/sockets.ts";
 import { defineWeb, typedCalls } from "../../web/site/mod.ts";
-import { commandDoor, publicDoor, siteDoors } from "../support/doors.ts";
+import { apiDoor, commandDoor, publicDoor, siteDoors } from "../support/doors.ts";
 
 const Line = z.object({ room: z.coerce.string(), text: z.string().optional() });
 const errors = { Banned: { status: "permission_denied", data: z.object({ days: z.number() }) } } as const;
@@ -306,3 +306,36 @@ test("a socket that does not ask for typed messages gets plain JSON", () =>
       protocol: "json",
     });
   }));
+
+test("with reconnect, a page behind a site's gateway waits while the service is away", async () => {
+  const first = await publicDoor([Chat], { web: defineWeb(WEB) });
+  await using api = await apiDoor(defineWeb(WEB), "--api_auth none");
+  const lists = [];
+  const fetchRoutes = async (request) => {
+    const response = await fetch(request);
+    lists.push(await response.clone().text());
+    return response;
+  };
+  const room = clientAt(api, { reconnect: true, fetch: fetchRoutes }).live({ room: "a" });
+  assert.equal(await nextOf(room), "a: joined");
+  await first[Symbol.asyncDispose]();
+  const next = nextOf(room);
+  await Promise.race([next, until(() => lists.filter((list) => !list.includes("live")).length > 1)]);
+  await using _second = await publicDoor([Chat], { web: defineWeb(WEB) });
+  assert.equal(await next, "a: joined");
+  room.cancel();
+});
+
+test("with reconnect, an item that is too large ends the call", async () => {
+  await using door = await publicDoor([Chat], { web: defineWeb(WEB) });
+  const room = clientAt(door, { reconnect: true }).live({ room: "a" });
+  await nextOf(room);
+  room.send({ room: "a", text: "x".repeat(4_200_000) });
+  await assert.rejects(nextOf(room), { status: "resource_exhausted" });
+});
+
+test("a signal that times out ends a call with deadline_exceeded", async () => {
+  await using door = await publicDoor([Chat], { web: defineWeb(WEB) });
+  const sum = clientAt(door).sum(1, { signal: AbortSignal.timeout(50) });
+  await assert.rejects(nextOf(sum), { status: "deadline_exceeded" });
+});

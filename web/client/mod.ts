@@ -10,7 +10,7 @@ import { IDEMPOTENCY_KEY, IDEMPOTENCY_KEY_RULE, isIdempotencyKey } from "../../r
 import { encodeEventId, isEventId, LAST_EVENT_ID } from "../../runtime/model/resume.ts";
 import { checkOptions } from "./options.ts";
 import { type Opened, reopening } from "./reopen.ts";
-import { CallError, headerOf, isStream, sendable, silenceError, TOLD } from "./response.ts";
+import { abortError, CallError, headerOf, isStream, sendable, silenceError, TOLD } from "./response.ts";
 import { atRoutes, type Open, openResponse, type RouteList, type Send } from "./route_calls.ts";
 import { ENDLESS_HEADER, RESUMES_HEADER } from "./route_form.ts";
 import type { Named, Written } from "./route_request.ts";
@@ -131,11 +131,7 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
     signal?.removeEventListener("abort", cancel);
     control.abort(error);
   };
-  const cancel = () => {
-    const cause = signal?.reason;
-    const isLate = cause?.name === "TimeoutError";
-    stop(new CallError(isLate ? "deadline_exceeded" : "canceled", "the call was canceled", { cause }));
-  };
+  const cancel = () => stop(abortError(signal));
   const late = () => stop(new CallError("deadline_exceeded", `no response within ${timeout} ms`));
   const timer = timeout <= MAX_TIMER ? setTimeout(late, timeout) : undefined;
   const fail = (cause: unknown): never => {

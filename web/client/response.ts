@@ -72,6 +72,13 @@ export function silenceError(): CallError {
   return new CallError("unavailable", `the connection was silent for ${LONGEST_SILENCE} ms`);
 }
 
+/** Creates the error for a call that its caller has ended, with a signal or without. */
+export function abortError(signal: AbortSignal | undefined): CallError {
+  const cause = signal?.reason;
+  const isLate = cause?.name === "TimeoutError";
+  return new CallError(isLate ? "deadline_exceeded" : "canceled", "the call was canceled", { cause });
+}
+
 /** Returns what a function makes, or throws the error of a call that cannot be sent. */
 export function sendable<T>(what: string, make: () => T): T {
   try {

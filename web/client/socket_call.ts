@@ -7,7 +7,7 @@
 
 import { declaredOf } from "../../runtime/model/declared_detail.ts";
 import { type Opened, reopening } from "./reopen.ts";
-import { CallError, sendable, silenceError, valuesOf } from "./response.ts";
+import { abortError, CallError, sendable, silenceError, TOLD, valuesOf } from "./response.ts";
 import type { RouteList } from "./route_calls.ts";
 import { ROUTES_PATH } from "./route_form.ts";
 import { type Named, routeRequest } from "./route_request.ts";
@@ -64,12 +64,13 @@ export class SocketCall implements Stream<unknown> {
     this.#client = client;
     this.#named = named;
     const { signal: over } = this.#over;
-    signal?.addEventListener("abort", this.cancel, { signal: over });
+    const abort = (): void => this.#stop(abortError(signal!));
+    signal?.addEventListener("abort", abort, { signal: over });
     over.addEventListener("abort", () => this.#wake?.());
     const stopped = new Promise<never>((_, reject) =>
       over.addEventListener("abort", () => reject(over.reason))
     );
-    if (signal?.aborted) this.cancel();
+    if (signal?.aborted) abort();
     this.#result = Promise.race([stopped, this.#run(first, stopped)]);
     this.#result.then(
       () => this.#over.abort(new CallError("failed_precondition", "the method has ended")),
@@ -92,10 +93,7 @@ export class SocketCall implements Stream<unknown> {
     return output;
   };
 
-  readonly cancel = (): void => {
-    if (!this.#over.signal.aborted) this.#outputs.length = 0;
-    this.#over.abort(new CallError("canceled", "the call was canceled"));
-  };
+  readonly cancel = (): void => this.#stop(abortError(undefined));
 
   [Symbol.asyncIterator](): AsyncIterator<unknown, void> {
     return {
@@ -114,6 +112,11 @@ export class SocketCall implements Stream<unknown> {
         return Promise.resolve({ done: true, value: undefined });
       },
     };
+  }
+
+  #stop(error: CallError): void {
+    if (!this.#over.signal.aborted) this.#outputs.length = 0;
+    this.#over.abort(error);
   }
 
   #send(message: string): void {
@@ -170,7 +173,11 @@ export class SocketCall implements Stream<unknown> {
       return undefined;
     } catch (thrown) {
       const error = thrown as CallError;
-      if (this.#socket === undefined) return error;
+      if (this.#socket === undefined) {
+        // A gateway knows no route of a service whose nodes are all away.
+        if (error.status === "not_found") TOLD.set(error, { repeat: "later" });
+        return error;
+      }
       if (!error.notProcessed || this.#unconfirmed === undefined) throw error;
       this.#unsent = this.#unconfirmed.concat(this.#unsent);
       return error;

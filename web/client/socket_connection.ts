@@ -11,7 +11,7 @@ import {
   TOKEN_PREFIX,
   TYPED_SOCKET,
 } from "../../runtime/model/typed_socket.ts";
-import { CallError, errorOf, sendable, silenceError, unreadable, valueOf } from "./response.ts";
+import { CallError, errorOf, sendable, silenceError, TOLD, unreadable, valueOf } from "./response.ts";
 import type { Named } from "./route_request.ts";
 import { unlessSilent } from "./silence.ts";
 
@@ -99,11 +99,18 @@ function valueOfNotice(text: string): SocketNotice {
 }
 
 function closeError(code: number, url: string): CallError {
-  return code === TOO_LARGE
-    ? new CallError("resource_exhausted", "an item is larger than the site takes (limit maxMessage)")
-    : new CallError(
-      "unavailable",
-      `the WebSocket to ${url} has closed with the code ${code}: check the network, that proxies pass WebSockets, ` +
-        "and that the site allows this page's origin",
+  if (code === TOO_LARGE) {
+    const error = new CallError(
+      "resource_exhausted",
+      "an item is larger than the site takes (limit maxMessage)",
     );
+    // An error without an id would count as an interruption, and the item would be lost in silence.
+    TOLD.set(error, { id: "socket" });
+    return error;
+  }
+  return new CallError(
+    "unavailable",
+    `the WebSocket to ${url} has closed with the code ${code}: check the network, that proxies pass WebSockets, ` +
+      "and that the site allows this page's origin",
+  );
 }

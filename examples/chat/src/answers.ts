@@ -49,7 +49,8 @@ export class Answers {
     const options = { undo, retry: { attempts: 5 } };
     let content: UIMessage = { id: flow.id, role: "assistant", parts: [] };
     for (let turn = 0;;) {
-      content = await flow.step(`model ${turn++}`, (ctx) => generate(ctx, room, content), options);
+      const write = (ctx: Context) => generate(ctx, room, content);
+      content = await flow.step(`model ${turn++}`, write, options) as UIMessage;
       if (requestsOf(content).length === 0) return;
       while (requestsOf(content).length > 0) {
         const { approval: id, approved } = (await flow.wait(`decision ${turn++}`, "decision")).data;

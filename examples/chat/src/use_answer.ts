@@ -5,7 +5,8 @@ import { useEffect } from "react";
 export function useAnswer(stream: string) {
   const { messages, resumeStream, error } = useChat({ id: stream, resume: true });
   useEffect(() => {
-    const timer = error && setTimeout(resumeStream, 1000);
+    if (!error || error.message.includes('"unauthenticated"')) return;
+    const timer = setTimeout(resumeStream, 1000);
     return () => clearTimeout(timer);
   }, [error]);
   return messages.at(-1)?.parts ?? [];

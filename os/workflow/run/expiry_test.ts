@@ -104,3 +104,14 @@ test("a live run goes on although its due key says that it has ended", async () 
   const node = await world.node((_, flow) => flow.sleep("nap", 5_000));
   assert.equal(await world.state(node.run("late")), "done");
 });
+
+test("on a virtual clock, each run is gone exactly when its retention is over", async () => {
+  await using world = new WorkflowWorld();
+  const { run } = await world.node(() => {}, { retention });
+  for (const id of "ab") {
+    await run(id).start();
+    await world.clock.advance(10);
+  }
+  await world.clock.advance(retention - 10);
+  assert.deepEqual(world.keys("run/"), []);
+});
