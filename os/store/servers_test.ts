@@ -14,7 +14,7 @@ import { sharedServers, testStore, withStore } from "../../tests/support/stores.
 import { without } from "../../tools/programs.ts";
 import { searchSql } from "./sql_search.ts";
 import { table } from "../mod.ts";
-import { DIALECT } from "../../engines/postgres/store/sql.ts";
+import { ALIVE, DIALECT } from "../../engines/postgres/store/sql.ts";
 
 const { serverOf, suiteOf } = sharedServers();
 
@@ -55,7 +55,10 @@ test("postgres: a refused write does not fail its batch, and a sorted range uses
       order: { field: "cents", descending: true },
       limit: 1,
     });
-    const plan = await sql.unsafe(`EXPLAIN SELECT * FROM muon_kv WHERE ${search.sql}`, search.parameters);
+    const plan = await sql.unsafe(
+      `EXPLAIN SELECT * FROM muon_kv WHERE ${ALIVE} AND ${search.sql}`,
+      search.parameters,
+    );
     assert.match(JSON.stringify(plan), /Index Scan Backward.*Index Cond: \(ROW\(muon_kv_rank/);
   } finally {
     await sql.end();

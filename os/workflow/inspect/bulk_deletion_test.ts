@@ -73,3 +73,55 @@ test("the deletion of many runs warns of those that have undone a step", async (
   assert.deepEqual([done, warned.length, warned[0].ids], [3, 1, ["u1", "u2"]]);
   assert.match(warned[0].reason, /has run the undo of "charge".*under another id$/);
 });
+
+const manySteps = async (_, flow) => {
+  for (let step = 0; step < 60; step++) await flow.step(`step ${step}`, () => {});
+};
+
+test("a list by age has no run that has not ended, and a list without it has", async () => {
+  await using world = new WorkflowWorld();
+  const node = await world.node((ms, flow) => flow.sleep("nap", ms));
+  await node.run("ended").start(0);
+  await node.run("waits").start(1e9);
+  await world.clock.advance(1_000);
+  const ids = async (filter) => (await ask(world, { action: "list", ...filter })).runs.map(({ id }) => id);
+  assert.deepEqual([await ids({ olderThan: 0 }), await ids({})], [["ended"], ["ended", "waits"]]);
+});
+
+test("a filter leaves a run that changes just before its deletion", async () => {
+  await using world = new WorkflowWorld();
+  const node = await world.node(() => {});
+  await node.run().start();
+  await world.clock.advance(0);
+  const runs = await select(world, { state: "done" });
+  node.around = (perform, { name }) => {
+    if (name === "commit") world.changeHead({ rewrites: 1 });
+    return perform();
+  };
+  assert.deepEqual(await ask(world, { action: "delete", runs }), { done: 0, skipped: 1, refused: [] });
+  assert.equal(world.facts().length, 2);
+});
+
+test("the nodes finish a deletion that has failed halfway, whatever the retention is", async () => {
+  await using world = new WorkflowWorld();
+  const node = await world.node(manySteps, { retention: Infinity });
+  await node.run().start();
+  await world.clock.advance(0);
+  const runs = await select(world, { state: "done" });
+  let commits = 0;
+  node.around = (perform, { name }) =>
+    name === "commit" && ++commits > 1 ? Promise.reject(new MuonError("internal", "no disk")) : perform();
+  await ask(world, { action: "delete", runs }).catch(() => {});
+  assert.notDeepEqual(world.keys("log/"), []);
+  node.around = (perform) => perform();
+  await world.clock.advance(60_000);
+  assert.deepEqual(world.keys(), []);
+});
+
+test("the retention deletes a journal that needs several commits", async () => {
+  await using world = new WorkflowWorld();
+  const node = await world.node(manySteps, { retention: 5_000 });
+  await node.run().start();
+  await world.clock.advance(5_000);
+  assert.deepEqual(world.keys(), []);
+});

@@ -11,6 +11,13 @@ import type { AcceptedFailure } from "./verdict.ts";
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
+    file: "os/store/servers_test.ts",
+    test: "postgres: a refused write does not fail its batch, and a sorted range uses the index",
+    kind: "private detail",
+    reason:
+      "The test writes its own statement, which lacks the condition of a new index that a row is not deleted.",
+  },
+  {
     file: "os/workflow/inspect/bulk_test.ts",
     test: "a wrong request about many runs gets a clear error",
     kind: "addition",
