@@ -93,7 +93,7 @@ test("two flags whose files need different runtimes fail, and do not move the co
     "b.ts": plugin("bun:sqlite"),
     "d.ts": plugin("npm:zod").replace("registry", "broker"),
   });
-  await project.sh("mkdir b d && mv b.ts b && mv d.ts d && echo {} | tee b/bun.lock > d/deno.json");
+  await project.sh("mkdir b d && mv b.ts b && mv d.ts d && echo {} > b/bun.lock && echo {} > d/deno.json");
   assert.match(
     await project.sh(`! ${MUON} list --registry ./b/b.ts --broker ./d/d.ts 2>&1`),
     /Cannot load the file/,
