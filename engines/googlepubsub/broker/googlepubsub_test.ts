@@ -98,7 +98,7 @@ test("of a key that came in one pull only the oldest runs, and the others are no
 
   Object.assign(first[0], { taken: false, due: 50, attempt: 4 });
   held.add("s", [pulled("a2", "a2 again"), pulled("b1")], () => 9);
-  assert.deepEqual(held.take(9, 10), { items: [], next: 50 });
+  assert.deepEqual(held.take(9, 10), { items: [], next: 50, hadNew: false });
   assert.deepEqual(described(take(50)), ["a1 4"]);
   held.delete(first[0]);
   assert.deepEqual(described(take(50)), ["a2 again 1"]);

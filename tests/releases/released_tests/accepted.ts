@@ -11,6 +11,13 @@ import type { AcceptedFailure } from "./verdict.ts";
 /** The accepted failures, sorted by file. None of them accepts a change of a golden file. */
 export const ACCEPTED: readonly AcceptedFailure[] = [
   {
+    file: "engines/googlepubsub/broker/googlepubsub_test.ts",
+    test:
+      "of a key that came in one pull only the oldest runs, and the others are not blamed for its failures",
+    kind: "private detail",
+    reason: "The test compares the whole result of a private method, which has a further member.",
+  },
+  {
     file: "os/store/servers_test.ts",
     test: "postgres: a refused write does not fail its batch, and a sorted range uses the index",
     kind: "private detail",
