@@ -22,26 +22,30 @@ const JSON_TYPE = /^application\/(?:[\w.-]+\+)?json\s*(?:;|$)/i;
 const FORM_TYPE = /^application\/x-www-form-urlencoded\s*(?:;|$)/i;
 const MULTIPART_TYPE = /^multipart\/form-data\s*(?:;|$)/i;
 
-/** A bridge from `node:http` cannot tell these causes apart. */
-const CUT_OFF = "the body ended too early, or a parser in front of muon, such as express.json(), has read it";
+/**
+ * The error text for a body that cannot be read to its end. It names two causes, because a bridge from `node:http`
+ * cannot tell them apart.
+ */
+const CUT_OFF_MESSAGE =
+  "the body ended too early, or a parser in front of muon, such as express.json(), has read it";
 
 /** The body of a request. */
 export interface RequestBody {
-  /** Its bytes, decompressed. */
+  /** The bytes of the body, decompressed. */
   readonly bytes: Uint8Array;
-  /** Its `Content-Type`. */
+  /** The `Content-Type` header of the request. */
   readonly contentType: string | null;
 }
 
-/** What is needed to read a value. */
+/** The schema and the limits with which a value of a request is decoded. */
 export interface Reading {
-  /** What the schema allows. */
+  /** The types and fields that the schema allows for the value. */
   readonly shape: Shape;
   /** Limits of this process. */
   readonly limits: Required<Limits>;
 }
 
-/** The limits for reading a body, and the clock for them. */
+/** The limits for reading a body, and the clock that measures its timeout. */
 export interface BodyLimits {
   /** Measures `bodyTimeout`. */
   readonly clock: Clock;
@@ -49,9 +53,12 @@ export interface BodyLimits {
   readonly limits: Required<Limits>;
 }
 
-/** A request whose body the middleware of a site may read, too. */
+/** A request whose body may be read both by muon and by the middleware of a site. */
 export interface SharedRequest extends BareRequest {
-  /** Reads the body for all its readers. Nobody else may read or cancel it. @default {the body has one reader} */
+  /**
+   * Reads the body on behalf of all its readers. If this is set, no other code may read or cancel the body.
+   * @default {the body has one reader}
+   */
   readonly shared?: { read(how: BodyLimits): Promise<Uint8Array> } | undefined;
 }
 
@@ -59,7 +66,8 @@ export interface SharedRequest extends BareRequest {
 export function hasBody(request: BareRequest): boolean {
   const length = request.headers.get("content-length");
   if (length !== null) return Number(length) > 0;
-  // A `Request` that did not come over a network has no headers about its body.
+  // For a `GET` or `HEAD`, check the headers. Otherwise check the body itself, because a `Request` that did not come
+  // over a network has no headers that describe its body.
   return onlyReads(request) ? request.headers.get("transfer-encoding") !== null : request.body !== null;
 }
 
@@ -68,7 +76,10 @@ export function onlyReads({ method }: BareRequest): boolean {
   return method === "GET" || method === "HEAD";
 }
 
-/** Returns the body of a request if it has arrived with the headers, and {@link readRequestBody} would return it as it is. */
+/**
+ * Returns the body of a request synchronously, if it has already arrived in full and {@link readRequestBody} would
+ * return it unchanged. Otherwise returns `undefined`.
+ */
 export function arrivedBody(request: BareRequest, { maxMessage }: Limits): Uint8Array | undefined {
   const { whole, headers } = request;
   if (whole === undefined || whole.length > maxMessage || onlyReads(request) || request.bodyUsed) {
@@ -80,7 +91,7 @@ export function arrivedBody(request: BareRequest, { maxMessage }: Limits): Uint8
 /**
  * Reads the whole body of a request.
  *
- * @throws {MuonError} If it is too large, too slow, cut off, in an unknown encoding, or sent with a `GET`.
+ * @throws {MuonError} If the body is too large, too slow, cut off, in an unknown encoding, or sent with a `GET`.
  */
 export async function readRequestBody(
   request: BareRequest,
@@ -107,14 +118,15 @@ export async function readRequestBody(
     );
   }
   const bytes = await received(request, { clock, limits });
-  const reading = { limit: limits.maxMessage, what: "input", id: ID } as const;
-  return { bytes: encoding === "gzip" ? await gunzip(bytes, reading) : bytes, contentType };
+  const readOptions = { limit: limits.maxMessage, what: "input", id: ID } as const;
+  return { bytes: encoding === "gzip" ? await gunzip(bytes, readOptions) : bytes, contentType };
 }
 
 /**
- * Refuses a `GET` with a body, which caches would not tell apart. Some clients send `{}` with every request.
+ * Refuses a `GET` or `HEAD` with a body, because caches cannot tell apart requests that differ only in their bodies. Up
+ * to two bytes are accepted, because some clients send `{}` with every request.
  *
- * @throws {MuonError} `invalid_argument` if the body is longer than that.
+ * @throws {MuonError} `invalid_argument` if the body is longer than two bytes.
  */
 export function refuseBodyOfGet(
   request: BareRequest,
@@ -128,44 +140,46 @@ export function refuseBodyOfGet(
 }
 
 /**
- * Reads the bytes of a body as they were sent.
+ * Reads the bytes of a body as they were sent, without decompressing them.
  *
  * @throws {MuonError} If the body is too large, too slow or cut off.
  */
-export function received(request: SharedRequest, how: BodyLimits): Promise<Uint8Array> {
-  const { clock, limits: { maxMessage, bodyTimeout } } = how;
+export function received(request: SharedRequest, bodyLimits: BodyLimits): Promise<Uint8Array> {
+  const { clock, limits: { maxMessage, bodyTimeout } } = bodyLimits;
   const { whole, shared } = request;
-  if (shared !== undefined) return shared.read(how);
+  if (shared !== undefined) return shared.read(bodyLimits);
   if (whole !== undefined && whole.length <= maxMessage) return Promise.resolve(whole);
   return new Promise((resolve, reject) => {
-    const late = () =>
+    const rejectWithTimeout = () =>
       reject(
         refusal("deadline_exceeded", `the body did not arrive within ${bodyTimeout} ms (limit bodyTimeout)`),
       );
-    const timer = bodyTimeout > MAX_DELAY ? undefined : clock.after(bodyTimeout, late);
-    const reading = { limit: maxMessage, what: "input", id: ID } as const;
-    // Not `finally`, which costs three further promises.
-    readSized(request, request.headers.get("content-length"), reading).then((bytes) => {
+    const timer = bodyTimeout > MAX_DELAY ? undefined : clock.after(bodyTimeout, rejectWithTimeout);
+    const readOptions = { limit: maxMessage, what: "input", id: ID } as const;
+    // Cancel the timer in both callbacks instead of in `finally`, which would create three more promises.
+    readSized(request, request.headers.get("content-length"), readOptions).then((bytes) => {
       timer?.cancel();
       resolve(bytes);
     }, (cause) => {
       timer?.cancel();
       const options = { id: ID, notProcessed: true, cause };
-      reject(cause instanceof MuonError ? cause : new MuonError("invalid_argument", CUT_OFF, options));
+      reject(
+        cause instanceof MuonError ? cause : new MuonError("invalid_argument", CUT_OFF_MESSAGE, options),
+      );
     });
   });
 }
 
-/** Whether a body is JSON that can be passed on as it is. */
+/** Whether a content type is JSON or missing, so that the body can be passed on unchanged as JSON. */
 export function isJson(contentType: string | null): boolean {
   return contentType === null || JSON_TYPE.test(contentType);
 }
 
 /**
- * Returns the fields of a body that is a form, else `undefined`. `curl -d '{"name":"John"}'` sends JSON with the content
- * type of a form: that is no form.
+ * Returns the fields of a form body, or `undefined` if the body is not a form. A body that begins like JSON does not
+ * count as a form, because `curl -d '{"name":"John"}'` sends JSON with the content type of a form.
  *
- * @throws {MuonError} If the form cannot be read, or has more than `maxFields`.
+ * @throws {MuonError} If the form cannot be read, or has more than `maxFields` fields.
  */
 export function formFields(
   { bytes, contentType }: RequestBody,
@@ -178,21 +192,23 @@ export function formFields(
 }
 
 /**
- * Decodes a body.
+ * Decodes a JSON or form body into a value. Returns `undefined` for an empty body.
  *
- * @throws {MuonError} `invalid_argument` if it is neither JSON nor a form.
+ * @throws {MuonError} `invalid_argument` if the body is neither JSON nor a form.
  */
-export function decodeBody(body: RequestBody, how: Reading): unknown {
+export function decodeBody(body: RequestBody, decoding: Reading): unknown {
   const { bytes, contentType } = body;
   if (bytes.length === 0) return undefined;
-  const fields = formFields(body, how.limits);
-  if (fields !== undefined) return objectOf(fields, how);
+  const fields = formFields(body, decoding.limits);
+  if (fields !== undefined) return objectOf(fields, decoding);
   if (!isJson(contentType) && !FORM_TYPE.test(contentType!)) {
-    const shown = JSON.stringify(contentType!.slice(0, 200));
-    throw unsupported(`the content type ${shown} is not read here: send JSON as application/json, or a form`);
+    const quotedType = JSON.stringify(contentType!.slice(0, 200));
+    throw unsupported(
+      `the content type ${quotedType} is not read here: send JSON as application/json, or a form`,
+    );
   }
   try {
-    return jsonWithin(how.limits).decode(bytes);
+    return jsonWithin(decoding.limits).decode(bytes);
   } catch (error) {
     throw refusal("invalid_argument", `the body is not JSON: ${MuonError.from(error).detail}`);
   }

@@ -10,31 +10,32 @@ import type { BareAnswer, BareRequest } from "../system/host.ts";
 import type { HeaderRecord } from "../transport/http/responses.ts";
 import { emptyAnswer } from "./empty_answer.ts";
 
-/** An entity tag may contain commas. Some programs leave out its quotes. */
+/** Matches one entity tag in a list. A quoted tag may contain commas, and some programs leave out the quotes. */
 const ENTITY_TAG = /(?:W\/)?"[^"]*"|[^\s,]+/g;
 const WEAK = /^W\//;
 
 /**
- * Compares the conditions of a `GET` or `HEAD` with the `etag` and `last-modified` of its successful response.
+ * Compares the conditional headers of a `GET` or `HEAD` with the `etag` and `last-modified` of its successful response.
+ * Returns a 304, a 412, or the unchanged response.
  *
- * @param sameVersion The `etag` of this version in another form, which also satisfies `If-Match`.
+ * @param equivalentEtag The `etag` of the same version in another format. It also satisfies `If-Match`.
  */
 export function withConditions(
   request: Pick<BareRequest, "headers">,
-  answer: BareAnswer,
-  sameVersion?: string,
+  response: BareAnswer,
+  equivalentEtag?: string,
 ): BareAnswer {
-  const { etag, "last-modified": modified } = answer.headers;
-  if (etag === undefined && modified === undefined) return answer;
+  const { etag, "last-modified": modified } = response.headers;
+  if (etag === undefined && modified === undefined) return response;
   const tagsOf = (name: string) => request.headers.get(name)?.match(ENTITY_TAG);
   const isCurrent = (tag: string): boolean =>
-    tag === "*" || isStrongMatch(tag, etag) || isStrongMatch(tag, sameVersion);
+    tag === "*" || isStrongMatch(tag, etag) || isStrongMatch(tag, equivalentEtag);
   const isOtherVersion = tagsOf("if-match")?.every((tag) => !isCurrent(tag)) ??
     timeOf(modified) > timeOf(request.headers.get("if-unmodified-since"));
-  if (isOtherVersion) return emptyAnswer(answer, 412);
-  const isKnown = tagsOf("if-none-match")?.some((tag) => tag === "*" || isWeakMatch(tag, etag)) ??
+  if (isOtherVersion) return emptyAnswer(response, 412);
+  const isCachedByClient = tagsOf("if-none-match")?.some((tag) => tag === "*" || isWeakMatch(tag, etag)) ??
     timeOf(modified) <= timeOf(request.headers.get("if-modified-since"));
-  return isKnown ? emptyAnswer(answer, 304) : answer;
+  return isCachedByClient ? emptyAnswer(response, 304) : response;
 }
 
 /** Whether the value of `If-Range` names exactly the version that a response has. */
@@ -46,12 +47,15 @@ function isStrongMatch(tag: string, etag: string | undefined): boolean {
   return tag === etag && !WEAK.test(tag);
 }
 
-/** A proxy that compresses a response marks its tag as weak. */
+/** Compares two entity tags and ignores `W/`, because a proxy that compresses a response marks its tag as weak. */
 function isWeakMatch(tag: string, etag: string | undefined): boolean {
   return tag.replace(WEAK, "") === etag?.replace(WEAK, "");
 }
 
-/** Returns `NaN`, for which no comparison holds, unless the header is an HTTP date. `Date` alone reads `2999` as a year. */
+/**
+ * Parses an HTTP date. Returns `NaN` for any other header value, so that every comparison is false. The check for `GMT`
+ * is needed because `Date` would read `2999` as a year.
+ */
 function timeOf(header: string | null | undefined): number {
   return header?.endsWith(" GMT") ? new Date(header).getTime() : NaN;
 }

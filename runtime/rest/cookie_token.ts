@@ -1,6 +1,6 @@
 /**
- * Reads the token in a browser's cookie. Where a request enters the mesh, the token moves to `authorization`, so that
- * guards, forwarding and caches know only one place for tokens.
+ * Reads the token in a browser's cookie. When a request enters the mesh, the token is moved to the `authorization`
+ * header, so that guards, forwarding and caches need to look for tokens in only one header.
  *
  * @module
  */
@@ -11,26 +11,27 @@ import type { BareHeaders } from "../system/host.ts";
 import { bytesOf } from "../util/body.ts";
 import type { SharedRequest } from "./body.ts";
 
-const PREFIX = `${TOKEN_COOKIE}=`;
+const COOKIE_PREFIX = `${TOKEN_COOKIE}=`;
 
 /**
- * Returns headers without the token's cookie. The token becomes `authorization`, unless that header has a token already,
- * or a foreign page has caused the request. Headers without this cookie are returned unchanged.
+ * Returns the headers without the token cookie, and with its token in `authorization`. The token is dropped instead if
+ * `authorization` already has a token, or if a foreign page caused the request. Headers without this cookie are
+ * returned unchanged.
  */
 export function headersWithCookieToken(headers: BareHeaders, page: Page): BareHeaders {
   const cookies = headers.get("cookie")?.split(";").map((cookie) => cookie.trim()) ?? [];
-  const token = cookies.find((cookie) => cookie.startsWith(PREFIX))?.slice(PREFIX.length);
+  const token = cookies.find((cookie) => cookie.startsWith(COOKIE_PREFIX))?.slice(COOKIE_PREFIX.length);
   if (token === undefined) return headers;
-  const others = cookies.filter((cookie) => !cookie.startsWith(PREFIX)).join("; ");
-  const replaced = new Map([["cookie", others || null]]);
+  const otherCookies = cookies.filter((cookie) => !cookie.startsWith(COOKIE_PREFIX)).join("; ");
+  const overrides = new Map([["cookie", otherCookies || null]]);
   if (token !== "" && !hasToken(headers.get("authorization")) && mayUseCookie(page, headers)) {
-    replaced.set("authorization", `Bearer ${token}`);
+    overrides.set("authorization", `Bearer ${token}`);
   }
   return {
-    get: (name) => replaced.has(name) ? replaced.get(name) ?? null : headers.get(name),
-    forEach(told) {
-      headers.forEach((value, name) => replaced.has(name) || told(value, name));
-      replaced.forEach((value, name) => value === null || told(value, name));
+    get: (name) => overrides.has(name) ? overrides.get(name) ?? null : headers.get(name),
+    forEach(callback) {
+      headers.forEach((value, name) => overrides.has(name) || callback(value, name));
+      overrides.forEach((value, name) => value === null || callback(value, name));
     },
   };
 }
@@ -38,7 +39,7 @@ export function headersWithCookieToken(headers: BareHeaders, page: Page): BareHe
 /** Returns a request with the headers of {@link headersWithCookieToken}. */
 export function requestWithCookieToken(request: SharedRequest, page: Page): SharedRequest {
   const { headers } = request;
-  if (!headers.get("cookie")?.includes(PREFIX)) return request;
+  if (!headers.get("cookie")?.includes(COOKIE_PREFIX)) return request;
   const { method, url, path } = request;
   return {
     method,
@@ -47,7 +48,7 @@ export function requestWithCookieToken(request: SharedRequest, page: Page): Shar
     headers: headersWithCookieToken(headers, page),
     bodyUsed: request.bodyUsed,
     shared: request.shared,
-    // Hosts create the body and the signal when they are first read.
+    // Use getters, because hosts create the body and the signal only when they are first read.
     get body() {
       return request.body;
     },
@@ -61,7 +62,10 @@ export function requestWithCookieToken(request: SharedRequest, page: Page): Shar
   };
 }
 
-/** `SameSite` keeps the cookie from other sites, but not from other subdomains or ports of the same site. */
+/**
+ * Whether the cookie's token may be used for a request that this page caused. `SameSite` is not enough: it withholds
+ * the cookie from other sites, but not from other subdomains or ports of the same site.
+ */
 function mayUseCookie(page: Page, headers: BareHeaders): boolean {
   if (page !== "own" && page !== "allowed") return page === "unknown";
   return headers.get("origin") !== null || headers.get("sec-fetch-site") !== "cross-site";

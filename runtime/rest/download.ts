@@ -16,19 +16,25 @@ import { JSON_CODEC } from "./json.ts";
 
 const MEDIA_TYPE = /^[\w.+-]+\/[\w.+-]+(?: ?;[\x20-\x7e]*)?$/;
 
-/** A call whose output, or each item of its stream, is bytes, a text or a file. The first one gives the headers. */
+/**
+ * A call whose output is sent as a file. The output, or each item of its stream, is bytes, a string or a file object.
+ * The first item determines the response headers.
+ */
 export class Download extends HttpCall {
   readonly #shape: Shape;
   readonly #headers: Record<string, string>;
-  #described = false;
+  #hasSetFileHeaders = false;
   /** The `content-length` that the method has set. Only a stream needs it. */
-  #length: number | undefined;
-  /** Bytes of the stream so far. */
-  #received = 0;
-  /** The piece that completes the length. It waits for the stream's end, or the client could not notice a failure. */
-  #lastPiece: Uint8Array | undefined;
+  #declaredLength: number | undefined;
+  /** The number of bytes that the method has streamed so far. */
+  #streamedBytes = 0;
+  /**
+   * The chunk that completes the declared `content-length`. It is held back until the stream has ended, because a
+   * client that has all bytes could not notice a later failure.
+   */
+  #lastChunk: Uint8Array | undefined;
 
-  /** @param shape The output. */
+  /** @param shape The shape of the method's output. */
   constructor(options: HttpCallOptions, shape: Shape) {
     const headers = { "content-type": "application/octet-stream", "x-content-type-options": "nosniff" };
     const stream = { headers, cutsOff: true, item: (bytes: Uint8Array) => bytes, end: () => EMPTY };
@@ -39,7 +45,7 @@ export class Download extends HttpCall {
 
   override header(metadata: Metadata): void {
     const hasBody = !isBodiless(Number(metadata.get(CHOSEN_STATUS)));
-    this.#length = hasBody ? byteCountOf(metadata.get(DOWNLOAD_LENGTH)) : undefined;
+    this.#declaredLength = hasBody ? byteCountOf(metadata.get(DOWNLOAD_LENGTH)) : undefined;
     super.header(metadata);
   }
 
@@ -52,45 +58,49 @@ export class Download extends HttpCall {
   }
 
   override send(body: Uint8Array): Promise<void> | undefined {
-    const piece = this.#contentOf(body);
-    if (this.#length === undefined) return super.send(piece);
-    this.#headers["content-length"] = String(this.#length);
-    this.#received += piece.length;
-    if (this.#received === this.#length && !this.over) {
-      this.#lastPiece ??= piece;
+    const chunk = this.#contentOf(body);
+    if (this.#declaredLength === undefined) return super.send(chunk);
+    this.#headers["content-length"] = String(this.#declaredLength);
+    this.#streamedBytes += chunk.length;
+    if (this.#streamedBytes === this.#declaredLength && !this.over) {
+      this.#lastChunk ??= chunk;
       return undefined;
     }
-    if (this.#received > this.#length) this.#stopAtWrongLength();
-    return super.send(piece);
+    if (this.#streamedBytes > this.#declaredLength) this.#stopAtWrongLength();
+    return super.send(chunk);
   }
 
   override end(trailer?: Metadata): void {
-    if (this.#length !== undefined && this.#received !== this.#length) return this.#stopAtWrongLength();
-    if (this.#lastPiece !== undefined) void super.send(this.#lastPiece);
+    if (this.#declaredLength !== undefined && this.#streamedBytes !== this.#declaredLength) {
+      return this.#stopAtWrongLength();
+    }
+    if (this.#lastChunk !== undefined) void super.send(this.#lastChunk);
     super.end(trailer);
   }
 
   #stopAtWrongLength(): void {
     const detail =
-      `${this.head.endpoint} set content-length to ${this.#length}, and sent ${this.#received} bytes`;
+      `${this.head.endpoint} set content-length to ${this.#declaredLength}, and sent ${this.#streamedBytes} bytes`;
     this.stop(new MuonError("internal", detail, { id: ID }));
   }
 
   #contentOf(json: Uint8Array): Uint8Array {
     const output = JSON_CODEC.decode(json);
     const file = isObject(output) ? this.#shape.file : undefined;
-    const text = (field: string | undefined) => {
+    const stringField = (field: string | undefined) => {
       const value = field === undefined ? undefined : (output as Readonly<Record<string, unknown>>)[field];
       return typeof value === "string" ? value : "";
     };
     const isBytes = (file === undefined ? this.#shape : this.#shape.field(file.data)!).isBytes;
-    const data = typeof output === "string" ? output : text(file?.data);
-    if (!this.#described) {
-      this.#described = true;
-      const type = text(file?.type) || (isBytes ? "" : "text/plain; charset=utf-8");
-      // Both may be what a user has uploaded.
+    const data = typeof output === "string" ? output : stringField(file?.data);
+    if (!this.#hasSetFileHeaders) {
+      this.#hasSetFileHeaders = true;
+      const type = stringField(file?.type) || (isBytes ? "" : "text/plain; charset=utf-8");
+      // Validate the content type and escape the file name, because both may come from a user's upload.
       if (MEDIA_TYPE.test(type)) this.#headers["content-type"] = type;
-      if (text(file?.name) !== "") this.#headers["content-disposition"] = attachment(text(file?.name));
+      if (stringField(file?.name) !== "") {
+        this.#headers["content-disposition"] = attachmentHeader(stringField(file?.name));
+      }
     }
     try {
       return isBytes ? fromBase64(data) : utf8(data);
@@ -101,10 +111,16 @@ export class Download extends HttpCall {
   }
 }
 
-/** Source: {@link https://www.rfc-editor.org/rfc/rfc6266 | RFC 6266}. */
-function attachment(name: string): string {
-  const plain = name.replace(/[^\x20-\x7e]|["\\%]/g, "_");
-  if (plain === name) return `attachment; filename="${name}"`;
-  const encoded = encodeURIComponent(name).replace(/['()*]/g, (one) => `%${one.charCodeAt(0).toString(16)}`);
-  return `attachment; filename="${plain}"; filename*=UTF-8''${encoded}`;
+/**
+ * Returns the `Content-Disposition` value for downloading a file with this name. Source:
+ * {@link https://www.rfc-editor.org/rfc/rfc6266 | RFC 6266}.
+ */
+function attachmentHeader(name: string): string {
+  const asciiName = name.replace(/[^\x20-\x7e]|["\\%]/g, "_");
+  if (asciiName === name) return `attachment; filename="${name}"`;
+  const encoded = encodeURIComponent(name).replace(
+    /['()*]/g,
+    (char) => `%${char.charCodeAt(0).toString(16)}`,
+  );
+  return `attachment; filename="${asciiName}"; filename*=UTF-8''${encoded}`;
 }

@@ -1,5 +1,5 @@
 /**
- * Leaves out the body of a response.
+ * Removes the body of a response.
  *
  * @module
  */
@@ -7,27 +7,27 @@
 import type { BareAnswer } from "../system/host.ts";
 import { utf8 } from "../util/bytes.ts";
 
-const DESCRIBES_BODY = /^content-(?:type|length|disposition)$/;
+const BODY_HEADER = /^content-(?:type|length|disposition)$/;
 
-/** Returns a response with another status, and without its body and the headers that describe the body. */
-export function emptyAnswer(answer: BareAnswer, status: number): BareAnswer {
-  if (answer.body instanceof ReadableStream) answer.body.cancel().catch(() => {});
+/** Returns a copy of a response with the given status, and without its body and the headers that describe the body. */
+export function emptyAnswer(response: BareAnswer, status: number): BareAnswer {
+  if (response.body instanceof ReadableStream) response.body.cancel().catch(() => {});
   const headers = Object.fromEntries(
-    Object.entries(answer.headers).filter(([name]) => !DESCRIBES_BODY.test(name)),
+    Object.entries(response.headers).filter(([name]) => !BODY_HEADER.test(name)),
   );
-  // A cache must not keep a refusal in the place of the file.
+  // Forbid caching of an error response, so that a cache does not serve it instead of the file.
   if (status >= 400) headers["cache-control"] = "no-store";
-  return { ...answer, status, headers, body: null };
+  return { ...response, status, headers, body: null };
 }
 
-/** Returns the response to `HEAD`, which has all headers of the response to `GET`. */
-export function headAnswer(answer: BareAnswer): BareAnswer {
-  const { body, headers } = answer;
-  if (body === null) return answer;
+/** Turns the response to a `GET` into the response to a `HEAD`, which has the same headers and no body. */
+export function headAnswer(response: BareAnswer): BareAnswer {
+  const { body, headers } = response;
+  if (body === null) return response;
   if (body instanceof ReadableStream) {
     body.cancel().catch(() => {});
-    return { ...answer, body: null };
+    return { ...response, body: null };
   }
   const { length } = typeof body === "string" ? utf8(body) : body;
-  return { ...answer, headers: { ...headers, "content-length": String(length) }, body: null };
+  return { ...response, headers: { ...headers, "content-length": String(length) }, body: null };
 }

@@ -11,21 +11,21 @@ import { redactForCaller } from "../system/redact.ts";
 import { httpStatusOf } from "../transport/http/errors.ts";
 import { writeJson } from "../util/json.ts";
 
-/** Id of the errors of this protocol. */
+/** The `id` of the errors that the REST protocol itself creates. */
 export const ID = "muon.rest";
 
-/** Most characters of the details of an error that are sent. */
-const MAX_DETAILS = 262_144;
-/** Most characters of an error's text that are sent. */
-const MAX_TEXT = 65_536;
+/** The maximum length of an error's `details` as JSON, in characters. Longer details are not sent. */
+const MAX_DETAILS_LENGTH = 262_144;
+/** The maximum length of an error's text, in characters. The rest is not sent. */
+const MAX_TEXT_LENGTH = 65_536;
 
-/** What is wrong with one field. */
+/** A validation problem in one field of the input. */
 interface Issue {
   readonly path: string;
   readonly message: string;
 }
 
-const WRONG_FIELDS = new WeakMap<MuonError, Issue>();
+const ISSUE_BY_ERROR = new WeakMap<MuonError, Issue>();
 
 /**
  * Writes an error as JSON. Leaves out secrets, and details that are too large or that JSON
@@ -40,58 +40,70 @@ const WRONG_FIELDS = new WeakMap<MuonError, Issue>();
 export function errorText(error: MuonError): string {
   const { details, ...rest } = error.toJSON();
   const code = tooLargeStatus(error) ?? rest.code;
-  const detail = redactForCaller(rest.detail).slice(0, MAX_TEXT);
-  const head = JSON.stringify({ ...rest, code, detail });
-  if (details === undefined) return head;
+  const detail = redactForCaller(rest.detail).slice(0, MAX_TEXT_LENGTH);
+  const jsonWithoutDetails = JSON.stringify({ ...rest, code, detail });
+  if (details === undefined) return jsonWithoutDetails;
   try {
     const text = writeJson(details, LIMITS.maxDepth)!;
-    if (text.length <= MAX_DETAILS) return `${head.slice(0, -1)},"details":${text}}`;
-    const note = `its details were left out: they are longer than ${MAX_DETAILS} characters`;
-    return JSON.stringify({ ...rest, code, detail: `${detail} (${note})`, details: shortDetails(error) });
+    if (text.length <= MAX_DETAILS_LENGTH) return `${jsonWithoutDetails.slice(0, -1)},"details":${text}}`;
+    const notice = `its details were left out: they are longer than ${MAX_DETAILS_LENGTH} characters`;
+    return JSON.stringify({ ...rest, code, detail: `${detail} (${notice})`, details: shortDetails(error) });
   } catch {
-    return head;
+    return jsonWithoutDetails;
   }
 }
 
-/** Creates an error of this protocol. No handler ran. */
+/** Creates the error with which the REST protocol refuses a request. The error states that no handler ran. */
 export function refusal(status: Status, detail: string): MuonError {
   return new MuonError(status, detail, { id: ID, notProcessed: true });
 }
 
-/** Creates the error for a field that cannot arrive. */
+/** Creates the `invalid_argument` error for a request field that cannot be converted into the method's input. */
 export function wrongField(name: string, problem: string): MuonError {
   const path = name.slice(0, 200);
   const error = refusal("invalid_argument", `${path} ${problem}`);
-  WRONG_FIELDS.set(error, { path, message: problem });
+  ISSUE_BY_ERROR.set(error, { path, message: problem });
   return error;
 }
 
-/** Returns what is wrong with the input of a request, whether a schema has found it, or {@link wrongField}. */
+/**
+ * Returns the invalid fields that an error reports, whether the error comes from schema validation or from
+ * {@link wrongField}.
+ */
 export function issuesOf(error: MuonError): readonly Issue[] {
-  const ofSchema = error.details?.find((detail) => detail?.type === "muon.Issues")?.value;
-  if (Array.isArray(ofSchema) && error.status === "invalid_argument") return ofSchema;
-  return [WRONG_FIELDS.get(error) ?? []].flat();
+  const schemaIssues = error.details?.find((detail) => detail?.type === "muon.Issues")?.value;
+  if (Array.isArray(schemaIssues) && error.status === "invalid_argument") return schemaIssues;
+  return [ISSUE_BY_ERROR.get(error) ?? []].flat();
 }
 
-/** Creates the error for a body in a format that is not read. */
+/** Creates the 415 error for a body in an unsupported format. */
 export function unsupported(detail: string): MuonError {
   return new MuonError("invalid_argument", detail, { id: ID, code: 415, notProcessed: true });
 }
 
 /** Creates the error for a request with too many fields or items. */
-export function overLimit(limit: "maxFields" | "maxItems", most: number): MuonError {
-  const what = limit === "maxFields" ? "fields" : "items and fields";
-  return refusal("resource_exhausted", `the request has more than ${most} ${what} (limit ${limit})`);
+export function overLimit(limit: "maxFields" | "maxItems", maximum: number): MuonError {
+  const countedThings = limit === "maxFields" ? "fields" : "items and fields";
+  return refusal(
+    "resource_exhausted",
+    `the request has more than ${maximum} ${countedThings} (limit ${limit})`,
+  );
 }
 
-/** Returns the HTTP status of an error. HTTP has statuses of its own for what is wrong with a request. */
+/**
+ * Returns the HTTP status of an error. Some faults of a request get HTTP's more specific statuses: 408, 413, 415 and
+ * 431.
+ */
 export function statusOf(error: MuonError): number {
   const { id, code, answered } = error;
   if (id === ID && !answered && (code === 408 || code === 415)) return code;
   return tooLargeStatus(error) ?? httpStatusOf(error);
 }
 
-/** Returns the status for a request whose headers or body are too large. 429 would tell the client to try again. */
+/**
+ * Returns 431 if a request's headers are too large, 413 if its body is, and otherwise `undefined`. The usual status of
+ * `resource_exhausted`, 429, would tell the client to try again.
+ */
 function tooLargeStatus(error: MuonError): 413 | 431 | undefined {
   const { id, status, answered, notProcessed } = error;
   if (status !== "resource_exhausted" || answered) return undefined;

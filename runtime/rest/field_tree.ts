@@ -1,5 +1,5 @@
 /**
- * Builds an object from the fields of a query or a form, whose names may lead into lists and objects: `ids[]`,
+ * Builds an object from the fields of a query or a form. A field name may address nested lists and objects: `ids[]`,
  * `filter[owner]`, `filter.owner`, `items[0][sku]`.
  *
  * @module
@@ -15,54 +15,59 @@ import { CHARSET_FIELD, type Content, type Field, looseTextOf, textReader } from
 /** Limits for the fields of one query or form. */
 export type FieldLimits = Pick<Required<Limits>, "maxFields" | "maxDepth">;
 
-/** How fields are read. */
+/** The options of {@link objectOf}. */
 export interface FieldReading {
-  /** What the schema allows. */
+  /** The types and fields that the schema allows for the object. */
   readonly shape: Shape;
-  /** The limits. */
+  /** The limits on the number of fields and on their nesting. */
   readonly limits: FieldLimits;
-  /** What other parts of the request say. Its tags select the members of unions before those among the fields do. */
+  /**
+   * The values from the other parts of the request. A union's tag (its discriminator) in these values takes precedence
+   * over the same tag among the fields.
+   */
   readonly elsewhere?: unknown;
 }
 
-/** A place in the object, with what was sent for it. */
+/** A position in the object that is being built, with the values that were sent for it. */
 interface Branch extends Place {
   values?: (string | Content)[];
   fields?: Map<string, Branch>;
-  /** Items with a position, which only gives their order. */
+  /** List items that were sent with an index, as in `a[3]`. The index determines only their order. */
   numbered?: Map<number, Branch>;
-  /** Items that were sent with `[]`. */
+  /** List items that were sent with `[]`. */
   added?: Branch[];
 }
 
-const STEP = /\[([^[\]]*)\]|\.([^.[\]]+)/y;
-const POSITION = /^\d{1,15}$/;
+const NAME_SEGMENT = /\[([^[\]]*)\]|\.([^.[\]]+)/y;
+const LIST_INDEX = /^\d{1,15}$/;
 
 /**
- * Returns the object that fields describe. A name that begins with no field of the schema stays as it is, with its text.
+ * Builds the object that the fields of a query or a form describe. A name that does not begin with a field of the
+ * schema is not split: it becomes a key as it is, with its text as the value.
  *
- * @throws {MuonError} `invalid_argument` if a name does not fit its field; `resource_exhausted` beyond the limits.
+ * @throws {MuonError} `invalid_argument` if a name does not fit its field's type; `resource_exhausted` if a limit is
+ *   exceeded.
  */
 export function objectOf(
   fields: readonly Field[],
   { shape, limits, elsewhere }: FieldReading,
 ): Record<string, unknown> {
   const root: Branch = { shape, name: "" };
-  let room = limits.maxFields;
+  let remainingFields = limits.maxFields;
   for (const [name, value] of fields) {
     if (name === CHARSET_FIELD && (shape.field(name) ?? shape.others) === undefined && !shape.isAny) continue;
-    const steps = stepsOf(name, shape, limits.maxDepth);
+    const steps = segmentsOf(name, shape, limits.maxDepth);
     let branch = root;
     for (let at = 0; at < steps.length; at++) {
-      branch = at === 0 ? fieldOf(root, steps[0]!, name) : below(branch, { steps, at, name });
-      // The lists and objects that a name opens take memory, too.
-      if (at < steps.length - 1 && isEmpty(branch) && --room < 0) {
+      branch = at === 0 ? fieldBranch(root, steps[0]!, name) : childBranch(branch, { steps, at, name });
+      // Count each list and object that a name creates against `maxFields`, because they take memory, too.
+      if (at < steps.length - 1 && isEmpty(branch) && --remainingFields < 0) {
         throw overLimit("maxFields", limits.maxFields);
       }
     }
-    const isStray = typeof value !== "string" && value.filename === undefined &&
+    const isUndeclaredTextPart = typeof value !== "string" && value.filename === undefined &&
       (shape.field(steps[0]!) ?? shape.others) === undefined && !shape.isAny;
-    (branch.values ??= []).push(isStray ? looseTextOf(value) : value);
+    (branch.values ??= []).push(isUndeclaredTextPart ? looseTextOf(value) : value);
   }
   return objectAt(root, { shape, elsewhere });
 }
@@ -71,14 +76,17 @@ function isEmpty({ values, fields, numbered, added }: Branch): boolean {
   return (values ?? fields ?? numbered ?? added) === undefined;
 }
 
-function stepsOf(name: string, shape: Shape, maxDepth: number): readonly string[] {
-  const mark = name.search(/[[.]/);
-  if (mark < 0 || shape.field(name) !== undefined || shape.field(name.slice(0, mark)) === undefined) {
+function segmentsOf(name: string, shape: Shape, maxDepth: number): readonly string[] {
+  const separatorAt = name.search(/[[.]/);
+  if (
+    separatorAt < 0 || shape.field(name) !== undefined ||
+    shape.field(name.slice(0, separatorAt)) === undefined
+  ) {
     return [name];
   }
-  const steps = [name.slice(0, mark)];
-  for (STEP.lastIndex = mark; STEP.lastIndex < name.length;) {
-    const step = STEP.exec(name);
+  const steps = [name.slice(0, separatorAt)];
+  for (NAME_SEGMENT.lastIndex = separatorAt; NAME_SEGMENT.lastIndex < name.length;) {
+    const step = NAME_SEGMENT.exec(name);
     if (step === null) throw wrongField(name, "cannot be read: write a[], a[0], a[b] or a.b");
     if (steps.push(step[1] ?? step[2]!) > maxDepth) {
       throw wrongField(name, `is nested deeper than ${maxDepth} (limit maxDepth)`);
@@ -87,7 +95,7 @@ function stepsOf(name: string, shape: Shape, maxDepth: number): readonly string[
   return steps;
 }
 
-function below(
+function childBranch(
   branch: Branch,
   { steps, at, name }: { readonly steps: readonly string[]; readonly at: number; readonly name: string },
 ): Branch {
@@ -97,23 +105,23 @@ function below(
   if (step === "" && (isList || shape.isAny)) {
     const added = branch.added ??= [];
     const last = added.at(-1);
-    // As in Rails, `items[][sku]` begins the next item when the last one has its `sku`.
-    if (last !== undefined && !has(last, steps.slice(at + 1))) return last;
+    // As in Rails, `items[][sku]` begins a new item only if the last item already has a `sku`.
+    if (last !== undefined && !hasPath(last, steps.slice(at + 1))) return last;
     added.push({ shape: shape.item(added.length), name });
     return added.at(-1)!;
   }
-  if (isList && POSITION.test(step)) {
+  if (isList && LIST_INDEX.test(step)) {
     const numbered = branch.numbered ??= new Map();
     if (!numbered.has(+step)) numbered.set(+step, { shape: shape.item(+step), name });
     return numbered.get(+step)!;
   }
-  if (step !== "" && (shape.types.has("object") || shape.isAny)) return fieldOf(branch, step, name);
+  if (step !== "" && (shape.types.has("object") || shape.isAny)) return fieldBranch(branch, step, name);
   const field = steps.slice(0, at).join(".").slice(0, 200);
   const kind = isList ? `a list: write ${field}[0]` : step === "" ? "no list" : "no object";
   throw wrongField(name, `does not fit, as ${field} is ${kind}`);
 }
 
-function fieldOf(branch: Branch, step: string, name: string): Branch {
+function fieldBranch(branch: Branch, step: string, name: string): Branch {
   const { shape } = branch;
   const fields = branch.fields ??= new Map();
   const key = shape.nameOf(step);
@@ -121,7 +129,7 @@ function fieldOf(branch: Branch, step: string, name: string): Branch {
   return fields.get(key)!;
 }
 
-function has(branch: Branch, steps: readonly string[]): boolean {
+function hasPath(branch: Branch, steps: readonly string[]): boolean {
   let found: Branch | undefined = branch;
   for (const step of steps) {
     found = found?.fields?.get(found.shape.nameOf(step)) ?? found?.numbered?.get(+step);
@@ -129,48 +137,51 @@ function has(branch: Branch, steps: readonly string[]): boolean {
   return found !== undefined;
 }
 
-/** The shape of a branch once the tags above it are known, which may come after it. */
-type Narrowed = Omit<FieldReading, "limits">;
+/**
+ * The shape of a branch, narrowed by the union tags of its parents. It is known only after all fields are read, because
+ * a tag may be sent after the branch.
+ */
+type NarrowedShape = Omit<FieldReading, "limits">;
 
 function objectAt(
   { fields = new Map() }: Branch,
-  { shape: wide, elsewhere }: Narrowed,
+  { shape: fullShape, elsewhere }: NarrowedShape,
 ): Record<string, unknown> {
-  const other = (key: string) =>
+  const valueFromOtherParts = (key: string) =>
     isObject(elsewhere) && Object.hasOwn(elsewhere, key) ? elsewhere[key] : undefined;
-  const own = (key: string) => {
+  const valueFromFields = (key: string) => {
     const { values: [value] = [], name = key } = fields.get(key) ?? {};
-    return value === undefined ? undefined : valueOf(value, { shape: wide.field(key)!, name });
+    return value === undefined ? undefined : valueOf(value, { shape: fullShape.field(key)!, name });
   };
-  const { tags } = wide;
-  const shape = tags.length === 0
-    ? wide
-    : wide.narrowed(Object.fromEntries(tags.map((key) => [key, other(key) ?? own(key)])));
+  const { tags } = fullShape;
+  const shape = tags.length === 0 ? fullShape : fullShape.narrowed(
+    Object.fromEntries(tags.map((key) => [key, valueFromOtherParts(key) ?? valueFromFields(key)])),
+  );
   const entries: [string, unknown][] = [];
   for (const [key, branch] of fields) {
     const value = valueAt(branch, {
       shape: shape.field(key) ?? shape.others ?? Shape.ANY,
-      elsewhere: other(key),
+      elsewhere: valueFromOtherParts(key),
     });
     if (value !== undefined) entries.push([key, value]);
   }
-  // Not by assignment: "__proto__" would not become a field.
+  // Use `Object.fromEntries`, because an assignment to "__proto__" would not create a field.
   return Object.fromEntries(entries);
 }
 
-function valueAt(branch: Branch, how: Narrowed): unknown {
-  const { shape } = how;
+function valueAt(branch: Branch, narrowed: NarrowedShape): unknown {
+  const { shape } = narrowed;
   const { name, values = [], fields, numbered, added } = branch;
   const hasItems = (numbered ?? added) !== undefined;
   if (fields !== undefined) {
-    if (values.length === 0 && !hasItems) return objectAt(branch, how);
+    if (values.length === 0 && !hasItems) return objectAt(branch, narrowed);
     throw wrongField(name, "is sent both as an object and as a value");
   }
   const isList = shape.types.has("array");
   if (values.length === 1 && !hasItems) {
-    const onlyList = isList && !shape.isAny &&
+    const allowsOnlyList = isList && !shape.isAny &&
       [...shape.types].every((type) => /^(?:array|null)$/.test(type));
-    return onlyList ? listOf(values[0]!, { shape, name }) : valueOf(values[0]!, { shape, name });
+    return allowsOnlyList ? listOf(values[0]!, { shape, name }) : valueOf(values[0]!, { shape, name });
   }
   return [
     ...values.map((value, at) => valueOf(value, { shape: isList ? shape.item(at) : shape, name })),
@@ -181,25 +192,31 @@ function valueAt(branch: Branch, how: Narrowed): unknown {
   ].filter((item) => item !== undefined);
 }
 
-/** Whether a part has the JSON of a whole list of files. */
+/** Whether a part of a multipart form contains a whole list of files as JSON, rather than one uploaded file. */
 function isJsonList({ bytes, filename, type }: Content, item: Shape): boolean {
   if (filename !== undefined || item.types.has("Uint8Array")) return false;
   return Array.isArray(jsonOr(textReader(type)(bytes) ?? ""));
 }
 
-/** One value for a list is its JSON, its items with commas, or its only item. */
+/**
+ * Converts the only value that was sent for a list. The value is the whole list as JSON, the items separated by commas,
+ * or a single item.
+ */
 function listOf(value: string | Content, { shape, name }: Place): unknown {
-  const first = shape.item(0);
+  const itemShape = shape.item(0);
   let items = [value];
-  if (typeof value === "string" || !isUpload(value, first) || isJsonList(value, first)) {
+  if (typeof value === "string" || !isUpload(value, itemShape) || isJsonList(value, itemShape)) {
     const text = textOf(value, name);
     if (text === "null" && shape.types.has("null")) return null;
     const json = text.startsWith("[") ? jsonOr(text) : text;
-    const onlyTexts = !first.isAny && first.types.size === 1 && takesAnyText(first);
-    if (Array.isArray(json) && !(onlyTexts && json.some((item) => typeof item !== "string"))) return json;
-    const isOne = takesAnyText(first) || first.types.has("object") || first.types.has("Date") ||
-      first.members.some((member) => valuesOf(member)?.includes(text));
-    items = isOne ? [text] : text.split(",");
+    const allowsOnlyStrings = !itemShape.isAny && itemShape.types.size === 1 && takesAnyText(itemShape);
+    if (Array.isArray(json) && !(allowsOnlyStrings && json.some((item) => typeof item !== "string"))) {
+      return json;
+    }
+    const isSingleItem = takesAnyText(itemShape) || itemShape.types.has("object") ||
+      itemShape.types.has("Date") ||
+      itemShape.members.some((member) => valuesOf(member)?.includes(text));
+    items = isSingleItem ? [text] : text.split(",");
   }
   return items.map((item, at) => valueOf(item, { shape: shape.item(at), name })).filter((item) =>
     item !== undefined

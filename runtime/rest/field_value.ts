@@ -1,5 +1,5 @@
 /**
- * Gives one value of a path, a query or a form the type that the schema says.
+ * Converts one value of a path, a query or a form to the type that the schema declares.
  *
  * @module
  */
@@ -16,37 +16,38 @@ const BOOLEANS = new Map([["true", true], ["on", true], ["1", true], ["false", f
 ]]);
 const INTEGER = /^-?(?:0|[1-9]\d*)$/;
 const BASE64 = /^[\w+/\r\n-]*={0,2}\s{0,2}$/;
-/** Formats of texts that are never empty. */
-const FILLED: readonly unknown[] = ["date", "date-time", "time", "int64"];
+/** The JSON Schema formats of strings that cannot be empty. */
+const NON_EMPTY_FORMATS: readonly unknown[] = ["date", "date-time", "time", "int64"];
 
-/** The place of a value. */
+/** The field for which a value was sent. */
 export interface Place {
-  /** What the schema allows there. */
+  /** The types that the schema allows for the field. */
   readonly shape: Shape;
   /** The name under which the value was sent. */
   readonly name: string;
 }
 
 /**
- * Converts a value. A text that does not fit stays a text, so that the method's own validation reports it.
+ * Converts a value to the type of its field. A string that does not fit the type stays a string, so that the method's
+ * own validation reports it.
  *
- * @returns `undefined` for what a form sends if a field was not filled in.
- * @throws {MuonError} `invalid_argument` if the schema takes a text, and the bytes are none.
+ * @returns `undefined` for the empty value that a form sends for a field that was not filled in.
+ * @throws {MuonError} `invalid_argument` if the schema expects a string, and the bytes are not valid text.
  */
-export function valueOf(value: string | Content, place: Place): unknown {
-  if (typeof value === "string") return fromText(value, place.shape);
-  const { shape } = place;
+export function valueOf(value: string | Content, target: Place): unknown {
+  if (typeof value === "string") return fromText(value, target.shape);
+  const { shape } = target;
   if (value.filename === "" && value.bytes.length === 0) return undefined;
-  return isUpload(value, shape) ? fileOf(value, place) : fromText(textOf(value, place.name), shape);
+  return isUpload(value, shape) ? fileOf(value, target) : fromText(textOf(value, target.name), shape);
 }
 
 /**
- * Whether a part of a form is the content of a file, and not a text or JSON. Clients differ in which parts they give a
- * file name, so the name decides only where the schema allows both readings.
+ * Whether a part of a form is the content of a file, rather than a string or JSON. Clients differ in which parts they
+ * give a file name, so the file name decides only where the schema allows both interpretations.
  */
 export function isUpload({ bytes, filename, type }: Content, shape: Shape): boolean {
   if (shape.types.has("Uint8Array")) return true;
-  if (!shape.isBytes && !takesFile(shape)) return shape.isAny && filename !== undefined;
+  if (!shape.isBytes && !acceptsUpload(shape)) return shape.isAny && filename !== undefined;
   if (filename !== undefined) return true;
   const text = textReader(type)(bytes);
   if (text === undefined) return true;
@@ -54,22 +55,28 @@ export function isUpload({ bytes, filename, type }: Content, shape: Shape): bool
   if (text === "" || shape.types.has("string")) return false;
   const value = fromText(text, shape);
   if (Array.isArray(value)) return !shape.types.has("array");
-  return value === text || typeof value === "object" && value !== null && !isJsonOf(shape, value);
+  return value === text || typeof value === "object" && value !== null && !hasRequiredFields(shape, value);
 }
 
-/** An object that needs more than the content, name and type of a file cannot be made from an upload. */
-function takesFile({ file, members }: Shape): boolean {
+/**
+ * Whether an upload can be converted to this shape. It cannot if the object requires other fields than the content,
+ * name and type of a file.
+ */
+function acceptsUpload({ file, members }: Shape): boolean {
   if (file === undefined) return false;
-  const filled: readonly unknown[] = Object.values(file);
-  return members.some((one) =>
-    one.properties !== undefined && requiredOf(one).every((name) => filled.includes(name))
+  const fileFieldNames: readonly unknown[] = Object.values(file);
+  return members.some((member) =>
+    member.properties !== undefined && requiredOf(member).every((name) => fileFieldNames.includes(name))
   );
 }
 
-/** Whether an object is a value for a shape, and not the content of a JSON file. */
-function isJsonOf(shape: Shape, value: object): boolean {
-  return shape.members.some((one) =>
-    one.properties !== undefined && requiredOf(one).every((name) => name in value)
+/**
+ * Whether a parsed JSON object has the required fields of a shape. It is then the field's value, rather than the
+ * content of an uploaded JSON file.
+ */
+function hasRequiredFields(shape: Shape, value: object): boolean {
+  return shape.members.some((member) =>
+    member.properties !== undefined && requiredOf(member).every((name) => name in value)
   );
 }
 
@@ -77,7 +84,7 @@ function requiredOf({ required }: Schema): readonly string[] {
   return Array.isArray(required) ? required : [];
 }
 
-/** Returns bytes as the schema takes them: as they are, as a text, or as a file with its name and type. */
+/** Converts uploaded content to what the schema expects: bytes, a string, or a file object with its name and type. */
 export function fileOf(content: Content, { shape, name }: Place): unknown {
   if (shape.isBytes) return content.bytes;
   const file = shape.isAny ? { data: "data", name: "name", type: "type" } : shape.file;
@@ -92,7 +99,7 @@ export function fileOf(content: Content, { shape, name }: Place): unknown {
 /**
  * Returns a value as text.
  *
- * @throws {MuonError} `invalid_argument` if it is none.
+ * @throws {MuonError} `invalid_argument` if its bytes are not valid text.
  */
 export function textOf(value: string | Content, name: string): string {
   const text = typeof value === "string" ? value : textReader(value.type)(value.bytes);
@@ -100,12 +107,16 @@ export function textOf(value: string | Content, name: string): string {
   return text;
 }
 
-/** Whether any text may be meant as it is, so that its commas and brackets are no syntax. */
+/**
+ * Whether the schema accepts an arbitrary string. Commas and brackets in the value are then part of the string, and not
+ * list or JSON syntax.
+ */
 export function takesAnyText(shape: Shape): boolean {
-  return shape.isAny || shape.members.some((member) => isText(member) && valuesOf(member) === undefined);
+  return shape.isAny ||
+    shape.members.some((member) => isOrdinaryString(member) && valuesOf(member) === undefined);
 }
 
-/** Reads JSON. Returns the text itself if it is none. */
+/** Parses JSON. Returns the text itself if it is not valid JSON. */
 export function jsonOr(text: string): unknown {
   try {
     return JSON_CODEC.decode(utf8(text));
@@ -116,45 +127,51 @@ export function jsonOr(text: string): unknown {
 
 function fromText(text: string, shape: Shape): unknown {
   if (text === "") {
-    const isValue = shape.isBytes || takesAnyText(shape) ||
-      shape.members.some((one) => valuesOf(one)?.includes(""));
-    return isValue ? text : shape.types.has("null") ? null : undefined;
+    const acceptsEmptyString = shape.isBytes || takesAnyText(shape) ||
+      shape.members.some((member) => valuesOf(member)?.includes(""));
+    return acceptsEmptyString ? text : shape.types.has("null") ? null : undefined;
   }
   for (const member of shape.members) {
-    const value = converted(text, member, shape);
-    if (value !== text && !losesText(text, value, shape)) return value;
+    const value = convertForMember(text, member, shape);
+    if (value !== text && !losesSpelling(text, value, shape)) return value;
   }
   return text;
 }
 
-/** Whether a number would replace a text that the schema takes, and is not written so: `007` may be a postcode. */
-function losesText(text: string, value: unknown, { members, types }: Shape): boolean {
+/**
+ * Whether converting a string to a number would lose its spelling, although the schema also accepts the string. For
+ * example, `007` may be a postcode.
+ */
+function losesSpelling(text: string, value: unknown, { members, types }: Shape): boolean {
   if (typeof value !== "number" && (typeof value !== "bigint" || types.has("bigint"))) return false;
-  return members.length > 1 && String(Number(value)) !== text && members.some((one) => takes(one, text));
+  return members.length > 1 && String(Number(value)) !== text &&
+    members.some((member) => acceptsString(member, text));
 }
 
-function takes(member: Schema, text: string): boolean {
+function acceptsString(member: Schema, text: string): boolean {
   const { minLength = 0, maxLength = Infinity, pattern, format, contentEncoding } = member;
-  if (!isText(member) || member["x-checked"] || valuesOf(member)?.includes(text) === false) return false;
+  if (!isOrdinaryString(member) || member["x-checked"] || valuesOf(member)?.includes(text) === false) {
+    return false;
+  }
   if (text.length < Number(minLength) || text.length > Number(maxLength)) return false;
   try {
     return typeof pattern === "string"
       ? new RegExp(pattern, "u").test(text)
       : (format ?? contentEncoding) === undefined;
   } catch {
-    // The pattern is written for another engine.
+    // The pattern is not valid in JavaScript: it was written for another regex engine.
     return false;
   }
 }
 
-function converted(text: string, member: Schema, { isProtobuf }: Shape): unknown {
+function convertForMember(text: string, member: Schema, { isProtobuf }: Shape): unknown {
   const types = typesOf(member);
   if (types.includes("string")) {
     const isEnumNumber = isProtobuf && valuesOf(member)?.includes(text) === false && INTEGER.test(text);
     return isEnumNumber ? jsonOr(text) : text;
   }
   if (types.includes("integer") || types.includes("number")) {
-    // The digits of a large integer must not get lost.
+    // Parse a long integer with the JSON codec, because `Number` would lose digits.
     if (INTEGER.test(text)) return text.length < 16 ? Number(text) : jsonOr(text);
     if (text.trim() !== "" && Number.isFinite(Number(text))) return Number(text);
   }
@@ -164,6 +181,6 @@ function converted(text: string, member: Schema, { isProtobuf }: Shape): unknown
   return text;
 }
 
-function isText(member: Schema): boolean {
-  return typesOf(member).includes("string") && !FILLED.includes(member.format);
+function isOrdinaryString(member: Schema): boolean {
+  return typesOf(member).includes("string") && !NON_EMPTY_FORMATS.includes(member.format);
 }

@@ -1,7 +1,7 @@
 /**
- * Reads the names and values of a query or a form. Unlike `URLSearchParams`, it stops at a limit, and tells when bytes
- * are no text instead of replacing them.
- * Source: {@link https://url.spec.whatwg.org/#urlencoded-parsing | URL, application/x-www-form-urlencoded}.
+ * Reads the names and values of a query or a form. Unlike `URLSearchParams`, the parser stops at a limit, and returns
+ * bytes that are not valid text as bytes instead of replacing them. Source:
+ * {@link https://url.spec.whatwg.org/#urlencoded-parsing | URL, application/x-www-form-urlencoded}.
  *
  * @module
  */
@@ -9,23 +9,23 @@
 import { looseText } from "../util/bytes.ts";
 import { overLimit, unsupported } from "./errors.ts";
 
-/** Bytes as they were sent: a part of a multipart form, a whole body, or a value that is no valid text. */
+/** Bytes as they were sent: a part of a multipart form, a whole body, or a value that is not valid text. */
 export interface Content {
   /** The bytes. */
   readonly bytes: Uint8Array;
-  /** Name of the file; `undefined` if they are no file. */
+  /** The name of the uploaded file; `undefined` if the bytes were not sent as a file. */
   readonly filename?: string | undefined;
-  /** Their content type, if they have one. */
+  /** The content type of the bytes, if one was sent. */
   readonly type?: string | undefined;
 }
 
-/** A name and one of its values. */
+/** A name in a query or a form, and one of its values. */
 export type Field = readonly [name: string, value: string | Content];
 
-/** Turns bytes into text. Returns `undefined` if they are none. */
+/** Decodes bytes as text. Returns `undefined` if they are not valid in the charset. */
 export type TextReader = (bytes: Uint8Array) => string | undefined;
 
-/** A hidden field of this name gets from browsers the charset of its form. */
+/** The name of a hidden form field that browsers fill with the charset of the form. */
 export const CHARSET_FIELD = "_charset_";
 
 const NAMED_CHARSET = /(?:^|&)_charset_=([\w-]+)(?:&|$)/;
@@ -35,7 +35,7 @@ const UTF8 = readerOf("utf-8");
 const [PERCENT, PLUS, SPACE] = [0x25, 0x2b, 0x20];
 
 /**
- * Returns the reader for the charset of a content type; UTF-8 if it names none.
+ * Returns the text decoder for the charset of a content type, or for UTF-8 if the type names no charset.
  *
  * @throws {MuonError} If the charset is not known.
  */
@@ -71,37 +71,37 @@ function readerOf(charset: string): TextReader {
 /**
  * Returns the fields of a query or a form.
  *
- * @param encoded The bytes, or a text with one character for each of them.
- * @param options `charset`: by default that of {@link CHARSET_FIELD}, else UTF-8.
- * @throws {MuonError} `resource_exhausted` if there are more than `maxFields`.
+ * @param encoded The URL-encoded bytes, or a string with one character for each byte.
+ * @param options `charset` defaults to the value of the field {@link CHARSET_FIELD}, and otherwise to UTF-8.
+ * @throws {MuonError} `resource_exhausted` if there are more than `maxFields` fields.
  */
 export function readFields(
   encoded: string | Uint8Array,
   { maxFields, charset }: { readonly maxFields: number; readonly charset?: string | undefined },
 ): Field[] {
   const text = typeof encoded === "string" ? encoded : byteText(encoded);
-  const read = charsetReader(charset ?? NAMED_CHARSET.exec(text)?.[1]);
+  const decodeText = charsetReader(charset ?? NAMED_CHARSET.exec(text)?.[1]);
   const fields: Field[] = [];
-  // `split` would allocate before the limit is checked, and `matchAll` is slow.
+  // Scan with `indexOf`: `split` would allocate all pairs before the limit is checked, and `matchAll` is slow.
   for (let start = 0; start < text.length;) {
     const end = text.indexOf("&", start);
     const pair = text.slice(start, end < 0 ? text.length : end);
     start += pair.length + 1;
     if (pair === "") continue;
     if (fields.length === maxFields) throw overLimit("maxFields", maxFields);
-    const mark = pair.indexOf("=");
-    const name = decoded(mark < 0 ? pair : pair.slice(0, mark), read);
-    fields.push([looseTextOf(name), mark < 0 ? "" : decoded(pair.slice(mark + 1), read)]);
+    const equalsAt = pair.indexOf("=");
+    const name = percentDecode(equalsAt < 0 ? pair : pair.slice(0, equalsAt), decodeText);
+    fields.push([looseTextOf(name), equalsAt < 0 ? "" : percentDecode(pair.slice(equalsAt + 1), decodeText)]);
   }
   return fields;
 }
 
-/** Returns a value as text, with U+FFFD for bytes that are none. */
+/** Returns a value as text. Invalid bytes are replaced with U+FFFD. */
 export function looseTextOf(value: string | Content): string {
   return typeof value === "string" ? value : looseText(value.bytes);
 }
 
-/** Returns a text with one character for each byte. */
+/** Converts bytes to a string with one character for each byte. */
 export function byteText(bytes: Uint8Array): string {
   let text = "";
   for (let at = 0; at < bytes.length; at += 8_192) {
@@ -110,21 +110,21 @@ export function byteText(bytes: Uint8Array): string {
   return text;
 }
 
-/** A `%` that begins no escape stays, as in browsers. */
-function decoded(text: string, read: TextReader): string | Content {
+/** Percent-decodes a name or a value. A `%` that does not begin a valid escape stays unchanged, as in browsers. */
+function percentDecode(text: string, decodeText: TextReader): string | Content {
   if (!NEEDS_DECODING.test(text)) return text;
-  const room = new Uint8Array(text.length);
+  const buffer = new Uint8Array(text.length);
   let length = 0;
   for (let at = 0; at < text.length; at++) {
     const unit = text.charCodeAt(at);
-    const escaped = unit === PERCENT ? 16 * digit(text, at + 1) + digit(text, at + 2) : NaN;
+    const escaped = unit === PERCENT ? 16 * hexDigitAt(text, at + 1) + hexDigitAt(text, at + 2) : NaN;
     if (escaped >= 0) at += 2;
-    room[length++] = escaped >= 0 ? escaped : unit === PLUS ? SPACE : unit;
+    buffer[length++] = escaped >= 0 ? escaped : unit === PLUS ? SPACE : unit;
   }
-  const bytes = room.subarray(0, length);
-  return read(bytes) ?? { bytes };
+  const bytes = buffer.subarray(0, length);
+  return decodeText(bytes) ?? { bytes };
 }
 
-function digit(text: string, at: number): number {
+function hexDigitAt(text: string, at: number): number {
   return Number.parseInt(text.charAt(at), 16);
 }

@@ -1,6 +1,6 @@
 /**
- * The checks of a request from outside, at a public port, the edge, a gateway and a sidecar: is its `Host` ours, and whose
- * page has sent it?
+ * Checks a request from outside at an entry point: a public port, the edge, a gateway or a sidecar. The checks find out
+ * whether `Host` names this server, and which web page sent the request.
  *
  * @module
  */
@@ -11,46 +11,58 @@ import type { BareAnswer, BareRequest, Peer, ProxyAnswer } from "../system/host.
 import { pathOfUrl, withoutQuery } from "../system/request_path.ts";
 import { refuse, type RestTarget } from "./rest_server.ts";
 
-/** The rules of a door. */
+/** The rules by which an entry point checks the host and the origin of requests. */
 export interface DoorPolicy {
-  /** Id of the door's own errors. */
+  /** The `id` of the errors that the entry point itself creates. */
   readonly id: string;
-  /** Knows the door's names, and the pages that may call. */
+  /** The CORS policy: the entry point's host names, and the origins whose pages may call it. */
   readonly cors: Cors;
-  /** Which hosts are served, and the setting that adds a name. @default {requests for every host are served} */
+  /**
+   * Which host names are served, and the name of the setting with which a user allows another.
+   * @default {requests for every host are served}
+   */
   readonly hosts?: { readonly setting: string; has(host: string): boolean } | undefined;
-  /** Whether foreign pages may not even embed a response. @default {false} */
+  /** Whether foreign pages are also forbidden to embed a response, for example as an image or a frame. @default {false} */
   readonly refusesEmbedding?: boolean | undefined;
-  /** Whether nothing but routes is served, so that only a route passes a preflight. @default {false} */
+  /**
+   * Whether the entry point serves only routes. A CORS preflight then succeeds only for a request that matches a route.
+   * @default {false}
+   */
   readonly hasOnlyRoutes?: boolean;
 }
 
-/** What the code in front of a door knows about a request. */
+/** The context of a request: what the code in front of an entry point, such as the HTTP server, knows about the request. */
 export interface Arrival {
   /** Who has sent the request. */
   readonly peer: Peer;
-  /** Decides about a page that the door's policy does not allow. @default {such a page is foreign} */
+  /**
+   * A second CORS policy, which decides about a page that the entry point's own policy does not allow.
+   * @default {such a page is foreign}
+   */
   readonly cors?: Cors | undefined;
 }
 
-/** A request whose host and page are admitted. */
+/** A request that has passed the checks of its host and its origin. */
 export interface Visit<A extends Arrival = Arrival> {
   /** The request. */
   readonly request: BareRequest;
-  /** What the code in front knows about the request. */
+  /** The request context, which the code in front of the entry point provides. */
   readonly arrival: A;
-  /** Its path, without the query. */
+  /** The path of the request, without the query. */
   readonly path: string;
-  /** Whose page has sent it. */
+  /** Which kind of web page caused the request. */
   readonly page: Page;
-  /** The headers of CORS for its response. */
+  /** The CORS headers for the response. */
   readonly headers: Readonly<Record<string, string>> | undefined;
 }
 
-/** A response, without a promise if nothing has to be awaited. */
+/** A response, or a promise of it if something has to be awaited. */
 export type Answer = ProxyAnswer | Promise<ProxyAnswer>;
 
-/** Returns the response to a request for a foreign name, as after DNS rebinding; `undefined` if the name is ours. */
+/**
+ * Returns an error response if a request's `Host` is not a name of this server, as in DNS rebinding. Otherwise returns
+ * `undefined`.
+ */
 export function refuseHost(request: BareRequest, { hosts, id }: DoorPolicy): BareAnswer | undefined {
   if (hosts === undefined) return undefined;
   const host = pageHeaders(request).get("host");
@@ -64,8 +76,8 @@ export function refuseHost(request: BareRequest, { hosts, id }: DoorPolicy): Bar
 /**
  * Checks the host and the origin of a request.
  *
- * @param known `target`: the method whose route the request matches.
- * @returns The request as a visit, or the response if it is refused or only a preflight.
+ * @param known `target` is the method whose route the request matches, and `arrival` is the request context.
+ * @returns The admitted request, or the response if the request is refused or is a CORS preflight.
  */
 export function checkHostAndOrigin<A extends Arrival>(
   request: BareRequest,
@@ -74,45 +86,45 @@ export function checkHostAndOrigin<A extends Arrival>(
 ): Visit<A> | BareAnswer {
   const refusal = refuseHost(request, policy);
   if (refusal !== undefined) return refusal;
-  const sent = pageHeaders(request);
-  const origin = sent.get("origin");
+  const requestHeaders = pageHeaders(request);
+  const origin = requestHeaders.get("origin");
   let { cors } = policy;
-  let page = cors.pageOf(request.method, sent, origin);
+  let page = cors.pageOf(request.method, requestHeaders, origin);
   if (page === "foreign" && arrival.cors !== undefined) {
     cors = arrival.cors;
-    page = cors.pageOf(request.method, sent, origin);
+    page = cors.pageOf(request.method, requestHeaders, origin);
   }
   const isRefused = page === "foreign" || page === "embedding" && policy.refusesEmbedding;
   if (isRefused && !target?.crossSite) {
-    return refuse(request, cors.refusal(sent, policy.id), { headers: { vary: "origin" } });
+    return refuse(request, cors.refusal(requestHeaders, policy.id), { headers: { vary: "origin" } });
   }
-  let headers = cors.headers(origin, sent, page);
+  let headers = cors.headers(origin, requestHeaders, page);
   if (target?.crossSite) headers = { ...headers, "cross-origin-resource-policy": "cross-origin" };
   if (request.method === "OPTIONS" && (target !== undefined || !policy.hasOnlyRoutes)) {
-    return { status: 204, headers: { ...headers, ...cors.preflight(sent) }, body: null };
+    return { status: 204, headers: { ...headers, ...cors.preflight(requestHeaders) }, body: null };
   }
   return { request, arrival, path: pathOf(request), page, headers };
 }
 
 /** Returns the HTTP method of the route that a request is for. */
 export function routeMethod(method: string, header: (name: string) => string | null): string {
-  // Before a page sends a request to another origin, the browser asks with OPTIONS whether it may.
-  const meant = method === "OPTIONS" ? header("access-control-request-method") ?? method : method;
-  return meant === "HEAD" ? "GET" : meant;
+  // For a CORS preflight, use the HTTP method of the request that the browser asks permission to send.
+  const intendedMethod = method === "OPTIONS" ? header("access-control-request-method") ?? method : method;
+  return intendedMethod === "HEAD" ? "GET" : intendedMethod;
 }
 
-/** The steps of one request ask for its path one after the other. */
-let last = { url: "/", path: "/" };
+/** Caches the path of the last URL, because the steps that handle one request ask for its path one after another. */
+let lastParsed = { url: "/", path: "/" };
 
 /** Returns the path of a request, without its query. */
 export function pathOf(request: Pick<BareRequest, "url" | "path">): string {
   if (request.path !== undefined) return withoutQuery(request.path);
   const { url } = request;
-  if (url !== last.url) last = { url, path: withoutQuery(pathOfUrl(url)) };
-  return last.path;
+  if (url !== lastParsed.url) lastParsed = { url, path: withoutQuery(pathOfUrl(url)) };
+  return lastParsed.path;
 }
 
-/** Returns the response to a request whose path has routes only for other HTTP methods. */
+/** Returns the 405 response to a request whose path has routes only for other HTTP methods. */
 export function wrongMethod(
   { request, path, headers }: Visit,
   methods: readonly string[],

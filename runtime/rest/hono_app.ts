@@ -12,9 +12,9 @@ import type { Logger } from "../system/log.ts";
 export interface AppRoute {
   /** HTTP method, or `ALL`. */
   readonly method: string;
-  /** Pattern of its paths. */
+  /** The path pattern, such as `/users/:id`. */
   readonly path: string;
-  /** The route or the middleware. */
+  /** The route's handler, or the middleware. */
   readonly handler: (...parameters: never[]) => unknown;
 }
 
@@ -24,20 +24,26 @@ interface HandlesErrors {
   onError?(handler: ErrorHandler): unknown;
 }
 
-/** The path of a webhook may be its secret, and lists of paths go into logs. */
-const LIKE_A_SECRET = /(?<=\/)(?=[^/]*\d)\w[\w:-]{19,}/g;
+/**
+ * Matches a path segment that looks like a secret, so that it can be hidden. The path of a webhook may be its secret,
+ * and lists of paths are logged.
+ */
+const SECRET_LIKE_SEGMENT = /(?<=\/)(?=[^/]*\d)\w[\w:-]{19,}/g;
 
-/** The key in `c.env` of a request's log: several services may share an application. */
+/**
+ * The key in Hono's `c.env` under which a request carries its logger. The logger comes with each request because
+ * several services may share an application.
+ */
 export const LOG: unique symbol = Symbol("muon.log");
 
 /**
  * Replaces Hono's default error handler, which prints only a stack trace to stderr. Keeps a handler that the user has set.
  * Errors that contain a response, and requests that do not come through muon, are left to Hono.
  *
- * @param fresh A new application, which has the default handler.
+ * @param defaultApp A new application, which has the default handler.
  */
-export function logErrors(app: object, fresh: object): void {
-  const { errorHandler } = fresh as HandlesErrors;
+export function logErrors(app: object, defaultApp: object): void {
+  const { errorHandler } = defaultApp as HandlesErrors;
   if (errorHandler === undefined || (app as HandlesErrors).errorHandler !== errorHandler) return;
   (app as HandlesErrors).onError?.((error, context) => {
     const log = "getResponse" in error ? undefined : (context.env as { [LOG]?: Logger } | undefined)?.[LOG];
@@ -47,10 +53,12 @@ export function logErrors(app: object, fresh: object): void {
   });
 }
 
-/** Returns the routes that are no middleware, as `GET /hello`. */
+/** Lists the routes in the format `GET /hello`, without the middleware. */
 export function pathsOf(routes: readonly AppRoute[]): readonly string[] {
   const served = routes.filter((route) => route.method !== "ALL" || !isMiddleware(route));
-  return [...new Set(served.map(({ method, path }) => `${method} ${path.replace(LIKE_A_SECRET, "…")}`))];
+  return [
+    ...new Set(served.map(({ method, path }) => `${method} ${path.replace(SECRET_LIKE_SEGMENT, "…")}`)),
+  ];
 }
 
 /** Returns the patterns of the middleware that matches a route such as `GET /users/:id`. */
@@ -60,14 +68,14 @@ export function middlewareFor(route: string, routes: readonly AppRoute[]): reado
 
 /** Returns the patterns of the entries that match a route. */
 export function patternsFor(route: string, routes: readonly AppRoute[]): readonly string[] {
-  // Not the application's router, which takes no further routes after its first match.
+  // Build a separate router, because the application's router accepts no more routes after its first match.
   const router = new TrieRouter<string>();
   for (const { method, path } of routes) router.add(method, path, path);
   const [method, path] = route.split(" ");
   return [...new Set(router.match(method!, path!)[0].map(([pattern]) => pattern))];
 }
 
-/** A middleware takes `next`. Hono's own tools tell it by this rule, too. */
+/** Whether an entry is a middleware, which means that its function takes `next`. Hono's own tools use the same rule. */
 export function isMiddleware({ handler }: AppRoute): boolean {
   return handler?.length > 1;
 }

@@ -19,42 +19,52 @@ import { checkSpellings } from "./path_spelling.ts";
 
 export type { Schema };
 
-/** What a method takes. */
+/** Describes the input of a method, and how it is read from a request. */
 export interface InputTarget {
-  /** JSON Schema of its input, which gives the texts of the path and the query their types. */
+  /** The JSON Schema of the input. It determines the types to which the strings in the path and the query are converted. */
   readonly input: Schema;
   /** The field that gets the whole body. @default {the body has fields of the input} */
   readonly body?: string | undefined;
-  /** Whether JSON in that body is a value even for a text or bytes, as the input of a workflow is. @default {false} */
+  /**
+   * Whether a JSON body is parsed even if the field that `body` names takes a string or bytes. This is how the input of
+   * a workflow is read. @default {false}
+   */
   readonly bodyIsValue?: boolean | undefined;
-  /** Whether a number in its path has only one spelling. @default {false} */
+  /** Whether a number in the path must be in its canonical spelling, so that `/users/01` is refused. @default {false} */
   readonly hasOneSpelling?: boolean | undefined;
-  /** Whether a body is the whole input, although `body` names a field. @default {it never is} */
+  /**
+   * Returns whether a body is the whole input, although `body` names a field.
+   * @default {the body always goes to that field}
+   */
   readonly isWholeInput?: ((body: RequestBody, how: Reading) => boolean) | undefined;
-  /** Reads the input of a request that declares its own types. @default {the schema gives texts their types} */
+  /**
+   * Reads the input of a request that declares the types of its values itself, as a request of the typed client does.
+   * @default {the schema gives texts their types}
+   */
   readonly readInput?: ((parts: RequestParts, how: Reading) => unknown) | undefined;
 }
 
-/** The parts of a request. */
+/** The parts of a request from which the input of a call is built. */
 export interface RequestParts {
   /** Parameters of the path. @default {none} */
   readonly path?: Readonly<Record<string, string>>;
   /** The text after `?`. @default {""} */
   readonly query?: string;
-  /** Whether names of the query that are no fields are left out. @default {false: the schema decides} */
+  /** Whether query parameters that are not fields of the input are dropped. @default {false: the schema decides} */
   readonly onlyFields?: boolean;
-  /** Its body. @default {none} */
+  /** The body of the request. @default {none} */
   readonly body?: RequestBody | undefined;
-  /** The input, if a handler has made it from the request. It replaces the other parts. */
+  /** The finished input, if a handler has already built it from the request. The other parts are then ignored. */
   readonly known?: unknown;
-  /** Whether a field must not have different values in the path, the query and the body. @default {false} */
+  /** Whether a request is refused if a field has different values in the path, the query and the body. @default {false} */
   readonly refusesConflicts?: boolean | undefined;
 }
 
 /**
  * Returns the input of a call as JSON. The path takes precedence over the query, and the query over the body.
  *
- * @throws {MuonError} `invalid_argument` that names a part which cannot arrive; `resource_exhausted` beyond the limits.
+ * @throws {MuonError} `invalid_argument` with the name of the field that cannot be converted; `resource_exhausted` if a
+ *   limit is exceeded.
  *
  * @example
  * ```ts
@@ -71,65 +81,73 @@ export function inputOf(
   return ArrayBuffer.isView(input) ? input as Uint8Array : jsonWithin(limits).encode(input);
 }
 
-/** As {@link inputOf}, but a flat object, such as the fields of most URLs, stays a value. */
+/**
+ * Like {@link inputOf}, but returns a flat object as it is, without encoding it as JSON. The fields of most URLs form a
+ * flat object.
+ */
 export function fieldsOrJsonOf(
   target: InputTarget,
-  { path = {}, query = "", onlyFields = false, body, known, refusesConflicts }: RequestParts,
+  { path = {}, query = "", onlyFields = false, body, known: readyInput, refusesConflicts }: RequestParts,
   limits: Required<Limits>,
 ): Uint8Array | Fields {
   const shape = Shape.of(target.input);
-  if (known !== undefined) return checked(known, { shape, limits });
+  if (readyInput !== undefined) return checkAndEncode(readyInput, { shape, limits });
   if (target.readInput !== undefined) {
-    return checked(target.readInput({ path, query, body }, { shape, limits }), { shape, limits });
+    return checkAndEncode(target.readInput({ path, query, body }, { shape, limits }), { shape, limits });
   }
   if (body !== undefined && query === "" && target.isWholeInput?.(body, { shape, limits })) {
-    return checked(decodeBody(body, { shape, limits }), { shape, limits });
+    return checkAndEncode(decodeBody(body, { shape, limits }), { shape, limits });
   }
-  if (query === "" && !body?.bytes.length && target.body === undefined && takesAsTexts(shape, path)) {
-    return checked(path, { shape, limits });
+  if (query === "" && !body?.bytes.length && target.body === undefined && needsNoConversion(shape, path)) {
+    return checkAndEncode(path, { shape, limits });
   }
   const parameters = Object.entries(path);
-  const isWhole = query === "" && parameters.length === 0 && target.body === undefined;
-  const needsCheck = limits.maxItems < Infinity || shape.contains(ENUMS.where);
-  if (isWhole && !needsCheck && body?.bytes.length && isJson(body.contentType)) return body.bytes;
-  const inQuery = query === "" ? [] : readFields(query, limits);
-  const how = { shape, limits };
-  const merging = { shape, refusesConflicts };
-  // The tag of a union may be in another part of the request than the fields whose types it decides.
+  const isBodyWholeInput = query === "" && parameters.length === 0 && target.body === undefined;
+  const needsCheck = limits.maxItems < Infinity || shape.contains(ENUM_NAME_CHECK.where);
+  if (isBodyWholeInput && !needsCheck && body?.bytes.length && isJson(body.contentType)) return body.bytes;
+  const queryFields = query === "" ? [] : readFields(query, limits);
+  const decoding = { shape, limits };
+  const mergeOptions = { shape, refusesConflicts };
+  // Read the URL's fields in advance if the schema has a tagged union. The tag may be in another part of the request
+  // than the fields whose types it decides.
   const hasTags = shape.contains(isTagged);
-  const inUrl = hasTags ? merged(objectOf(inQuery, how), objectOf(parameters, how), how) as Fields : {};
-  const forBody = { shape, limits, elsewhere: inUrl };
-  let input = target.body === undefined ? body && decodeBody(body, forBody) : undefined;
-  const forUrl = {
+  const urlValues = hasTags
+    ? mergeFields(objectOf(queryFields, decoding), objectOf(parameters, decoding), decoding) as Fields
+    : {};
+  const bodyDecoding = { shape, limits, elsewhere: urlValues };
+  let input = target.body === undefined ? body && decodeBody(body, bodyDecoding) : undefined;
+  const urlDecoding = {
     shape,
     limits,
-    elsewhere: hasTags && isPlain(input) ? merged(input, inUrl, how) : inUrl,
+    elsewhere: hasTags && isNonBinaryObject(input) ? mergeFields(input, urlValues, decoding) : urlValues,
   };
   if (query !== "") {
-    const fields = objectOf(inQuery, forUrl);
-    const isNoObject = input === undefined ? !shape.isAny && !shape.types.has("object") : !isObject(input);
-    if (onlyFields || isNoObject) {
+    const fields = objectOf(queryFields, urlDecoding);
+    const isNonObjectInput = input === undefined
+      ? !shape.isAny && !shape.types.has("object")
+      : !isObject(input);
+    if (onlyFields || isNonObjectInput) {
       for (const name of Object.keys(fields)) if (!shape.fields.has(name)) delete fields[name];
     }
-    input = merged(input, fields, merging);
+    input = mergeFields(input, fields, mergeOptions);
   }
   if (body !== undefined && target.body !== undefined) {
-    const forField = { shape: shape.narrowed(inUrl).field(target.body) ?? Shape.ANY, limits };
-    const value = target.bodyIsValue ? bodyValue(body, forField) : bodyField(body, forField);
-    if (value !== undefined) input = merged(input, { [shape.nameOf(target.body)]: value }, merging);
+    const fieldDecoding = { shape: shape.narrowed(urlValues).field(target.body) ?? Shape.ANY, limits };
+    const value = target.bodyIsValue ? bodyValue(body, fieldDecoding) : bodyField(body, fieldDecoding);
+    if (value !== undefined) input = mergeFields(input, { [shape.nameOf(target.body)]: value }, mergeOptions);
   }
-  if (parameters.length > 0) input = merged(input, objectOf(parameters, forUrl), merging);
+  if (parameters.length > 0) input = mergeFields(input, objectOf(parameters, urlDecoding), mergeOptions);
   if (target.hasOneSpelling) checkSpellings(input, path, shape);
-  return checked(input === undefined ? {} : input, how);
+  return checkAndEncode(input === undefined ? {} : input, decoding);
 }
 
 type Fields = Readonly<Record<string, unknown>>;
 
-/** The fields of each input that take nothing but a text, as it is. */
+/** Caches, for each input shape, the names of the fields that take only a string and so need no conversion. */
 const TEXT_FIELDS = new WeakMap<Shape, ReadonlySet<string>>();
 
 /** Whether the parameters of a path need no conversion. */
-function takesAsTexts(shape: Shape, path: Fields): boolean {
+function needsNoConversion(shape: Shape, path: Fields): boolean {
   let names = TEXT_FIELDS.get(shape);
   if (names === undefined) {
     const texts = [...shape.fields].filter(([, field]) => isPlainText(field)).map(([name]) => name);
@@ -147,35 +165,42 @@ function isTagged(shape: Shape): boolean {
   return shape.tags.length > 0;
 }
 
-function bodyField(body: RequestBody, how: Reading): unknown {
-  const { shape } = how;
+function bodyField(body: RequestBody, decoding: Reading): unknown {
+  const { shape } = decoding;
   const isRaw = shape.isBytes || shape.file !== undefined && shape.hasBytes || shape.types.has("string");
-  if (!isRaw) return decodeBody(body, how);
+  if (!isRaw) return decodeBody(body, decoding);
   return fileOf({ bytes: body.bytes, type: body.contentType ?? undefined }, { shape, name: "the body" });
 }
 
-/** Reads JSON as a value. A body stays raw if the field could not take its value, as a text cannot take an object. */
-function bodyValue(body: RequestBody, how: Reading): unknown {
-  const { types, file } = how.shape;
-  const value = body.contentType !== null && isJson(body.contentType) ? jsonIn(body, how) : undefined;
+/**
+ * Parses a JSON body as the value of the body field. Falls back to the raw body if the field cannot take the parsed
+ * value, as when the field is a string and the JSON is an object.
+ */
+function bodyValue(body: RequestBody, decoding: Reading): unknown {
+  const { types, file } = decoding.shape;
+  const value = body.contentType !== null && isJson(body.contentType) ? jsonIn(body, decoding) : undefined;
   const type = value === null ? "null" : Array.isArray(value) ? "array" : typeof value;
   const fits = file !== undefined && isObject(value)
     ? file.data in value ||
-      isMessage(how.shape, file.data) && Object.keys(value).every((key) => how.shape.field(key) !== undefined)
+      isProtobufMessage(decoding.shape, file.data) &&
+        Object.keys(value).every((key) => decoding.shape.field(key) !== undefined)
     : type === "string" || types.has(type) ||
       types.has("integer") && (type === "number" || type === "bigint");
-  return fits ? value : bodyField(body, how);
+  return fits ? value : bodyField(body, decoding);
 }
 
-/** The JSON form of a protobuf message leaves out empty bytes. Its schema requires no field, and gives bytes no format. */
-function isMessage(shape: Shape, bytesField: string): boolean {
+/**
+ * Whether a file's shape is a protobuf message, whose JSON may lack the bytes field because empty bytes are left out.
+ * Such a schema requires no field, and gives bytes no `format`.
+ */
+function isProtobufMessage(shape: Shape, bytesField: string): boolean {
   return shape.members.every(({ required }) => required === undefined) &&
-    shape.field(bytesField)!.members.every((one) =>
-      one.contentEncoding === "base64" && one.format === undefined
+    shape.field(bytesField)!.members.every((member) =>
+      member.contentEncoding === "base64" && member.format === undefined
     );
 }
 
-/** Returns the value of a body; `undefined` if the body is not JSON. */
+/** Parses a body as JSON. Returns `undefined` if the body is not JSON. */
 export function jsonIn({ bytes }: RequestBody, { limits }: Reading): unknown {
   try {
     return jsonWithin(limits).decode(bytes);
@@ -184,8 +209,8 @@ export function jsonIn({ bytes }: RequestBody, { limits }: Reading): unknown {
   }
 }
 
-/** Adds fields to an input. Objects that both have are merged. */
-function merged(
+/** Adds fields to an input. Where both have an object under the same name, the two objects are merged. */
+function mergeFields(
   input: unknown,
   fields: Fields,
   { shape, refusesConflicts }: Pick<Reading, "shape"> & Pick<RequestParts, "refusesConflicts">,
@@ -199,30 +224,36 @@ function merged(
       `the body must be a JSON object, because ${name} is in the path or the query`,
     );
   }
-  // By their declared names: else `user_id` in the body would replace `userId` of the path.
-  const all = new Map(Object.entries(input).map(([name, value]) => [shape.nameOf(name), value]));
+  // Key the fields by their declared names. Otherwise `user_id` in the body would override `userId` from the path.
+  const valuesByName = new Map(Object.entries(input).map(([name, value]) => [shape.nameOf(name), value]));
   for (const [name, value] of Object.entries(fields)) {
-    const before = all.get(name);
-    const both = isPlain(before) && isPlain(value);
-    if (refusesConflicts && !both && before !== undefined && before !== value) {
+    const existing = valuesByName.get(name);
+    const areBothObjects = isNonBinaryObject(existing) && isNonBinaryObject(value);
+    if (refusesConflicts && !areBothObjects && existing !== undefined && existing !== value) {
       throw wrongField(name, "has two values in the path, the query and the body");
     }
-    all.set(
+    valuesByName.set(
       name,
-      both
-        ? merged(before, value, { shape: shape.field(name) ?? shape.others ?? Shape.ANY, refusesConflicts })
+      areBothObjects
+        ? mergeFields(existing, value, {
+          shape: shape.field(name) ?? shape.others ?? Shape.ANY,
+          refusesConflicts,
+        })
         : value,
     );
   }
-  return Object.fromEntries(all);
+  return Object.fromEntries(valuesByName);
 }
 
-function isPlain(value: unknown): value is Fields {
+function isNonBinaryObject(value: unknown): value is Fields {
   return isObject(value) && !ArrayBuffer.isView(value);
 }
 
-/** Protobuf reads a name that an enum lacks as no value, because the caller may be newer. A person has mistyped it. */
-const ENUMS: Replacement = {
+/**
+ * Refuses a name that a protobuf enum does not have. Protobuf would treat the field as unset, because the caller may
+ * have a newer schema, but in a REST request the name is a person's typo.
+ */
+const ENUM_NAME_CHECK: Replacement = {
   where: ({ isProtobuf, members }) => isProtobuf && members.length === 1 && Array.isArray(members[0]!.enum),
   replace(value, { shape, path }) {
     const names = valuesOf(shape.members[0]!)!;
@@ -231,16 +262,17 @@ const ENUMS: Replacement = {
   },
 };
 
-function checked(input: unknown, { shape, limits }: Reading): Uint8Array | Fields {
+function checkAndEncode(input: unknown, { shape, limits }: Reading): Uint8Array | Fields {
   const { maxItems } = limits;
   if (maxItems < Infinity && sizeOf(input, maxItems) > maxItems) throw overLimit("maxItems", maxItems);
-  replaceScalars(shape, input, ENUMS);
+  replaceScalars(shape, input, ENUM_NAME_CHECK);
   const flat = flatCopyOf(input);
   if (flat !== undefined) return flat;
   try {
     return jsonWithin(limits).encode(input);
   } catch (error) {
-    // The name of a field and the JSON in it may be too deep together, and `1e999` is no number.
+    // Encoding can fail through the client's fault: a nested field name and the JSON in its value may together be too
+    // deep, and `1e999` is not a finite number.
     throw refusal("invalid_argument", (error as Error).message.slice(0, 400));
   }
 }
@@ -253,11 +285,11 @@ function flatCopyOf(input: unknown): Fields | undefined {
   const copy: Record<string, unknown> = {};
   for (const name of Object.keys(input)) {
     const value = input[name];
-    const isKept = typeof value === "string"
+    const isUnchangedByJson = typeof value === "string"
       ? value.isWellFormed()
       : typeof value === "boolean" || Number.isSafeInteger(value) && !Object.is(value, -0);
-    // The codec decides about inherited names, such as `__proto__`.
-    if (!isKept || name in copy || !name.isWellFormed()) return undefined;
+    // Leave an object with a name that objects inherit, such as `__proto__`, to the codec.
+    if (!isUnchangedByJson || name in copy || !name.isWellFormed()) return undefined;
     copy[name] = value;
   }
   return copy;

@@ -11,12 +11,15 @@ import { LIMITS, type Limits } from "../model/policy.ts";
 /** The JSON codec, with its default limits. */
 export const JSON_CODEC: Marshal = json().bind();
 
-/** Returns the JSON codec for requests within limits. */
+/** Returns the JSON codec for requests, which enforces `maxDepth`. */
 export function jsonWithin({ maxDepth }: Limits): Marshal {
   return maxDepth === LIMITS.maxDepth ? JSON_CODEC : json({ maxDepth }).bind();
 }
 
-/** Returns the JSON codec for their responses, which a low limit for requests does not restrict. */
+/**
+ * Returns the JSON codec for responses. A `maxDepth` above the default applies to responses too, but a lower one
+ * restricts only requests.
+ */
 export function jsonForOutputs(limits: Limits): Marshal {
   return limits.maxDepth > LIMITS.maxDepth ? jsonWithin(limits) : JSON_CODEC;
 }

@@ -1,6 +1,6 @@
 /**
- * Reads `multipart/form-data`. The runtimes' `formData()` has no limit on parts, and replaces bytes that are no text.
- * Source: {@link https://www.rfc-editor.org/rfc/rfc7578 | RFC 7578}.
+ * Reads `multipart/form-data`. The runtimes' `formData()` is not used, because it has no limit on the number of parts,
+ * and replaces bytes that are not valid text. Source: {@link https://www.rfc-editor.org/rfc/rfc7578 | RFC 7578}.
  *
  * @module
  */
@@ -10,83 +10,98 @@ import { overLimit, refusal } from "./errors.ts";
 import { byteText, CHARSET_FIELD, charsetOf, type Content, type Field } from "./fields.ts";
 
 const BOUNDARY = /;\s*boundary=(?:"([^"]{1,200})"|([^";\s]{1,200}))/i;
-/** Browsers do not escape a backslash. So `\"` is a quote, unless the header ends there or a quoted parameter follows. */
+/**
+ * Matches one parameter of `Content-Disposition`. `\"` counts as an escaped quote, unless the header ends there or a
+ * quoted parameter follows. The exception is needed because browsers do not escape backslashes, so a value may end with
+ * a backslash.
+ */
 const PARAMETER = /;[ \t]*([\w*]+)=(?:"((?:\\"(?!$|;[ \t]*[\w*]+="[^;])|[^"])*)"|([^;\s]*))/g;
-/** Most bytes of the headers of one part. */
-const LONGEST_HEAD = 8_192;
+/** The maximum size of the headers of one part, in bytes. */
+const MAX_PART_HEADER_BYTES = 8_192;
 
 type Part = readonly [name: string, content: Content];
 
 /**
  * Returns the parts of a form.
  *
- * @throws {MuonError} `invalid_argument` if the form is malformed, `resource_exhausted` if it has more than `maxFields`.
+ * @throws {MuonError} `invalid_argument` if the form is malformed, `resource_exhausted` if it has more than `maxFields`
+ *   parts.
  */
 export function readMultipart(
   bytes: Uint8Array,
   { contentType, maxFields }: { readonly contentType: string; readonly maxFields: number },
 ): Field[] {
   const [, quoted, bare] = BOUNDARY.exec(contentType) ?? [];
-  if ((quoted ?? bare) === undefined) throw malformed("its content type has no boundary");
+  if ((quoted ?? bare) === undefined) throw malformedFormError("its content type has no boundary");
   const delimiter = `\r\n--${quoted ?? bare}`;
   const text = byteText(bytes);
   const fields: Part[] = [];
-  // The first delimiter needs no line before it.
+  // The first delimiter may begin the body, without a line break before it.
   let at = text.startsWith(delimiter.slice(2)) ? -2 : text.indexOf(delimiter);
-  if (at === -1) throw malformed("it does not have the boundary of its content type");
+  if (at === -1) throw malformedFormError("it does not have the boundary of its content type");
   for (at += delimiter.length; !text.startsWith("--", at); at += delimiter.length) {
     if (fields.length === maxFields) throw overLimit("maxFields", maxFields);
     const end = text.indexOf(delimiter, at);
-    if (end === -1) throw malformed("it ends before its last boundary");
-    // A part without content may have no line of its own after the headers.
-    const length = text.slice(at, Math.min(end + 2, at + LONGEST_HEAD)).indexOf("\r\n\r\n");
-    if (length === -1) throw malformed(`the headers of part ${fields.length + 1} do not end`);
-    const head = looseText(bytes.subarray(at, at + length));
-    fields.push(partOf(head, bytes.subarray(Math.min(at + length + 4, end), end)));
+    if (end === -1) throw malformedFormError("it ends before its last boundary");
+    // Include the delimiter's line break in the search, because a part without content may lack its own line break
+    // after the headers.
+    const length = text.slice(at, Math.min(end + 2, at + MAX_PART_HEADER_BYTES)).indexOf("\r\n\r\n");
+    if (length === -1) throw malformedFormError(`the headers of part ${fields.length + 1} do not end`);
+    const headerText = looseText(bytes.subarray(at, at + length));
+    fields.push(partOf(headerText, bytes.subarray(Math.min(at + length + 4, end), end)));
     at = end;
   }
   return withCharset(fields);
 }
 
-/** Gives the charset that the form names to the parts that are not files, and have no charset of their own. */
+/**
+ * Applies the charset in the form's `_charset_` field to the text parts that are not files and name no charset
+ * themselves.
+ */
 function withCharset(parts: Part[]): Part[] {
-  const [, named] = parts.find(([name]) => name === CHARSET_FIELD) ?? [];
-  const charset = named === undefined ? "" : looseText(named.bytes);
+  const [, charsetPart] = parts.find(([name]) => name === CHARSET_FIELD) ?? [];
+  const charset = charsetPart === undefined ? "" : looseText(charsetPart.bytes);
   if (!/^[\w-]{1,40}$/.test(charset)) return parts;
   return parts.map(([name, content]) => {
     const { filename, type = "text/plain" } = content;
-    const isDefault = filename === undefined && type.startsWith("text/") && charsetOf(type) === undefined;
-    return [name, isDefault ? { ...content, type: `${type}; charset=${charset}` } : content];
+    const usesFormCharset = filename === undefined && type.startsWith("text/") &&
+      charsetOf(type) === undefined;
+    return [name, usesFormCharset ? { ...content, type: `${type}; charset=${charset}` } : content];
   });
 }
 
-function partOf(head: string, bytes: Uint8Array): Part {
+function partOf(headerText: string, bytes: Uint8Array): Part {
   const headers = new Map(
-    head.split("\r\n").map((line) => {
-      const mark = line.indexOf(":");
-      return [line.slice(0, mark).toLowerCase(), line.slice(mark + 1).trim()];
+    headerText.split("\r\n").map((line) => {
+      const colonAt = line.indexOf(":");
+      return [line.slice(0, colonAt).toLowerCase(), line.slice(colonAt + 1).trim()];
     }),
   );
   const parameters = new Map(Array.from(
     (headers.get("content-disposition") ?? "").matchAll(PARAMETER),
-    ([, name, quoted, bare]) => [name!.toLowerCase(), quoted === undefined ? bare! : unquoted(quoted)],
+    ([, name, quoted, bare]) => [name!.toLowerCase(), quoted === undefined ? bare! : unescapeQuoted(quoted)],
   ));
   const name = parameters.get("name");
-  if (name === undefined) throw malformed("a part has no name");
+  if (name === undefined) throw malformedFormError("a part has no name");
   if (/^(?:base64|quoted-printable)$/i.test(headers.get("content-transfer-encoding") ?? "")) {
-    throw malformed(`${name.slice(0, 200)} has a content-transfer-encoding: send its bytes as they are`);
+    throw malformedFormError(
+      `${name.slice(0, 200)} has a content-transfer-encoding: send its bytes as they are`,
+    );
   }
-  const filename = extended(parameters.get("filename*")) ?? parameters.get("filename");
+  const filename = decodeExtendedValue(parameters.get("filename*")) ?? parameters.get("filename");
   return [name, { bytes, filename, type: headers.get("content-type") }];
 }
 
-/** Browsers escape three characters with `%`; other clients put a backslash before a quote. */
-function unquoted(text: string): string {
+/**
+ * Unescapes a quoted parameter. Browsers percent-encode the quote, CR and LF; other clients put a backslash before a
+ * quote.
+ */
+function unescapeQuoted(text: string): string {
   return text.replace(/%22|%0[AD]|\\"/g, (escape) => escape === '\\"' ? '"' : decodeURIComponent(escape));
 }
 
-/** .NET sends a name outside of ASCII as in RFC 8187. */
-function extended(value: string | undefined): string | undefined {
+/** Decodes a `filename*` parameter (RFC 8187), in which .NET sends a file name that is not ASCII. */
+function decodeExtendedValue(value: string | undefined): string | undefined {
   const [, encoded] = /^utf-8'[^']*'(.*)$/i.exec(value ?? "") ?? [];
   try {
     return encoded && decodeURIComponent(encoded);
@@ -95,6 +110,6 @@ function extended(value: string | undefined): string | undefined {
   }
 }
 
-function malformed(why: string): Error {
-  return refusal("invalid_argument", `the multipart form cannot be read: ${why}`);
+function malformedFormError(reason: string): Error {
+  return refusal("invalid_argument", `the multipart form cannot be read: ${reason}`);
 }

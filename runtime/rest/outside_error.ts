@@ -1,5 +1,5 @@
 /**
- * What callers outside of the mesh get to know of an error.
+ * Decides how much of an error is shown to callers outside of the mesh.
  *
  * @module
  */
@@ -9,8 +9,8 @@ import { redactForCaller } from "../system/redact.ts";
 import { refusal } from "./errors.ts";
 import { withoutAddresses } from "./without_addresses.ts";
 
-/** Texts instead of those that may name nodes, files or queries. */
-const PLAIN: Partial<Record<Status, string>> = {
+/** Generic texts, by status. They replace error texts that may name nodes, files or queries. */
+const GENERIC_TEXTS: Partial<Record<Status, string>> = {
   unavailable: "is not available now",
   deadline_exceeded: "did not respond in time",
   resource_exhausted: "has too many calls now",
@@ -20,13 +20,17 @@ const PLAIN: Partial<Record<Status, string>> = {
 export interface OutsideErrorOptions {
   /** Whether the caller gets the whole text of every error, except for secrets. @default {false} */
   readonly details?: boolean;
-  /** Whether the error is the reply of a service in this process, and not the error of a client. @default {false} */
+  /**
+   * Whether the error is a reply from a service in this process, rather than an error that a client of the service
+   * threw. @default {false}
+   */
   readonly isReply?: boolean;
 }
 
 /**
- * Returns the error that a caller from outside gets. What a service reports itself is passed on without secrets, except for its internal
- * errors and those of its stores. These, and the errors of this process, may name nodes and files.
+ * Returns the error that a caller outside of the mesh gets. An error that a service reports itself is passed on without
+ * secrets. Internal errors, errors of the service's stores, and errors of this process get a generic text, because they
+ * may name nodes and files.
  *
  * @param thrown What a call to the service threw.
  * @param service Name of the service.
@@ -42,8 +46,8 @@ export function errorForOutside(
   { details = false, isReply = false }: OutsideErrorOptions = {},
 ): MuonError {
   const cause = MuonError.from(thrown);
-  const refused = refusedInput(cause);
-  if (refused !== undefined) return refused;
+  const inputError = inputErrorOf(cause);
+  if (inputError !== undefined) return inputError;
   const error = isOutputTooLarge(cause) ? new MuonError("internal", cause.detail, { id: cause.id }) : cause;
   if (details) return redactedError(error);
   const { status, id, code } = error;
@@ -52,12 +56,12 @@ export function errorForOutside(
   if (answered && !isInternal || status === "canceled") {
     return redactedError(withoutAddresses(error, service));
   }
-  const detail = isInternal ? "internal error" : `${service} ${PLAIN[status] ?? "cannot be called"}`;
+  const detail = isInternal ? "internal error" : `${service} ${GENERIC_TEXTS[status] ?? "cannot be called"}`;
   const replaced = new MuonError(status, detail, { id: answered ? id : service, code, cause });
   return isInternal ? withReason(replaced, "hidden") : replaced;
 }
 
-/** Returns an error without secrets, for those who may see the rest of its text. */
+/** Removes the secrets from an error, for callers who may see the rest of its text. */
 export function redactedError(thrown: unknown): MuonError {
   const error = MuonError.from(thrown);
   const { status, id, code, details, where, notProcessed, answered } = error;
@@ -78,19 +82,24 @@ export function redactedError(thrown: unknown): MuonError {
   });
 }
 
-/** Whether an output exceeds `maxMessage`. That is no fault of the client, and trying again does not help. */
+/** Whether an error says that an output exceeds `maxMessage`. This is not the client's fault, and a retry does not help. */
 function isOutputTooLarge(error: MuonError): boolean {
   const reason = errorReason(error);
   return error.status === "resource_exhausted" &&
     (reason === "output_too_large" || reason === "envelope_too_large" && !error.answered);
 }
 
-/** Returns the error for an input that this process could not pass on. Its text is only about what the client sent. */
-function refusedInput(error: MuonError): MuonError | undefined {
+/**
+ * Returns the error to show if this process refused the input before passing it on; otherwise `undefined`. Its text is
+ * safe to show, because it describes only what the client sent.
+ */
+function inputErrorOf(error: MuonError): MuonError | undefined {
   const { id, status, detail, answered, notProcessed } = error;
   const reason = errorReason(error);
-  const isOwn = id === "muon.rest" || id === "muon.codec" || reason === "unencodable" ||
+  const isFromInputHandling = id === "muon.rest" || id === "muon.codec" || reason === "unencodable" ||
     reason === "input_too_large" || notProcessed && reason === "metadata_too_large";
-  const isWrong = status === "invalid_argument" || status === "resource_exhausted";
-  return !answered && isOwn && isWrong ? withReason(refusal(status, detail), reason) : undefined;
+  const hasClientErrorStatus = status === "invalid_argument" || status === "resource_exhausted";
+  return !answered && isFromInputHandling && hasClientErrorStatus
+    ? withReason(refusal(status, detail), reason)
+    : undefined;
 }

@@ -1,16 +1,19 @@
 /**
- * Warns of downloads that a browser shows as a page. muon cannot tell the program's own page from an uploaded page, whose
- * scripts would run with the origin of the site.
+ * Warns of downloads that a browser displays as a page. The scripts of an uploaded page would run with the origin of
+ * the site, and muon cannot tell an uploaded page from the program's own.
  *
  * @module
  */
 
 import type { Logger } from "../system/logger.ts";
 
-/** The header that can forbid scripts. */
+/** The name of the header that can forbid a page to run scripts. */
 export const POLICY = "content-security-policy";
 
-/** Scripts also run in XML, such as SVG. Of several types in one header, browsers take the last. */
+/**
+ * Matches the content types in which scripts can run: HTML, and XML such as SVG. The match may be anywhere in the
+ * header, because browsers use the last of several types.
+ */
 const PAGE_TYPE = /(?:\/html|[/+]xml|\/xsl)\s*(?:[;,]|$)/i;
 const SANDBOX = /(?:^|[;,])\s*sandbox\b/i;
 
@@ -18,17 +21,20 @@ const SANDBOX = /(?:^|[;,])\s*sandbox\b/i;
 export interface SentDownload {
   /** Returns a header as the client gets it. */
   header(name: string): string | null | undefined;
-  /** The policy that the method has set. A middleware may have replaced that policy. */
+  /** The `Content-Security-Policy` that the method has set. A middleware may have replaced it in the response. */
   readonly ownPolicy: string | undefined;
 }
 
-/** Looks at the response of a method's download. */
+/** Checks the response of a method's download. */
 export type DownloadCheck = (
   method: { readonly service: string; readonly endpoint: string },
   sent: SentDownload,
 ) => void;
 
-/** Returns a check that warns once for each method. */
+/**
+ * Returns a check that warns, once for each method, if a browser would display a download as a page that can run
+ * scripts.
+ */
 export function warningOfPages(log: Logger): DownloadCheck {
   const warned = new Set<string>();
   return ({ service, endpoint }, { header, ownPolicy }) => {

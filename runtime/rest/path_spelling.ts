@@ -1,5 +1,5 @@
 /**
- * Gives a number in a path one spelling, so that a guard for `/users/1` cannot be passed with `/users/01`.
+ * Allows only one spelling of a number in a path, so that a guard for `/users/1` cannot be bypassed with `/users/01`.
  *
  * @module
  */
@@ -12,15 +12,19 @@ import { takesAnyText } from "./field_value.ts";
 const INTEGER = /^(?:0|-?[1-9]\d*)$/;
 
 /**
- * Checks that each number and boolean which a path has given to an input is written as `String` writes it, and that each enum
- * of protobuf has its name.
+ * Checks the spelling of the path parameters of an input. A number or a boolean must be written as `String` writes it,
+ * and a protobuf enum value must be given by its name.
  *
  * @param path The decoded parameters of the path.
- * @throws {MuonError} `invalid_argument` for another spelling.
+ * @throws {MuonError} `invalid_argument` if a parameter has another spelling.
  */
-export function checkSpellings(input: unknown, path: Readonly<Record<string, string>>, whole: Shape): void {
+export function checkSpellings(
+  input: unknown,
+  path: Readonly<Record<string, string>>,
+  inputShape: Shape,
+): void {
   if (!isObject(input)) return;
-  const shape = whole.narrowed(input);
+  const shape = inputShape.narrowed(input);
   for (const [name, text] of Object.entries(path)) {
     const value = input[shape.nameOf(name)] ?? input[name];
     const field = shape.field(name) ?? shape.others;
@@ -35,14 +39,18 @@ function problemOf(text: string, value: unknown, shape: Shape): string | undefin
     if (isEnum(shape)) return "write the name of the enum's value";
     return String(value) === text ? undefined : `write it as ${value}`;
   }
-  // The door leaves the digits of a 64-bit integer to the schema, which may also coerce other texts.
+  // Also check a number that is still a string. The entry point leaves the conversion of a 64-bit integer to the
+  // schema, which may coerce other spellings too.
   const isLeftToSchema = typeof value === "string" && takesNumber(shape) && !takesAnyText(shape) &&
     !shape.members.some((member) => valuesOf(member)?.includes(text));
   const isOtherSpelling = !Number.isNaN(Number(text)) && !INTEGER.test(text) && String(Number(text)) !== text;
   return isLeftToSchema && isOtherSpelling ? "write the number in its shortest decimal form" : undefined;
 }
 
-/** The typed client declares the type of a value, and a schema may then coerce `true` to 1, or a date to its ms. */
+/**
+ * Whether the schema might coerce a value of the wrong type, such as `true` to 1 or a date to its milliseconds. Such a
+ * value can arrive because the typed client declares the types of its values.
+ */
 function isCoercible(value: unknown, shape: Shape): boolean {
   if (shape.isAny || takesAnyText(shape)) return false;
   const { types } = shape;

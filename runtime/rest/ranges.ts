@@ -20,41 +20,45 @@ export interface ByteRange {
 }
 
 /**
- * Applies the `Range` of a request to a response of status 200 that has a whole file. A body that is a stream needs
- * `content-length`. A response with `content-range` or `accept-ranges: none` stays as it is.
+ * Applies the `Range` header of a request to a 200 response that contains a whole file. If the body is a stream, the
+ * response needs `content-length`. A response with `content-range` or `accept-ranges: none` is returned unchanged.
  *
- * @param read Returns a part of a stream that nobody has begun to read. @default {the earlier bytes are read and dropped}
+ * @param readRange Returns a stream of only the requested range. It is used instead of the response's stream, which is still
+ *   unread. @default {the earlier bytes are read and dropped}
  */
 export function withRange(
   request: Pick<BareRequest, "method" | "headers">,
-  answer: BareAnswer,
-  read?: (range: ByteRange) => ReadableStream<Uint8Array>,
+  response: BareAnswer,
+  readRange?: (range: ByteRange) => ReadableStream<Uint8Array>,
 ): BareAnswer {
-  const body = typeof answer.body === "string" ? utf8(answer.body) : answer.body;
-  if (body === null || "content-range" in answer.headers || answer.headers["accept-ranges"] === "none") {
-    return answer;
+  const body = typeof response.body === "string" ? utf8(response.body) : response.body;
+  if (body === null || "content-range" in response.headers || response.headers["accept-ranges"] === "none") {
+    return response;
   }
-  const size = body instanceof ReadableStream ? byteCountOf(answer.headers["content-length"]) : body.length;
-  if (size === undefined || size === 0) return answer;
-  const headers: Record<string, string> = { ...answer.headers, "accept-ranges": "bytes" };
+  const size = body instanceof ReadableStream ? byteCountOf(response.headers["content-length"]) : body.length;
+  if (size === undefined || size === 0) return response;
+  const headers: Record<string, string> = { ...response.headers, "accept-ranges": "bytes" };
   const ifRange = request.headers.get("if-range");
-  const applies = request.method === "GET" && (ifRange === null || isSameVersion(ifRange, headers));
-  const range = applies ? rangeOf(request.headers.get("range"), size) : undefined;
-  if (range === undefined) return { ...answer, headers };
+  const isRangeApplicable = request.method === "GET" && (ifRange === null || isSameVersion(ifRange, headers));
+  const range = isRangeApplicable ? rangeOf(request.headers.get("range"), size) : undefined;
+  if (range === undefined) return { ...response, headers };
   const { start, end } = range;
   if (start >= end) {
     headers["content-range"] = `bytes */${size}`;
-    return emptyAnswer({ ...answer, headers }, 416);
+    return emptyAnswer({ ...response, headers }, 416);
   }
   headers["content-range"] = `bytes ${start}-${end - 1}/${size}`;
   if (!(body instanceof ReadableStream)) {
-    return { ...answer, status: 206, headers, body: body.subarray(start, end) };
+    return { ...response, status: 206, headers, body: body.subarray(start, end) };
   }
   headers["content-length"] = String(end - start);
-  return { ...answer, status: 206, headers, body: read?.(range) ?? partOf(body, range) };
+  return { ...response, status: 206, headers, body: readRange?.(range) ?? sliceStream(body, range) };
 }
 
-/** Returns `undefined` for a malformed header, and for several ranges: HTTP lets a server send the whole file then. */
+/**
+ * Parses a `Range` header. Returns `undefined` if the header is malformed or has several ranges: HTTP lets a server
+ * send the whole file in these cases.
+ */
 function rangeOf(header: string | null, size: number): ByteRange | undefined {
   const [, first = "", last = ""] = /^bytes=(\d*)-(\d*)$/i.exec(header ?? "") ?? [];
   if (first === "") return last === "" ? undefined : { start: Math.max(0, size - Number(last)), end: size };
@@ -63,12 +67,12 @@ function rangeOf(header: string | null, size: number): ByteRange | undefined {
   return Number(last) < start ? undefined : { start, end: Math.min(Number(last) + 1, size) };
 }
 
-/** Skips the bytes before a range, and cancels the stream after it. */
-function partOf<T extends Uint8Array>(
-  whole: ReadableStream<T>,
+/** Returns one range of a stream. It skips the bytes before the range, and cancels the source after the range. */
+function sliceStream<T extends Uint8Array>(
+  source: ReadableStream<T>,
   { start, end }: ByteRange,
 ): ReadableStream<T> {
-  const reader = whole.getReader();
+  const reader = source.getReader();
   let position = 0;
   return new ReadableStream({
     async pull(controller) {

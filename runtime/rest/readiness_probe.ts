@@ -1,5 +1,6 @@
 /**
- * `/readyz` at a public port and at a gateway. Strangers reach it, so it has no details, and starts no check.
+ * Serves `/readyz` at a public port and at a gateway. Anyone can reach this path, so the response has no details, and a
+ * request starts no health check.
  *
  * @module
  */
@@ -9,22 +10,22 @@ import { withoutQuery } from "../system/request_path.ts";
 import { responseOf } from "../system/response.ts";
 import { headAnswer } from "./empty_answer.ts";
 
-/** The path of the probe. */
+/** The path of the readiness probe. */
 export const READINESS = "/readyz";
 
-/** Whether a request is a probe of the readiness. */
+/** Whether a request is a readiness probe. */
 export function asksForReadiness({ method, path }: Pick<RequestHead, "method" | "path">): boolean {
   return (method === "GET" || method === "HEAD") && withoutQuery(path) === READINESS;
 }
 
-/** Returns the response to a probe with the HTTP method `GET` or `HEAD`. */
+/** Returns the response to a readiness probe, whose HTTP method is `GET` or `HEAD`. */
 export function readinessAnswer(method: string, isReady: boolean): BareAnswer {
-  const answer = {
+  const response = {
     status: isReady ? 200 : 503,
     headers: { "content-type": "application/json", "cache-control": "no-store" },
     body: isReady ? '{"status":"ready"}' : '{"status":"not ready"}',
   };
-  return method === "HEAD" ? headAnswer(answer) : answer;
+  return method === "HEAD" ? headAnswer(response) : response;
 }
 
 /** Returns a protocol that responds to probes. */
@@ -37,10 +38,12 @@ export function readinessProtocol(isReady: () => boolean): Protocol {
 }
 
 /**
- * Passes a probe to the program, whose routes, handlers and fallback page win.
+ * Offers a readiness probe to the user's program first, because its routes, handlers and fallback page take precedence
+ * over muon's response.
  *
- * @param serve Responds as to any request. It calls `unserved` if neither a route nor a handler serves the request.
- * @param responseIn Returns the status and the body of its result.
+ * @param serve Serves the probe like any other request. It calls `unserved` if neither a route nor a handler serves the
+ *   request.
+ * @param responseIn Extracts the status and the body from the result of `serve`.
  * @returns The program's response; `undefined` if the program has nothing at this path.
  */
 export async function ownResponseToProbe<R>(

@@ -1,6 +1,6 @@
 /**
- * Lets an `EventSource` connect again if muon has ended its stream, as at a deployment. The end of the stream, and an
- * error of its handler, stay final.
+ * Lets an `EventSource` reconnect if muon has ended its stream, for example during a deployment. It does not reconnect
+ * after the normal end of the stream, or after an error of the handler.
  *
  * @module
  */
@@ -16,7 +16,10 @@ import { andThen } from "../util/async.ts";
 import { errorText, refusal, statusOf } from "./errors.ts";
 import { errorTextForChat, eventsFor, type StreamTarget } from "./route_events.ts";
 
-/** Returns the server-sent events of a method, whose interruption lacks the id that marks the last event. */
+/**
+ * Returns a format of server-sent events that lets the client reconnect after an interruption. The error event of an
+ * interruption lacks the id that marks the final event.
+ */
 export function reconnectingEvents(target: StreamTarget): StreamFormat {
   const events = eventsFor(target);
   return {
@@ -30,27 +33,30 @@ export function reconnectingEvents(target: StreamTarget): StreamFormat {
   };
 }
 
-/** Whether a request is as an `EventSource` sends it. */
+/** Whether a request looks like one from an `EventSource`. */
 export function isEventSource({ method, headers }: BareRequest): boolean {
   return method === "GET" && headers.get("accept")?.includes("text/event-stream") === true &&
     headers.get(TYPED_CALL_HEADER) === null;
 }
 
-/** Turns a passing failure into a stream that ends at once. Any status but 200 would close an `EventSource` for good. */
-export function withRetry(answer: BareAnswer, target: StreamTarget = {}): BareAnswer {
-  const { error, headers } = answer;
-  if (error === undefined || !isInterruption(error)) return answer;
+/**
+ * Turns the response for a temporary failure into a 200 stream that ends at once, so that an `EventSource` reconnects.
+ * Any other status would close the `EventSource` permanently.
+ */
+export function withRetry(response: BareAnswer, target: StreamTarget = {}): BareAnswer {
+  const { error, headers } = response;
+  if (error === undefined || !isInterruption(error)) return response;
   const body = retryEvent(error, target, Number(headers["retry-after"]) || 1);
   return { status: 200, headers: { ...headers, ...SERVER_SENT_EVENTS.headers }, body };
 }
 
-/** As {@link withRetry}, if an `EventSource` has sent the request. */
+/** Applies {@link withRetry} only if an `EventSource` has sent the request. */
 export function withRetryForEventSource(
-  answer: BareAnswer | Promise<BareAnswer>,
+  response: BareAnswer | Promise<BareAnswer>,
   request: BareRequest,
   target?: StreamTarget,
 ): BareAnswer | Promise<BareAnswer> {
-  return isEventSource(request) ? andThen(answer, (final) => withRetry(final, target)) : answer;
+  return isEventSource(request) ? andThen(response, (settled) => withRetry(settled, target)) : response;
 }
 
 function retryEvent(error: MuonError, { serverSentEvents }: StreamTarget, seconds: number = 1): Uint8Array {
@@ -58,11 +64,17 @@ function retryEvent(error: MuonError, { serverSentEvents }: StreamTarget, second
   return utf8(`event: error\nretry: ${seconds * 1_000}\ndata: ${data}\n\n`);
 }
 
-/** Whether an error ends a stream that its reader should open again. The handler has not ended such a stream. */
+/**
+ * Whether an error is an interruption by muon, after which the client should open the stream again. An error of the
+ * handler is not an interruption.
+ */
 export function isInterruption(error: MuonError): boolean {
-  // The browser may have a renewed cookie by now. If not, its next request gets 401, which is final.
+  // Reconnect after a permission is lost, because the browser may have a renewed cookie by then. If it has none, its
+  // next request gets 401, which is final.
   if (error.id === "muon.permission" || errorReason(error) === "dependency_unavailable") return true;
-  // An error whose text was replaced for the caller has muon's error as its cause.
+  // Check the cause too: if the error's text was replaced for the caller, muon's original error is the cause.
   return [429, 503].includes(statusOf(error)) &&
-    [error, error.cause].some((one) => one instanceof MuonError && one.id.startsWith("muon."));
+    [error, error.cause].some((candidate) =>
+      candidate instanceof MuonError && candidate.id.startsWith("muon.")
+    );
 }

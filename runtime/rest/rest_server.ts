@@ -38,22 +38,22 @@ import { isWrittenFor } from "./written_request.ts";
 import { WORKFLOW } from "../model/workflow.ts";
 
 /**
- * Header with which a gateway asks a public port for the routes of its app alone. The gateway calls methods itself, after
- * it has checked that they are exposed.
+ * The header with which a gateway asks a public port to serve only the routes of its Hono application, and no methods.
+ * The gateway calls methods itself, after it has checked that they are exposed.
  */
 export const ROUTES_ONLY = "muon-routes-only";
 
 /** The endpoint that serves a route. */
 export interface RestTarget extends InputTarget, OutputTarget, StreamTarget {
-  /** Name of its service. */
+  /** The name of the endpoint's service. */
   readonly service: string;
   /** Name of the endpoint: `Users.Get`. */
   readonly endpoint: string;
-  /** Timeout in ms of a request that sets none. @default {none} */
+  /** The timeout in ms for a request that sets no timeout itself. @default {none} */
   readonly timeout?: number | undefined;
-  /** Whether pages of any site may use its route. @default {false} */
+  /** Whether pages of any site may use the route. @default {false} */
   readonly crossSite?: boolean | undefined;
-  /** Whether a response for everyone need not vary by `Accept`. @default {false} */
+  /** Whether a response that may be cached for all callers can omit `Vary: Accept`. @default {false} */
   readonly sharesResponses?: boolean | undefined;
 }
 
@@ -78,7 +78,7 @@ export function routeOptions(
   };
 }
 
-/** Returns what the edition of a service changes about its routes. */
+/** Returns the route options that depend on the edition of a service. */
 export function routeRows(service: HasEdition): Pick<RestTarget, "hasOneSpelling" | "sharesResponses"> {
   return {
     hasOneSpelling: applies("pathSpelling", service),
@@ -94,55 +94,65 @@ export interface RestServerOptions<T extends RestTarget> {
   readonly limits: Limits;
   /** Handles a call. Its input and output are JSON. */
   readonly accept: (call: HttpCall, target: T) => void;
-  /** Whether an `EventSource` connects again after muon has ended its stream. @default {false} */
+  /** Whether an `EventSource` reconnects after muon has ended its stream. @default {false} */
   readonly reconnectStreams?: boolean | undefined;
-  /** Whether a field must not have different values in the path, the query and the body. @default {false} */
+  /** Whether a request is refused if a field has different values in the path, the query and the body. @default {false} */
   readonly refusesConflicts?: boolean | undefined;
-  /** Whether the routes also serve the typed client, which gets a value in another form. @default {false} */
+  /**
+   * Whether the routes also serve the typed client, which gets its output in another format than plain REST.
+   * @default {false}
+   */
   readonly servesTypedCalls?: boolean | undefined;
   /** The path below which the routes are served. @default {none} */
   readonly prefix?: string | undefined;
-  /** Gets the response of each download. @default {nothing does} */
+  /** Is called with the response of each download. @default {downloads are not checked} */
   readonly checkDownload?: DownloadCheck | undefined;
 }
 
-/** What is known about a request, beside its own headers. */
+/** The options with which an admitted request becomes a call, in addition to the request's own headers. */
 export interface Admitted {
-  /** Headers of the response. */
+  /** Headers to add to the response. */
   readonly headers?: Readonly<Record<string, string>> | undefined;
   /** Metadata that is added to the call. */
   readonly metadata?: MetadataInit | undefined;
-  /** Headers that do not become metadata, such as one with a key. @default {none} */
+  /** The names of request headers that do not become metadata, such as a header with an API key. @default {none} */
   readonly without?: readonly string[] | undefined;
-  /** The input, if the path, query and body of the request are not to be read. */
+  /** The finished input. If it is set, the path, the query and the body of the request are not read. */
   readonly input?: unknown;
-  /** Content type as which the body is read. @default {that of the request} */
+  /** Overrides the content type with which the body is decoded. @default {the request's content type} */
   readonly contentType?: string | undefined;
-  /** How the server reads and fails the call. @default {as any public call} */
+  /** Overrides the codec of the call, and how its failures are shown to the caller. @default {as any public call} */
   readonly settings?: CallSettings | undefined;
 }
 
-/** The codec of a call, and what its caller learns of a failure. */
+/** The codec of a call, and the function that decides how much of a failure the caller sees. */
 export type CallSettings = Pick<HttpCall, "marshal" | "shown">;
 
-/** A request's caller and route, with all else that is known about the request. */
+/** A request's peer and matched route, together with the options for its call. */
 interface RoutedRequest<T> extends Admitted {
   readonly peer: Peer;
   readonly match: RouteMatch<T>;
 }
 
 const JSON_TYPE = "application/json";
-/** Metadata that only muon and Go Micro set. What comes from outside of the mesh is dropped. */
-const INTERNAL = /^(?:x-)?(?:micro|muon)-/;
+/**
+ * Matches the metadata keys that only muon and Go Micro may set. These keys are dropped from requests that come from
+ * outside of the mesh.
+ */
+const INTERNAL_KEY = /^(?:x-)?(?:micro|muon)-/;
 
-/** What callers can read: JSON, or a stream as lines or events. */
-const KNOWN = knownType(JSON_TYPE)!;
-const TYPE: KnownType = {
-  ...KNOWN,
+/** The response formats of JSON calls: one JSON value, or a stream as lines or as server-sent events. */
+const MESH_JSON_FORMATS = knownType(JSON_TYPE)!;
+const REST_JSON_FORMATS: KnownType = {
+  ...MESH_JSON_FORMATS,
   other: undefined,
-  form: { ...KNOWN.form, noContent: true, errorText },
+  form: { ...MESH_JSON_FORMATS.form, noContent: true, errorText },
 };
-const ONLY_EVENTS: AnswerForm = { ...TYPE.form, plain: undefined, stream: SERVER_SENT_EVENTS };
+const EVENT_STREAM_FORMAT: AnswerForm = {
+  ...REST_JSON_FORMATS.form,
+  plain: undefined,
+  stream: SERVER_SENT_EVENTS,
+};
 
 /**
  * Converts requests to calls, and their responses back.
@@ -158,10 +168,10 @@ export class RestServer<T extends RestTarget> {
   readonly #options: RestServerOptions<T>;
   readonly #limits: Required<Limits>;
   readonly #streams = new Set<HttpCall>();
-  #calls = 0;
+  #runningCalls = 0;
   #idle: PromiseWithResolvers<void> | undefined;
-  readonly #finished = () => {
-    if (--this.#calls === 0) this.#idle?.resolve();
+  readonly #onCallFinished = () => {
+    if (--this.#runningCalls === 0) this.#idle?.resolve();
   };
 
   constructor(options: RestServerOptions<T>) {
@@ -170,36 +180,37 @@ export class RestServer<T extends RestTarget> {
   }
 
   /** Responds to a request whose route is known. */
-  answer(request: BareRequest, how: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
+  answer(request: BareRequest, routed: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
     if (request.headers.get(LAST_EVENT_ID) === LAST_EVENT) {
-      // The stream has ended. Status 204 keeps EventSource from connecting again.
-      return { status: 204, headers: { ...how.headers }, body: null };
+      // The client has already received the final event. Status 204 stops an `EventSource` from reconnecting.
+      return { status: 204, headers: { ...routed.headers }, body: null };
     }
-    let answer: Promise<BareAnswer> | BareAnswer;
+    let response: Promise<BareAnswer> | BareAnswer;
     try {
-      answer = this.#call(request, how);
+      response = this.#call(request, routed);
     } catch (error) {
-      answer = refuse(request, error, how);
+      response = refuse(request, error, routed);
     }
-    const { target } = how.match;
-    // The client of an envelope, as at `/rpc`, reads only the output. It would follow a redirect.
-    const output = how.input === undefined ? target : { download: target.download };
-    const finish = (ofCall: BareAnswer) => {
+    const { target } = routed.match;
+    // Ignore the method's choice of status if a handler has built the input from an envelope, as at `/rpc`. Such a
+    // client reads only the output, and would follow a redirect.
+    const outputTarget = routed.input === undefined ? target : { download: target.download };
+    const finish = (callResponse: BareAnswer) => {
       if (target.download !== undefined) {
-        const { headers } = ofCall;
+        const { headers } = callResponse;
         this.#options.checkDownload?.(target, {
           header: (name) => headers[name],
           ownPolicy: headers[POLICY],
         });
       }
-      return routeAnswer(request, ofCall, output);
+      return routeAnswer(request, callResponse, outputTarget);
     };
-    return isPromise(answer) ? answer.then(finish) : finish(answer);
+    return isPromise(response) ? response.then(finish) : finish(response);
   }
 
-  /** Waits for running calls. At the signal, ends the streams that are still open. */
+  /** Waits until the running calls have finished or the signal aborts. Then ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
-    if (this.#calls > 0) {
+    if (this.#runningCalls > 0) {
       const idle = this.#idle ??= Promise.withResolvers();
       const abort = () => idle.resolve();
       signal.addEventListener("abort", abort, { once: true });
@@ -210,28 +221,29 @@ export class RestServer<T extends RestTarget> {
     for (const call of this.#streams) call.stop(refusal("unavailable", "this node stops"));
   }
 
-  /** @throws {MuonError} If its headers, path or query cannot be accepted. */
-  #call(request: BareRequest, how: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
-    const { peer, headers, metadata: added, without, input: known, contentType } = how;
-    const { target, parameters } = how.match;
+  /** @throws {MuonError} If the request's headers, path or query cannot be accepted. */
+  #call(request: BareRequest, routed: RoutedRequest<T>): Promise<BareAnswer> | BareAnswer {
+    const { peer, headers, metadata: addedMetadata, without, input: readyInput, contentType } = routed;
+    const { target, parameters } = routed.match;
     const { clock, refusesConflicts, servesTypedCalls, prefix = "" } = this.#options;
     const limits = this.#limits;
     const { maxMessage, maxMetadata, window } = limits;
-    const given = new CallHeaders(request.headers);
+    const callHeaders = new CallHeaders(request.headers);
     const path = request.path ?? pathOfUrl(request.url);
-    const mark = path.indexOf("?");
-    const query = mark < 0 ? "" : path.slice(mark + 1);
-    const timeout = timeoutOf(given.timeout) ?? target.timeout;
-    const metadata = given.metadata(maxMetadata, (key) => staysInside(key, without));
-    const note = servesTypedCalls ? null : request.headers.get(TYPED_CALL_HEADER);
-    // Read as plain REST, the input could arrive changed.
-    if (note !== null && isWrittenFor(note, request, prefix)) {
+    const queryAt = path.indexOf("?");
+    const query = queryAt < 0 ? "" : path.slice(queryAt + 1);
+    const timeout = timeoutOf(callHeaders.timeout) ?? target.timeout;
+    const metadata = callHeaders.metadata(maxMetadata, (key) => isExcludedKey(key, without));
+    const typedCallHeader = servesTypedCalls ? null : request.headers.get(TYPED_CALL_HEADER);
+    // Refuse a request of the typed client that this server does not support, because reading it as plain REST could
+    // change its input.
+    if (typedCallHeader !== null && isWrittenFor(typedCallHeader, request, prefix)) {
       throw refusal("unimplemented", "the typed client needs the option web with the handler typedCalls");
     }
     const head = {
       service: target.service,
       endpoint: target.endpoint,
-      metadata: metadata.with(added),
+      metadata: metadata.with(addedMetadata),
       contentType: JSON_TYPE,
       timeout: timeout ?? 0,
       idempotent: false,
@@ -243,15 +255,15 @@ export class RestServer<T extends RestTarget> {
           path: parameters,
           query,
           body: contentType ? { ...body, contentType } : body,
-          known,
+          known: readyInput,
           refusesConflicts,
         },
         limits,
       );
-    const waits = known === undefined && hasBody(request);
-    const input = waits ? undefined : inputWith({ bytes: EMPTY, contentType: given.contentType });
-    const form = this.#formOf(request, given.accept, target);
-    this.#calls++;
+    const needsBody = readyInput === undefined && hasBody(request);
+    const input = needsBody ? undefined : inputWith({ bytes: EMPTY, contentType: callHeaders.contentType });
+    const format = this.#responseFormatOf(request, callHeaders.accept, target);
+    this.#runningCalls++;
     const options: HttpCallOptions = {
       clock,
       request,
@@ -259,46 +271,47 @@ export class RestServer<T extends RestTarget> {
       head,
       timeout,
       arrived: clock.now(),
-      type: TYPE,
+      type: REST_JSON_FORMATS,
       isPublic: true,
-      hasOneForm: target.sharesResponses === true && !servesTypedCalls && form.plain !== undefined,
-      form: target.variant === undefined ? form : markingItems(form),
+      hasOneForm: target.sharesResponses === true && !servesTypedCalls && format.plain !== undefined,
+      form: target.variant === undefined ? format : markingItems(format),
       maxMessage,
       maxMetadata,
       window,
       headers,
-      finished: this.#finished,
+      finished: this.#onCallFinished,
       refused: () => {},
       streams: this.#streams,
     };
     const { download } = target;
     const call = download === undefined ? new HttpCall(options) : new Download(options, Shape.of(download));
-    if (input !== undefined) return this.#handOver(call, input, how);
-    const take = (body: RequestBody): void => {
+    if (input !== undefined) return this.#startCall(call, input, routed);
+    const startWithBody = (body: RequestBody): void => {
       try {
-        if (!call.over) void this.#handOver(call, inputWith(body), how);
+        if (!call.over) void this.#startCall(call, inputWith(body), routed);
       } catch (thrown) {
         refuseCall(call, thrown);
       }
     };
     const bytes = arrivedBody(request, limits);
-    if (bytes !== undefined) take({ bytes, contentType: given.contentType });
-    else readRequestBody(request, { clock, limits }).then(take, (thrown) => refuseCall(call, thrown));
+    if (bytes !== undefined) startWithBody({ bytes, contentType: callHeaders.contentType });
+    else {readRequestBody(request, { clock, limits }).then(startWithBody, (thrown) =>
+        refuseCall(call, thrown));}
     return call.answer;
   }
 
-  /** Returns which responses a request gets. */
-  #formOf({ method }: BareRequest, accept: string | null, target: T): AnswerForm {
-    const form = target.serverSentEvents ? ONLY_EVENTS : formOf(TYPE, accept);
-    if (form.stream !== SERVER_SENT_EVENTS) return form;
+  /** Chooses the formats in which the response to a request can be sent. */
+  #responseFormatOf({ method }: BareRequest, accept: string | null, target: T): AnswerForm {
+    const format = target.serverSentEvents ? EVENT_STREAM_FORMAT : formOf(REST_JSON_FORMATS, accept);
+    if (format.stream !== SERVER_SENT_EVENTS) return format;
     // An `EventSource` sends only `GET`, but the typed client resumes a stream with any HTTP method.
     const reconnects = method === "GET"
       ? this.#options.reconnectStreams || alwaysReconnects(target)
       : target.resumeBy !== undefined;
-    return { ...form, stream: reconnects ? reconnectingEvents(target) : eventsFor(target) };
+    return { ...format, stream: reconnects ? reconnectingEvents(target) : eventsFor(target) };
   }
 
-  #handOver(
+  #startCall(
     call: HttpCall,
     input: Uint8Array | object,
     { match: { target }, settings }: RoutedRequest<T>,
@@ -308,7 +321,8 @@ export class RestServer<T extends RestTarget> {
     call.marshal = settings?.marshal;
     call.shown = settings?.shown;
     call.handed = true;
-    // A method may wait for its model before it returns the stream.
+    // Start the keep-alive before the method runs, because the method may wait for its language model before it returns
+    // the stream.
     if (target.serverSentEvents) call.keepAlive();
     try {
       this.#options.accept(call, target);
@@ -320,9 +334,10 @@ export class RestServer<T extends RestTarget> {
 }
 
 /**
- * Responds with an error. Cancels the body: unread data would block the connection's next request.
+ * Returns the error response to a request. It also cancels the request's body, because unread data would block the next
+ * request on the connection.
  *
- * @param thrown Any error. The texts of those that are not a {@link MuonError} stay inside.
+ * @param thrown Any error. If it is not a {@link MuonError}, its text is hidden from the caller.
  */
 export function refuse(
   request: Pick<SharedRequest, "body" | "shared">,
@@ -330,7 +345,7 @@ export function refuse(
   { status, headers }: { readonly status?: number } & Pick<Admitted, "headers"> = {},
 ): BareAnswer {
   if (request.shared === undefined) request.body?.cancel().catch(() => {});
-  const error = forCaller(thrown);
+  const error = errorForCaller(thrown);
   return {
     status: status ?? statusOf(error),
     headers: responseHeaders({ ...errorHeaders(error), "content-type": JSON_TYPE }, { headers }),
@@ -340,11 +355,11 @@ export function refuse(
 }
 
 function refuseCall(call: HttpCall, thrown: unknown): void {
-  const error = forCaller(thrown);
+  const error = errorForCaller(thrown);
   call.refuse(error, statusOf(error));
 }
 
-function forCaller(thrown: unknown): MuonError {
+function errorForCaller(thrown: unknown): MuonError {
   return thrown instanceof MuonError
     ? thrown
     : new MuonError("internal", "internal error", { id: "muon.rest" });
@@ -352,15 +367,18 @@ function forCaller(thrown: unknown): MuonError {
 
 /** Removes the metadata that must not enter or leave the mesh, and the keys in `without`. */
 export function withoutInternal(metadata: Metadata, without: readonly string[] = []): Metadata {
-  if (!metadata.pairs.some((text, at) => at % 2 === 0 && staysInside(text, without))) return metadata;
-  return Metadata.trusted(new Map([...metadata].filter(([key]) => !staysInside(key, without))));
+  if (!metadata.pairs.some((text, at) => at % 2 === 0 && isExcludedKey(text, without))) return metadata;
+  return Metadata.trusted(new Map([...metadata].filter(([key]) => !isExcludedKey(key, without))));
 }
 
-function staysInside(key: string, without: readonly string[] | undefined): boolean {
-  return INTERNAL.test(key) || without?.includes(key) === true;
+function isExcludedKey(key: string, without: readonly string[] | undefined): boolean {
+  return INTERNAL_KEY.test(key) || without?.includes(key) === true;
 }
 
-/** As {@link withoutInternal}, for the headers of a response. Keeps those that a {@link RestServer} reads and removes. */
+/**
+ * Like {@link withoutInternal}, but for the headers of a response. It keeps the internal headers that a
+ * {@link RestServer} still has to read, and then removes itself.
+ */
 export function headersForRoute(header: Metadata): Metadata {
   return withoutInternal(header).with(
     [...header].filter(([key]) => key === CHOSEN_STATUS || key === DOWNLOAD_LENGTH),

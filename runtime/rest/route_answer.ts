@@ -15,41 +15,48 @@ import type { Schema } from "./input.ts";
 import { withRange } from "./ranges.ts";
 import { withTypedMark } from "./typed_mark.ts";
 
-/** How a method responds. */
+/** Describes how the output of a method becomes an HTTP response. */
 export interface OutputTarget {
-  /** JSON Schema of its output, if that is sent as a file. @default {it is sent as JSON} */
+  /** The JSON Schema of the output, if the output is sent as a file. @default {it is sent as JSON} */
   readonly download?: Schema | undefined;
   /**
-   * The statuses that it declares, which may be none.
+   * The HTTP statuses that the method declares. The list may be empty.
    *
    * @default {the caller wants only the output, and gets 200 or 204 whatever the method chooses}
    */
   readonly statuses?: readonly number[] | undefined;
-  /** Is added to the `etag` of a response for the typed client. @default {the response is for plain REST} */
+  /** A suffix for the `etag` of a response to the typed client. @default {the response is for plain REST} */
   readonly variant?: string | undefined;
 }
 
-/** Returns what a client gets for the response of a call. */
-export function routeAnswer(request: BareRequest, ofCall: BareAnswer, target: OutputTarget): BareAnswer {
-  let answer = withLocationAsUrl(withoutChoices(ofCall));
-  const status = statusFor(request, ofCall, target);
-  if (status !== answer.status) {
-    answer = isBodiless(status) ? emptyAnswer(answer, status) : { ...answer, status };
+/**
+ * Turns the response of a call into the response that the client gets. It applies the method's status, conditional
+ * headers, ranges and `HEAD`.
+ */
+export function routeAnswer(
+  request: BareRequest,
+  callResponse: BareAnswer,
+  target: OutputTarget,
+): BareAnswer {
+  let response = withLocationAsUrl(withoutInternalHeaders(callResponse));
+  const status = statusFor(request, callResponse, target);
+  if (status !== response.status) {
+    response = isBodiless(status) ? emptyAnswer(response, status) : { ...response, status };
   }
-  if (target.variant !== undefined) answer = withTypedMark(answer);
+  if (target.variant !== undefined) response = withTypedMark(response);
   if (onlyReads(request)) {
-    if (target.variant !== undefined) answer = withVariant(answer, target.variant);
-    if (answer.status === 200 || answer.status === 206) {
-      answer = withConditions(request, answer, ofCall.headers.etag);
+    if (target.variant !== undefined) response = withEtagSuffix(response, target.variant);
+    if (response.status === 200 || response.status === 206) {
+      response = withConditions(request, response, callResponse.headers.etag);
     }
-    if (answer.status === 200 && target.download !== undefined) answer = withRange(request, answer);
+    if (response.status === 200 && target.download !== undefined) response = withRange(request, response);
   }
-  if (answer.headers !== ofCall.headers) {
-    const headers = { ...answer.headers };
+  if (response.headers !== callResponse.headers) {
+    const headers = { ...response.headers };
     exposeHeaders(headers);
-    answer = { ...answer, headers };
+    response = { ...response, headers };
   }
-  return request.method === "HEAD" ? headAnswer(answer) : answer;
+  return request.method === "HEAD" ? headAnswer(response) : response;
 }
 
 function statusFor(
@@ -60,29 +67,36 @@ function statusFor(
   if (status >= 400 || statuses === undefined) return status;
   const chosen = Number(headers[CHOSEN_STATUS]);
   if (isChoosableStatus(chosen)) return chosen;
-  // After other HTTP methods, `location` may name what they have created.
+  // Redirect only after a `GET` or `HEAD`. After other HTTP methods, `location` may name the resource that the request
+  // has created.
   const redirects = status === 204 && headers.location !== undefined && onlyReads(request);
   return statuses[0] ?? (redirects ? 302 : status);
 }
 
-/** A browser revalidates what it has cached for a URL even if `Vary` does not fit, and would keep the other form. */
-function withVariant(answer: BareAnswer, variant: string): BareAnswer {
-  const { etag } = answer.headers;
-  if (etag === undefined) return answer;
-  return { ...answer, headers: { ...answer.headers, etag: etag.replace(/"?$/, `-${variant}$&`) } };
+/**
+ * Appends a suffix to the `etag`, so that the typed format and plain REST have different tags. A browser revalidates
+ * its cached response for a URL even if `Vary` does not match, and with equal tags it would keep the wrong format.
+ */
+function withEtagSuffix(response: BareAnswer, variant: string): BareAnswer {
+  const { etag } = response.headers;
+  if (etag === undefined) return response;
+  return { ...response, headers: { ...response.headers, etag: etag.replace(/"?$/, `-${variant}$&`) } };
 }
 
-/** Metadata that is not ASCII travels as an encoded word, which no browser follows. */
-function withLocationAsUrl(answer: BareAnswer): BareAnswer {
-  const { location } = answer.headers;
-  if (typeof location !== "string") return answer;
+/**
+ * Rewrites `location` as a percent-encoded URL. Metadata that is not ASCII is sent as a MIME encoded word, which
+ * browsers do not follow.
+ */
+function withLocationAsUrl(response: BareAnswer): BareAnswer {
+  const { location } = response.headers;
+  if (typeof location !== "string") return response;
   const url = decodeValue(location).replace(/[^\x21-\x7e]+/g, encodeURIComponent);
-  return { ...answer, headers: { ...answer.headers, location: url } };
+  return { ...response, headers: { ...response.headers, location: url } };
 }
 
-/** Removes the headers that are meant for this server. */
-function withoutChoices(answer: BareAnswer): BareAnswer {
-  if (!(CHOSEN_STATUS in answer.headers || DOWNLOAD_LENGTH in answer.headers)) return answer;
-  const { [CHOSEN_STATUS]: _status, [DOWNLOAD_LENGTH]: _length, ...headers } = answer.headers;
-  return { ...answer, headers };
+/** Removes the internal headers in which a method passes its chosen status and its download length to this server. */
+function withoutInternalHeaders(response: BareAnswer): BareAnswer {
+  if (!(CHOSEN_STATUS in response.headers || DOWNLOAD_LENGTH in response.headers)) return response;
+  const { [CHOSEN_STATUS]: _status, [DOWNLOAD_LENGTH]: _length, ...headers } = response.headers;
+  return { ...response, headers };
 }

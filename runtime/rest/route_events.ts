@@ -1,5 +1,5 @@
 /**
- * The server-sent events of a route, as the options of its method change them.
+ * Writes the server-sent events of a route according to the options of its method.
  *
  * @module
  */
@@ -14,23 +14,35 @@ import { errorText, ID } from "./errors.ts";
 
 /** What a method declares about its stream. */
 export interface StreamTarget {
-  /** Whether its stream never ends by itself. An `EventSource` then connects again at every door. @default {false} */
+  /**
+   * Whether the stream never ends by itself. An interrupted `EventSource` then reconnects, at every kind of entry
+   * point. @default {false}
+   */
   readonly endless?: boolean | undefined;
-  /** Whether it always responds with server-sent events, as the APIs of language models do. @default {false} */
+  /** Whether the method always responds with server-sent events, as the APIs of language models do. @default {false} */
   readonly serverSentEvents?: boolean | undefined;
-  /** The field of an item that is its id. An `EventSource` then connects again at every door. @default {none} */
+  /**
+   * The field of an item that becomes its event id. If it is set, an interrupted `EventSource` reconnects, at every
+   * kind of entry point. @default {none}
+   */
   readonly resumeBy?: string | undefined;
-  /** Whether its values are tagged JSON, as the browser's client sends it. @default {false} */
+  /** Whether the items are tagged JSON, the format of the browser client. @default {false} */
   readonly tagged?: boolean;
 }
 
-/** Most characters of an encoded id. The id must return in a header, which proxies limit to 8 kB. */
-const LONGEST_ID = 4_096;
-const DONE = utf8(`event: end\nid: ${LAST_EVENT}\ndata: [DONE]\n\n`);
-/** What tagged JSON puts before the text of a bigint or a large number, and before a text that begins with `~`. */
-const TAG = /^~(?:(?=~)|.)/;
+/**
+ * The maximum length of an encoded event id. The client sends the id back in a header, and proxies limit headers to 8
+ * kB.
+ */
+const MAX_EVENT_ID_LENGTH = 4_096;
+const DONE_EVENT = utf8(`event: end\nid: ${LAST_EVENT}\ndata: [DONE]\n\n`);
+/** Matches the prefix that tagged JSON puts before a bigint, a large number, or a string that begins with `~`. */
+const TAG_PREFIX = /^~(?:(?=~)|.)/;
 
-/** Returns server-sent events with the ids and the end that a method declares. */
+/**
+ * Returns the format of server-sent events for a method, with the event ids and the final event that the method
+ * declares.
+ */
 export function eventsFor(target: StreamTarget): StreamFormat {
   const { serverSentEvents, resumeBy } = target;
   const item: StreamFormat["item"] = (json, compressed) => {
@@ -39,19 +51,25 @@ export function eventsFor(target: StreamTarget): StreamFormat {
     return id === undefined ? event : concat([utf8(`id: ${id}\n`), event]);
   };
   const end: StreamFormat["end"] = (ended) =>
-    ended.error === undefined ? DONE : SERVER_SENT_EVENTS.end(ended, errorTextForChat);
+    ended.error === undefined ? DONE_EVENT : SERVER_SENT_EVENTS.end(ended, errorTextForChat);
   return { ...SERVER_SENT_EVENTS, ...resumeBy !== undefined && { item }, ...serverSentEvents && { end } };
 }
 
-/** Whether an `EventSource` connects again at every door, after something else than the handler has ended the stream. */
+/**
+ * Whether an `EventSource` reconnects regardless of the entry point's settings, after something other than the handler
+ * has ended the stream.
+ */
 export function alwaysReconnects({ endless, resumeBy }: StreamTarget): boolean {
   return endless === true || resumeBy !== undefined;
 }
 
-/** As {@link errorText}, with the two members by which the AI SDK recognizes an error. It ignores the names of events. */
+/**
+ * Like {@link errorText}, but adds the two fields by which the AI SDK recognizes an error. The SDK ignores the names of
+ * events.
+ */
 export function errorTextForChat(error: MuonError): string {
   const json = errorText(error);
-  // The text is taken from the JSON, in which it has no secrets.
+  // Take the text from the JSON, because its secrets have been removed there.
   const detail = JSON.stringify(JSON.parse(json).detail);
   return `${json.slice(0, -1)},"type":"error","errorText":${detail}}`;
 }
@@ -64,9 +82,9 @@ export function errorTextForChat(error: MuonError): string {
 function idOf(json: Uint8Array, { resumeBy, tagged }: StreamTarget): string | undefined {
   const value: unknown = json.length === 0 ? undefined : Object(readJson(text(json)))[resumeBy!];
   if (!isEventId(value)) return undefined;
-  const id = encodeEventId(tagged && typeof value === "string" ? value.replace(TAG, "") : value);
-  if (id.length <= LONGEST_ID) return id;
+  const id = encodeEventId(tagged && typeof value === "string" ? value.replace(TAG_PREFIX, "") : value);
+  if (id.length <= MAX_EVENT_ID_LENGTH) return id;
   const detail = `the id in "${resumeBy}" has ${id.length} characters when it is encoded: ` +
-    `at most ${LONGEST_ID} fit into the header Last-Event-ID`;
+    `at most ${MAX_EVENT_ID_LENGTH} fit into the header Last-Event-ID`;
   throw new MuonError("internal", detail, { id: ID });
 }

@@ -1,32 +1,32 @@
 /**
- * Finds the endpoint that serves a method and a path.
+ * Finds the endpoint that serves an HTTP method and a path.
  *
  * @module
  */
 
 import { HTTP_METHODS, type HttpRoute } from "../model/http_route.ts";
 
-/** What serves a request. */
+/** The route that matches a request. */
 export interface RouteMatch<T> {
-  /** What the route was added with. */
+  /** The target with which the route was added to the table. */
   readonly target: T;
   /** The decoded parameters of the path. */
   readonly parameters: Readonly<Record<string, string>>;
 }
 
-/** The routes that begin with the same parts. */
+/** A node of the route tree. It holds the routes that begin with the same path segments. */
 interface Branch<T> {
-  /** Where each fixed part leads. */
+  /** The child node for each literal segment. */
   readonly fixed: Map<string, Branch<T>>;
-  /** Where any other part leads, unless it is empty. */
+  /** The child node for a parameter, which matches any segment that is not empty. */
   parameter: Branch<T> | undefined;
   /** The route that ends here, with the names of its parameters. */
   end: { readonly target: T; readonly names: readonly string[] } | undefined;
 }
 
 /**
- * Routes and their targets. Fixed parts of a path take precedence over parameters: `/users/me` over `/users/:id`. Of two
- * routes that match the same paths, the first takes precedence.
+ * Maps routes to their targets. Literal path segments take precedence over parameters: `/users/me` over `/users/:id`.
+ * Of two routes that match the same paths, the first takes precedence.
  *
  * @example
  * ```ts
@@ -40,14 +40,14 @@ export class RouteTable<T> {
   constructor(routes: Iterable<{ readonly route: HttpRoute; readonly target: T }>) {
     for (const { route: { method, path, parameters }, target } of routes) {
       let branch = branchAt(this.#byMethod, method);
-      for (const part of path.slice(1).split("/")) {
-        branch = part.startsWith(":") ? branch.parameter ??= newBranch() : branchAt(branch.fixed, part);
+      for (const segment of path.slice(1).split("/")) {
+        branch = segment.startsWith(":") ? branch.parameter ??= newBranch() : branchAt(branch.fixed, segment);
       }
       branch.end ??= { target, names: parameters };
     }
   }
 
-  /** Returns what serves a request. `path` has no query. */
+  /** Returns the route that matches a request. `path` must not include the query. */
   match(method: string, path: string): RouteMatch<T> | undefined {
     const root = this.#byMethod.get(method);
     const values: string[] = [];
@@ -55,20 +55,20 @@ export class RouteTable<T> {
     if (end === undefined) return undefined;
     const parameters: Record<string, string> = {};
     for (const name of end.names) {
-      const value = decoded(values.pop()!);
+      const value = decodeSegment(values.pop()!);
       if (value === undefined) return undefined;
       parameters[name] = value;
     }
     return { target: end.target, parameters };
   }
 
-  /** Returns the HTTP methods that a path has. */
+  /** Returns the HTTP methods for which a path has a route. */
   methodsOf(path: string): readonly string[] {
     return HTTP_METHODS.filter((method) => this.match(method, path) !== undefined);
   }
 }
 
-/** Returns a text that is equal for routes that match the same requests: `GET /users/:`. */
+/** Returns a key that is equal for routes that match the same requests: `GET /users/:`. */
 export function routeKey({ method, path }: HttpRoute): string {
   return `${method} ${path.replaceAll(/:\w+/g, ":")}`;
 }
@@ -87,19 +87,20 @@ function search<T>(branch: Branch<T>, path: string, from: number, values: string
   if (from > path.length) return branch.end;
   const slash = path.indexOf("/", from);
   const to = slash < 0 ? path.length : slash;
-  const part = path.slice(from, to);
-  const fixed = branch.fixed.get(part);
-  const byFixed = fixed && search(fixed, path, to + 1, values);
-  if (byFixed !== undefined || branch.parameter === undefined || part === "") return byFixed;
-  const byParameter = search(branch.parameter, path, to + 1, values);
-  if (byParameter !== undefined) values.push(part);
-  return byParameter;
+  const segment = path.slice(from, to);
+  const fixed = branch.fixed.get(segment);
+  const literalMatch = fixed && search(fixed, path, to + 1, values);
+  if (literalMatch !== undefined || branch.parameter === undefined || segment === "") return literalMatch;
+  const parameterMatch = search(branch.parameter, path, to + 1, values);
+  if (parameterMatch !== undefined) values.push(segment);
+  return parameterMatch;
 }
 
-function decoded(text: string): string | undefined {
+function decodeSegment(text: string): string | undefined {
   if (!/[%\x80-\xff]/.test(text)) return text;
   try {
-    // curl sends letters outside of ASCII as they are, and each of their bytes arrives as a character.
+    // Percent-encode raw bytes first: curl sends non-ASCII characters unescaped, and each of their bytes arrives as one
+    // character.
     return decodeURIComponent(text.replace(/[\x80-\xff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`));
   } catch {
     return undefined;

@@ -1,5 +1,6 @@
 /**
- * The door of a public port and of the edge without `web`. It serves only the routes that methods declare with `http`.
+ * The entry point of a public port or of the edge when the option `web` is not set. It serves only the routes that
+ * methods declare with `http`.
  *
  * @module
  */
@@ -33,13 +34,13 @@ import {
 } from "./front_door.ts";
 
 /** The longest delay of a timer, in ms. */
-const LONGEST = 2 ** 31;
+const MAX_TIMER_DELAY = 2 ** 31;
 
 /** Options of {@link serviceRoutes}. */
 export interface ServiceRoutesOptions extends CorsOptions {
   /** Clock for timeouts. */
   readonly clock: Clock;
-  /** Log. */
+  /** The logger for warnings about routes and downloads. */
   readonly log: Logger;
   /** Limits of this process. */
   readonly limits: Limits;
@@ -47,13 +48,13 @@ export interface ServiceRoutesOptions extends CorsOptions {
   readonly accept: CallHandler;
   /** Whether only this machine can reach the port. Requests for foreign host names are then refused. */
   readonly local: boolean;
-  /** Whether an `EventSource` connects again after muon has ended its stream. @default {false} */
+  /** Whether an `EventSource` reconnects after muon has ended its stream. @default {false} */
   readonly reconnectStreams?: boolean | undefined;
 }
 
-/** Serves declared routes. */
+/** The protocol that serves the routes which methods declare. */
 export interface DeclaredRoutes extends ServedProtocol {
-  /** Responds with 405 to the other HTTP methods of their paths. */
+  /** A protocol that responds with 405 if a request has the path of a route, but another HTTP method. */
   readonly otherMethods: Protocol;
 }
 
@@ -68,7 +69,7 @@ export interface DeclaredRoutes extends ServedProtocol {
  */
 export function serviceRoutes(
   services: readonly ServiceDefinition[],
-  { clock, log, limits, accept, local, reconnectStreams, ...pages }: ServiceRoutesOptions,
+  { clock, log, limits, accept, local, reconnectStreams, ...corsOptions }: ServiceRoutesOptions,
 ): DeclaredRoutes {
   const routes = new Map<string, { readonly route: HttpRoute; readonly target: RestTarget }>();
   for (const { name: service, endpoints, edition } of services) {
@@ -78,11 +79,11 @@ export function serviceRoutes(
       if (http === undefined) continue;
       const route = parseHttpRoute(http);
       const key = routeKey(route);
-      const other = routes.get(key)?.target;
-      if (other !== undefined) {
+      const existingTarget = routes.get(key)?.target;
+      if (existingTarget !== undefined) {
         log.warn("two methods have the same http route; the first serves it", {
           http,
-          first: `${other.service} ${other.endpoint}`,
+          first: `${existingTarget.service} ${existingTarget.endpoint}`,
           second: `${service} ${endpoint}`,
         });
       }
@@ -90,19 +91,22 @@ export function serviceRoutes(
       const target = {
         service,
         endpoint,
-        // Only for routes that are used: an isolate would otherwise convert every schema for its first request.
+        // Convert the schema only when the route is used. Otherwise an edge isolate would convert every schema for its
+        // first request.
         get input(): RestTarget["input"] {
           return inputSchema ??= jsonSchema(input, "input").schema;
         },
         ...routeOptions(metadata),
         ...routeRows({ edition }),
         download: metadata[HTTP_DOWNLOAD] === "true" ? jsonSchema(output, "output").schema : undefined,
-        // It would end a stream, for which it only limits the first item.
-        timeout: (kind ?? "unary") === "unary" && metadata[HTTP_DOWNLOAD] !== "true" && timeout < LONGEST
-          ? Math.ceil(timeout)
-          : undefined,
+        // Use the method's timeout only for unary calls. For a stream it should limit only the wait for the first item,
+        // but here it would end the whole stream.
+        timeout:
+          (kind ?? "unary") === "unary" && metadata[HTTP_DOWNLOAD] !== "true" && timeout < MAX_TIMER_DELAY
+            ? Math.ceil(timeout)
+            : undefined,
       };
-      if (other === undefined) routes.set(key, { route, target });
+      if (existingTarget === undefined) routes.set(key, { route, target });
     }
   }
   const table = new RouteTable(routes.values());
@@ -113,31 +117,32 @@ export function serviceRoutes(
     reconnectStreams,
     checkDownload: warningOfPages(log),
   });
-  const cors = new Cors({ ...pages, methods: HTTP_METHODS.join(", ") });
-  // A host first asks whether a request matches, and then passes the same request on.
-  let last: {
+  const cors = new Cors({ ...corsOptions, methods: HTTP_METHODS.join(", ") });
+  // Cache the last match, because a host first asks whether a request matches, and then passes the same request in to
+  // be served.
+  let lastMatch: {
     readonly method: string;
     readonly path: string;
     readonly found: RouteMatch<RestTarget> | undefined;
   } | undefined;
   const match = (method: string, path: string): RouteMatch<RestTarget> | undefined => {
-    if (last?.path !== path || last.method !== method) {
-      last = { method, path, found: table.match(method, path) };
+    if (lastMatch?.path !== path || lastMatch.method !== method) {
+      lastMatch = { method, path, found: table.match(method, path) };
     }
-    return last.found;
+    return lastMatch.found;
   };
   const policy = {
     id: ID,
     cors,
-    hosts: local ? hostsOf(cors, pages.origins) : undefined,
+    hosts: local ? hostsOf(cors, corsOptions.origins) : undefined,
     hasOnlyRoutes: true,
   };
-  const answer = (request: BareRequest, peer: Peer): Answer => {
+  const respond = (request: BareRequest, peer: Peer): Answer => {
     const route = match(routeMethod(request.method, (name) => request.headers.get(name)), pathOf(request));
-    const visit = checkHostAndOrigin(request, policy, { arrival: { peer }, target: route?.target });
-    if ("status" in visit) return visit;
-    const { path, page, headers } = visit;
-    if (route === undefined) return wrongMethod(visit, table.methodsOf(path), ID);
+    const admitted = checkHostAndOrigin(request, policy, { arrival: { peer }, target: route?.target });
+    if ("status" in admitted) return admitted;
+    const { path, page, headers } = admitted;
+    if (route === undefined) return wrongMethod(admitted, table.methodsOf(path), ID);
     const response = server.answer(requestWithCookieToken(request, page), { peer, match: route, headers });
     return reconnectStreams || alwaysReconnects(route.target)
       ? withRetryForEventSource(response, request, route.target)
@@ -145,33 +150,36 @@ export function serviceRoutes(
   };
   const isForMethods = (head: RequestHead): boolean =>
     head.header(ROUTES_ONLY) === null && !asksForSocket(head);
-  const fetch: Protocol["fetch"] = async (request, peer) => responseOf(await answer(request, peer));
+  const fetch: Protocol["fetch"] = async (request, peer) => responseOf(await respond(request, peer));
   return {
     name: "rest",
     matches: (head) =>
       isForMethods(head) &&
       match(routeMethod(head.method, (name) => head.header(name)), withoutQuery(head.path)) !== undefined,
     fetch,
-    answer,
+    answer: respond,
     drain: (signal) => server.drain(signal),
     otherMethods: {
       name: "rest",
       matches: (head) => isForMethods(head) && table.methodsOf(withoutQuery(head.path)).length > 0,
       fetch,
-      answer,
+      answer: respond,
     },
   };
 }
 
-/** This door has no setting for its names, so the hosts of the allowed origins count as names. */
+/**
+ * Returns the host names that the entry point accepts. It has no setting for them, so the hosts of the allowed origins
+ * count as its names.
+ */
 function hostsOf(cors: Cors, origins: readonly string[]): DoorPolicy["hosts"] {
   if (origins.includes("*")) return undefined;
-  const named = new Cors({
+  const originHosts = new Cors({
     origins: [],
     hosts: origins.flatMap((origin): string | string[] => URL.parse(origin)?.hostname || []),
   });
   return {
     setting: "--server_cors https://NAME",
-    has: (host) => cors.isOwnHost(host) || named.isOwnHost(host),
+    has: (host) => cors.isOwnHost(host) || originHosts.isOwnHost(host),
   };
 }

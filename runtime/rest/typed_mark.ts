@@ -9,24 +9,24 @@ import type { BareAnswer } from "../system/host.ts";
 import type { AnswerForm } from "../transport/http/response_form.ts";
 import { concat, utf8 } from "../util/bytes.ts";
 
-/** Marks the response of a call, if it is a single value. */
-export function withTypedMark(answer: BareAnswer): BareAnswer {
-  const { status, headers, body } = answer;
-  if (status !== 200 || headers["content-type"] !== "application/json") return answer;
-  if (typeof body === "string") return { ...answer, body: TYPED_OUTPUT_MARK + body };
-  return body instanceof Uint8Array ? { ...answer, body: marked(body) } : answer;
+/** Prefixes the body of a response with the mark, if the body is a single JSON value. */
+export function withTypedMark(response: BareAnswer): BareAnswer {
+  const { status, headers, body } = response;
+  if (status !== 200 || headers["content-type"] !== "application/json") return response;
+  if (typeof body === "string") return { ...response, body: TYPED_OUTPUT_MARK + body };
+  return body instanceof Uint8Array ? { ...response, body: prependMark(body) } : response;
 }
 
-/** Returns a form that marks each item of a stream. */
-export function markingItems(form: AnswerForm): AnswerForm {
-  const { stream } = form;
-  if (stream === undefined) return form;
+/** Returns a response format that prefixes each item of a stream with the mark. */
+export function markingItems(format: AnswerForm): AnswerForm {
+  const { stream } = format;
+  if (stream === undefined) return format;
   return {
-    ...form,
-    stream: { ...stream, item: (body, compressed) => stream.item(marked(body), compressed) },
+    ...format,
+    stream: { ...stream, item: (body, compressed) => stream.item(prependMark(body), compressed) },
   };
 }
 
-function marked(json: Uint8Array): Uint8Array {
+function prependMark(json: Uint8Array): Uint8Array {
   return concat([utf8(TYPED_OUTPUT_MARK), json]);
 }

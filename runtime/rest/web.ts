@@ -1,6 +1,6 @@
 /**
- * What a service and the edge know of the option `web`. The value brings the code of its door along, so that a program
- * without `web` neither loads nor bundles that code.
+ * The interface through which a service and the edge use the option `web`. The option's value contains the code of its
+ * entry point, so that a program without `web` neither loads nor bundles that code.
  *
  * @module
  */
@@ -19,30 +19,36 @@ import type { ServedProtocol } from "../transport/transport.ts";
 import type { Arrival } from "./front_door.ts";
 import type { ServiceRoutesOptions } from "./service_routes.ts";
 
-/** The key of the function with which a {@link Web} opens its door. */
+/** The key of the function with which a {@link Web} creates its entry point. */
 export const OPEN_DOOR: unique symbol = Symbol.for("muon.web.open");
 
-/** The settings of a site, for any door. `defineWeb` of `@muon/muon/web` creates them. */
+/**
+ * The settings of a site, for any entry point: a public port, a gateway or the edge. `defineWeb` of `@muon/muon/web`
+ * creates them.
+ */
 export interface Web {
-  /** Opens a door for the services of this process. */
+  /** Creates an entry point for the services of this process. */
   [OPEN_DOOR](services: readonly ServiceDefinition[], options: LocalDoorOptions): LocalDoor;
 }
 
-/** What a process gives to the door of its services. */
+/** The options with which a process creates the HTTP entry point for its services. */
 export interface LocalDoorOptions extends Omit<ServiceRoutesOptions, "local"> {
-  /** Aborted when the service stops. @default {it never stops} */
+  /** Aborted when the service stops. @default {the service never stops} */
   readonly stopping?: AbortSignal;
   /** Records the requests, under `muon dev`. @default {nothing is recorded} */
   readonly requests?: RequestRecorder | undefined;
-  /** The interceptors of the whole process, whose guards the door describes. @default {none} */
+  /**
+   * The interceptors of the whole process. The entry point includes their guards when it describes the methods.
+   * @default {none}
+   */
   readonly interceptors?: readonly Interceptor[] | undefined;
 }
 
-/** What the context of a Hono route needs of its process. */
+/** The dependencies that the context of a Hono route gets from its process. */
 export interface RouteProcess {
   /** Makes calls, publishes events and opens resources. */
   readonly outgoing: Outgoing;
-  /** Has the clock, and the random numbers for traces. */
+  /** Provides the clock, and the random numbers for traces. */
   readonly system: System;
   /** The log of the process. */
   readonly log: Logger;
@@ -54,23 +60,23 @@ export interface RouteProcess {
   readonly hasMeshPerRequest?: boolean;
 }
 
-/** What a door gets in a process that can stop. */
+/** The options of an entry point in a process that can be stopped. */
 export interface SiteDoorOptions extends LocalDoorOptions {
-  /** Returns the process for `contextOf`. @default {routes get no context} */
+  /** Returns the dependencies that `contextOf` needs from the process. @default {routes get no context} */
   readonly process?: () => RouteProcess;
-  /** Lets the stop wait for work, which never rejects. @default {each request brings such a function} */
+  /** Makes the shutdown wait for a promise, which must never reject. @default {each request brings such a function} */
   readonly waitUntil?: (work: Promise<unknown>) => void;
-  /** The server that the platform requires. @default {the site chooses} */
+  /** The kind of HTTP server that the platform requires. @default {the site chooses} */
   readonly server?: "native";
   /** Counts the responses. @default {they are not counted} */
   readonly stats?: SiteStats | undefined;
-  /** Returns whether the process is ready, for `/readyz` at its port. @default {that path is not served} */
+  /** Returns whether the process is ready, for `/readyz` at its port. @default {`/readyz` is not served} */
   readonly isReady?: (() => boolean) | undefined;
 }
 
-/** What the edge knows about a request. */
+/** The context of a request on the edge. */
 export interface EdgeArrival extends Arrival {
-  /** Variables and bindings. @default {none} */
+  /** The platform's environment variables and bindings. @default {none} */
   readonly environment?: Readonly<Record<string, unknown>> | undefined;
   /** Keeps the isolate alive until a promise is settled. @default {the process stays} */
   readonly waitUntil?: (promise: Promise<unknown>) => void;
@@ -88,17 +94,17 @@ export type Upgrade = (
   },
 ) => Response;
 
-/** The door of a {@link Web} in front of the services of one process. */
+/** The HTTP entry point that a {@link Web} creates for the services of one process. */
 export interface LocalDoor extends ServedProtocol {
-  /** All that the door serves, as `GET /orders/:id`. */
+  /** All routes that the entry point serves, in the format `GET /orders/:id`. */
   readonly paths: readonly string[];
-  /** Whether a route of a method or of the application has a path. */
+  /** Whether a route of a method or of the Hono application has this path. */
   declares(path: string): boolean;
   /** Responds to a request on the edge. */
   respond(request: Request, arrival: EdgeArrival): Promise<Response>;
 }
 
-/** A door as `defineWeb` opens it. */
+/** The entry point that the result of `defineWeb` creates. */
 export type SiteDoor = SiteProtocol & LocalDoor;
 
 /** @throws {TypeError} If the option `web` is set, and does not come from `defineWeb`. */

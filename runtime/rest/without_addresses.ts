@@ -1,5 +1,5 @@
 /**
- * Keeps the addresses of a service's servers from callers outside of the mesh.
+ * Hides the addresses of the servers that a service depends on from callers outside of the mesh.
  *
  * @module
  */
@@ -9,8 +9,8 @@ import { errorReason, type MuonError } from "../model/errors.ts";
 import { ownError } from "../model/own_errors.ts";
 
 /**
- * Replaces the error of one of muon's parts, such as a store or a broker, whose text may have an address. Without `web`,
- * a public port and the edge take only this step of `errorForOutside`.
+ * Replaces the error of a muon component, such as a store or a broker, with a generic error, because its text may
+ * contain an address. Without `web`, a public port and the edge apply only this step of `errorForOutside`.
  */
 export function withoutAddresses(error: MuonError, service: string): MuonError {
   const { id, status, code } = error;

@@ -1,6 +1,7 @@
 /**
- * Tells the request of a typed call from other requests that have its header `muon-call`. A proxy copies all headers to its
- * login check, and so may a middleware. Such a request is plain REST.
+ * Distinguishes the request of a typed call from other requests that carry a copy of its `muon-call` header. A proxy
+ * copies all headers into its login check, and a middleware may do the same. A request with a copied header is plain
+ * REST.
  *
  * @module
  */
@@ -9,15 +10,15 @@ import type { BareRequest } from "../system/host.ts";
 import { pathOfUrl, withoutQuery } from "../system/request_path.ts";
 
 const PARAMETER = /(?<=\/):\w+/g;
-/** What a proxy may take for the end of a part, once it has decoded a path. */
+/** Matches the characters that a proxy may treat as the end of a path segment, once it has decoded the path. */
 const SEPARATOR = /[/\\?#;]/;
-/** An escape, also one that is escaped again. */
+/** Matches a percent escape, even if it was escaped several times. */
 const ESCAPE = /%(?:25)*([\da-f]{2})/gi;
-/** What the browser's client puts before a date or a bigint, and before a text that begins with `~`. */
-const TAG = /^~[a-z]?/;
+/** Matches the prefix that the browser client puts before a date, a bigint, or a string that begins with `~`. */
+const TAG_PREFIX = /^~[a-z]?/;
 
 /**
- * Whether a request has the HTTP method and the path for which the client has written a header `muon-call`.
+ * Whether a request has the HTTP method and the path for which the client wrote its `muon-call` header.
  *
  * @param prefix The path below which the routes are served. Without it, any path may come before the route's own.
  */
@@ -26,48 +27,60 @@ export function isWrittenFor(
   request: Pick<BareRequest, "method" | "url" | "path">,
   prefix?: string,
 ): boolean {
-  const note = new URLSearchParams(header);
-  const [method, pattern = ""] = (note.get("http") || `POST /${note.get("service")}/${note.get("method")}`)
-    .split(" ");
+  const callParameters = new URLSearchParams(header);
+  const [method, pattern = ""] =
+    (callParameters.get("http") || `POST /${callParameters.get("service")}/${callParameters.get("method")}`)
+      .split(" ");
   if (method !== (request.method === "HEAD" ? "GET" : request.method)) return false;
-  // Such a body is no plain JSON.
-  if (note.get("tags") === "*" && request.method !== "GET") return true;
+  // Treat the request as a typed call whatever its path, because a body that is tagged throughout (`tags=*`) is not
+  // plain JSON.
+  if (callParameters.get("tags") === "*" && request.method !== "GET") return true;
   const route = (prefix ?? "") + pattern;
-  const values = valuesIn(route, note.get("fields"));
-  // The door refuses a typed call whose header cannot be read.
+  const values = parameterValuesOf(route, callParameters.get("fields"));
+  // Treat an unreadable header as a typed call, so that the entry point refuses the request.
   if (values === undefined) return true;
-  const isPlain = !values.some((value) => SEPARATOR.test(decoded(value)) || /^\.\.?$/.test(decoded(value)));
-  const written = partsOf(route.replace(PARAMETER, () => values.shift() ?? ""));
-  const sent = partsOf(withoutQuery(request.path ?? pathOfUrl(request.url)));
-  if (!isPlain) {
-    // A proxy may resolve the slashes and dots of a value, which must not lead the call to another method. It adds no part.
-    const known = new Set(written);
-    return prefix === undefined || sent.every((part) => known.has(part));
+  const hasOnlySimpleValues = !values.some((value) =>
+    SEPARATOR.test(percentDecode(value)) || /^\.\.?$/.test(percentDecode(value))
+  );
+  const writtenSegments = segmentsOf(route.replace(PARAMETER, () => values.shift() ?? ""));
+  const sentSegments = segmentsOf(withoutQuery(request.path ?? pathOfUrl(request.url)));
+  if (!hasOnlySimpleValues) {
+    // A proxy may resolve the slashes and dots in a parameter's value, and the changed path must not reach another
+    // method as plain REST. Resolving never adds a segment, so accept any path that consists of the written segments.
+    const writtenSet = new Set(writtenSegments);
+    return prefix === undefined || sentSegments.every((part) => writtenSet.has(part));
   }
-  if (sent.join("/") === written.join("/")) return true;
-  // A client with a wrong URL must not change data at another route. A login check such as `/auth/me` only reads.
-  const own = written.slice(partsOf(prefix ?? "").length);
-  const mayBeMoved = prefix === undefined || method !== "GET" && own.length > 0;
-  return mayBeMoved && sent.slice(sent.length - own.length).join("/") === own.join("/");
+  if (sentSegments.join("/") === writtenSegments.join("/")) return true;
+  // Also accept a path that only ends with the route, so that a client with a wrong base URL cannot change data at
+  // another route. If the prefix is known, a `GET` is exempt, because it may be a login check such as `/auth/me`, which
+  // only reads.
+  const routeSegments = writtenSegments.slice(segmentsOf(prefix ?? "").length);
+  const mayHaveOtherPrefix = prefix === undefined || method !== "GET" && routeSegments.length > 0;
+  return mayHaveOtherPrefix &&
+    sentSegments.slice(sentSegments.length - routeSegments.length).join("/") === routeSegments.join("/");
 }
 
-/** Returns the values of a route's parameters as its path has them; `undefined` if the header lacks one. */
-function valuesIn(route: string, fields: string | null): string[] | undefined {
+/** Returns the values of a route's parameters, encoded as in the path; `undefined` if the header lacks a value. */
+function parameterValuesOf(route: string, fields: string | null): string[] | undefined {
   try {
     const values = JSON.parse(fields ?? "{}");
-    // No route has a parameter twice, and a header that repeats one could stand for a huge path.
+    // Use each parameter name only once. No real route repeats a parameter, and a header that repeats one could expand
+    // to a huge path.
     const names = new Set(route.match(PARAMETER));
-    return Array.from(names, (name) => encodeURIComponent(values[name.slice(1)].toString().replace(TAG, "")));
+    return Array.from(
+      names,
+      (name) => encodeURIComponent(values[name.slice(1)].toString().replace(TAG_PREFIX, "")),
+    );
   } catch {
     return undefined;
   }
 }
 
-function partsOf(path: string): readonly string[] {
-  return decoded(path).split(SEPARATOR).filter((part) => part !== "");
+function segmentsOf(path: string): readonly string[] {
+  return percentDecode(path).split(SEPARATOR).filter((part) => part !== "");
 }
 
-/** Returns a text with one character for each byte. */
-function decoded(text: string): string {
+/** Decodes the percent escapes of a text, into one character for each byte. */
+function percentDecode(text: string): string {
   return text.replace(ESCAPE, (_, byte: string) => String.fromCharCode(Number.parseInt(byte, 16)));
 }
