@@ -1,5 +1,5 @@
 /**
- * Compares the accounts of callers. Unlike `authorize.ts`, this file also loads on the edge.
+ * Compares the accounts of callers. Unlike `authorize.ts`, this file can also be loaded on the edge.
  *
  * @module
  */
@@ -9,10 +9,13 @@ import type { Account } from "../routing/handler.ts";
 
 export type { Account };
 
-/** A caller without credentials, where that is allowed. Compare by identity. */
+/** The account of a caller without credentials, where such callers are allowed. Compare it by identity (`===`). */
 export const ANONYMOUS: Account = { name: "" };
 
-/** @throws {MuonError} `unauthenticated` if the credentials of an open call now belong to another account, or to none. */
+/**
+ * @throws {MuonError} `unauthenticated` if the credentials of an open call no longer belong to the account that was
+ *   admitted.
+ */
 export function checkSameAccount(admitted: Account, current: Account): void {
   if (current.name === admitted.name) return;
   throw new MuonError("unauthenticated", `the caller is no longer ${admitted.name}`, { id: "muon.api" });

@@ -1,5 +1,6 @@
 /**
- * Decides whether the gateway lets a request in: who sends it, what they may call, and how often.
+ * Decides whether the gateway admits a request: it identifies the caller, and checks the caller's permission and rate
+ * limit.
  *
  * @module
  */
@@ -19,13 +20,16 @@ import { withPublicMethods } from "./public_methods.ts";
 import { parseRate } from "./rate_limit.ts";
 import { rememberHeaders } from "./sent_headers.ts";
 
-/** Who may call a gateway. */
+/** The options that decide who may call a gateway, and how often. */
 export interface AdmissionOptions {
-  /** Finds out who calls. @default {everyone may call} */
+  /** Identifies the caller of a request, and checks its permission. @default {everyone may call} */
   readonly authorize?: Authorize | undefined;
-  /** Requests that each client may send, such as `50/s`. A client is an account, else an address. @default {no limit} */
+  /**
+   * The rate at which each client may send requests, such as `50/s`. A client is identified by its account, or by its
+   * address if it has no account. @default {no limit}
+   */
   readonly rate?: string | undefined;
-  /** Number of proxies in front, whose `X-Forwarded-For` is trusted. @default {0} */
+  /** The number of proxies in front of the gateway whose `X-Forwarded-For` entries are trusted. @default {0} */
   readonly trustedProxies?: number;
 }
 
@@ -34,71 +38,86 @@ interface WithHeaders {
   readonly headers: Pick<BareRequest["headers"], "get">;
 }
 
-/** The headers in which a proxy says who the client is. */
+/** The headers in which a proxy reports the client's address. */
 export const PROXY_HEADERS: readonly string[] = ["forwarded", "x-forwarded-for", "x-real-ip"];
 
-/** Checks the requests of a gateway. */
+/** Checks the caller, the permission and the rate limit of each request to a gateway. */
 export class Admission {
   readonly #authorize: Authorize | undefined;
   readonly #rate: RateLimit | undefined;
   readonly #trustedProxies: number;
-  /** Headers in which only a proxy can say who the client is. */
-  readonly #untrusted: readonly string[];
+  /** The proxy headers that are dropped from requests. Without a trusted proxy, the client itself could have set them. */
+  readonly #untrustedHeaders: readonly string[];
   readonly #log: Logger | undefined;
-  #hasHinted = false;
+  #hasWarnedOfTickets = false;
 
-  /** @throws {CommandError} If `rate` is wrong. */
+  /** @throws {CommandError} If `rate` is not a valid rate. */
   constructor({ authorize, rate, trustedProxies = 0 }: AdmissionOptions, clock: Clock, log?: Logger) {
     this.#log = log;
     this.#authorize = authorize && withPublicMethods(authorize);
     this.#rate = rate === undefined ? undefined : new RateLimit(parseRate(rate), { clock, id: "muon.api" });
     this.#trustedProxies = trustedProxies;
-    this.#untrusted = trustedProxies > 0 ? [] : PROXY_HEADERS;
+    this.#untrustedHeaders = trustedProxies > 0 ? [] : PROXY_HEADERS;
   }
 
   /**
-   * Returns which headers a request passes on, without a promise if nothing has to be awaited.
+   * Checks a request, and returns its caller and the changes to its metadata. The result is a promise only if something
+   * has to be awaited.
    *
-   * @throws {MuonError} If the caller is not known, may not call this, or has sent too many requests.
+   * @throws {MuonError} If the caller is unknown, may not call this method, or has sent too many requests.
    */
   admit(request: WithHeaders, peer: Peer, called: Called): Passed | Promise<Passed> {
     const address = this.#addressOf(request, peer);
     const authorize = this.#authorize;
-    if (authorize === undefined) return this.#pass(address);
-    const failed = (error: unknown): never => {
-      // Who guesses keys is limited by address.
+    if (authorize === undefined) return this.#accept(address);
+    const countAndRethrow = (error: unknown): never => {
+      // Count a refused request against the rate limit of its address, to slow down the guessing of keys.
       this.#rate?.take(networkOf(address));
       throw error;
     };
     const { record: { name: service }, method: { name, metadata } } = called;
     const method = metadata.member ?? name;
-    const { first, again } = rememberHeaders((name) => request.headers.get(name));
-    let hasPassedAgain = false;
-    const pass = (admitted: Account): Passed =>
-      this.#pass(address, admitted, async () => {
+    const { first: readHeader, again: readRememberedHeader } = rememberHeaders((name) =>
+      request.headers.get(name)
+    );
+    let hasPassedRecheck = false;
+    const accept = (admitted: Account): Passed =>
+      this.#accept(address, admitted, async () => {
         try {
-          const current = await authorize({ header: again, address, service, method, admitted }, called);
+          const current = await authorize({
+            header: readRememberedHeader,
+            address,
+            service,
+            method,
+            admitted,
+          }, called);
           checkSameAccount(admitted, current);
-          hasPassedAgain = true;
+          hasPassedRecheck = true;
         } catch (error) {
-          if (!hasPassedAgain) this.#hintAtTickets(error, { service, method });
+          if (!hasPassedRecheck) this.#warnOfSingleUseTickets(error, { service, method });
           throw error;
         }
       });
     let account: Account | Promise<Account>;
     try {
-      account = authorize({ header: first, address, service, method }, called);
+      account = authorize({ header: readHeader, address, service, method }, called);
     } catch (error) {
-      return failed(error);
+      return countAndRethrow(error);
     }
-    return isPromise(account) ? account.then(pass, failed) : pass(account);
+    return isPromise(account) ? account.then(accept, countAndRethrow) : accept(account);
   }
 
-  /** A ticket that works once ends every stream after 4 s, and only the client would see an error. */
-  #hintAtTickets(error: unknown, called: { readonly service: string; readonly method: string }): void {
+  /**
+   * Warns once if `authorize` refuses an open stream at its first repeated check. The likely cause is a single-use
+   * ticket, which ends every stream after 4 s. Without the warning, only the client would see an error.
+   */
+  #warnOfSingleUseTickets(
+    error: unknown,
+    called: { readonly service: string; readonly method: string },
+  ): void {
     const { status } = MuonError.from(error);
-    if (this.#hasHinted || status !== "unauthenticated" && status !== "permission_denied") return;
-    this.#hasHinted = true;
+    if (this.#hasWarnedOfTickets || status !== "unauthenticated" && status !== "permission_denied") return;
+    this.#hasWarnedOfTickets = true;
     this.#log?.warn(
       "authorize has refused an open stream at its first repeated check. If a ticket works only once, accept the " +
         "repeated checks: a function gets request.admitted, and a service gets the metadata muon-recheck",
@@ -106,12 +125,12 @@ export class Admission {
     );
   }
 
-  #pass(address: string, caller?: Account, recheck?: Recheck): Passed {
+  #accept(address: string, caller?: Account, recheck?: Recheck): Passed {
     const account = caller === ANONYMOUS ? undefined : caller;
     this.#rate?.take(account === undefined ? networkOf(address) : `account ${account.name}`);
     return {
       address,
-      without: [...this.#untrusted, ...account?.secrets ?? []],
+      without: [...this.#untrustedHeaders, ...account?.secrets ?? []],
       added: {
         ...account && { ...account.metadata, "muon-account": account.name },
         ...address !== "" && { "muon-client-address": address },
@@ -121,7 +140,7 @@ export class Admission {
     };
   }
 
-  /** The address of the client, as the outermost trusted proxy saw it. */
+  /** Returns the address of the client: the address that the outermost trusted proxy saw, or otherwise the peer's. */
   #addressOf({ headers }: WithHeaders, { address }: Peer): string {
     return forwardedAddress(headers, this.#trustedProxies) ?? ipOf(address) ?? address.replace(/:\d+$/, "");
   }

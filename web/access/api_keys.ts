@@ -1,5 +1,5 @@
 /**
- * The file of API keys: a line for each key, as `NAME SHA256 PATTERNS scopes=SCOPES`.
+ * Reads the file of API keys. It has one line for each key: `NAME SHA256 PATTERNS scopes=SCOPES`.
  *
  * @module
  */
@@ -15,30 +15,31 @@ import { methodPatterns } from "../routing/exposure.ts";
 import { fileReason } from "../../runtime/system/file_error.ts";
 import { toHex } from "../../runtime/util/bytes.ts";
 
-/** What the file says about a key. */
+/** The entry of an API key in the key file. */
 export interface ApiKey {
-  /** Name of its account. */
+  /** The name of the key's account. */
   readonly name: string;
-  /** Its scopes, for rules. */
+  /** The key's scopes, which access rules can refer to. */
   readonly scopes: readonly string[];
-  /** What it may call, as written. */
+  /** The patterns of the methods that the key may call, as they are written in the file. */
   readonly patterns: readonly string[];
-  /** Whether it may call a method. */
+  /** Returns whether the key may call a method. */
   readonly allows: ReturnType<typeof methodPatterns>;
 }
 
-/** Returns what the file says about a key now; `undefined` if it is not listed. */
+/** Returns the current entry of a key in the key file; `undefined` if the key is not listed. */
 export type FindKey = (key: string) => Promise<ApiKey | undefined>;
 
-/** How long keys are used before their file is read again, in ms. */
+/** How long the keys are cached before their file is read again, in ms. */
 const KEYS_TTL = 1_000;
 const KEY_LINE =
   /^(\S+)\s+([\da-f]{64})(?:\s+(?!scopes=|#)(?:'([^']*)'|"([^"]*)"|(\S+)))?(?:\s+scopes=([^\s'"]+))?(?:\s+#.*)?$/i;
 
 /**
- * Reads a file of keys, and reads it again when it is used after a second.
+ * Reads a key file, and returns a function that looks up a key. A lookup reads the file again if the last read was more
+ * than a second ago.
  *
- * @throws {OptionError} If it cannot be read, or a line is wrong.
+ * @throws {OptionError} If the file cannot be read, or has an invalid line.
  */
 export async function openKeys(
   path: string,
@@ -53,7 +54,8 @@ export async function openKeys(
   let keys = parseKeys(text, { path, log }, (error) => {
     throw error;
   });
-  // A mistake in the file must not keep a revoked key valid.
+  // On a reload, skip invalid lines, and refuse all keys if the file is unreadable. Keeping the old keys would let a
+  // mistake in the file keep a revoked key valid.
   const reload = async () => {
     const latest = await readText(path).catch(({ code }: NodeJS.ErrnoException): undefined => {
       if (text !== undefined) log.error("cannot read the API keys; all keys are refused", { path, code });
@@ -83,28 +85,31 @@ export async function openKeys(
   };
 }
 
-/** A comment in an unknown encoding is no reason to refuse all keys. */
+/**
+ * Reads the file and tolerates invalid bytes, so that a comment in an unknown encoding does not cause all keys to be
+ * refused.
+ */
 async function readText(path: string): Promise<string> {
   return looseFileText(await readFile(path));
 }
 
-/** Returns the keys by their hash. It skips a wrong line, after passing its error to `wrong`. */
+/** Returns the keys by their hash. An invalid line is skipped, after its error has been passed to `onInvalidLine`. */
 function parseKeys(
   text: string,
   { path, log }: { readonly path: string; readonly log: Logger },
-  wrong: (error: Error) => void,
+  onInvalidLine: (error: Error) => void,
 ): ReadonlyMap<string, ApiKey> {
   const keys = new Map<string, ApiKey>();
   const firstLines = new Map<string, number>();
-  for (const [at, line] of text.split("\n").map((one) => one.trim()).entries()) {
+  for (const [at, line] of text.split("\n").map((rawLine) => rawLine.trim()).entries()) {
     if (line === "" || line.startsWith("#")) continue;
-    const [, name, digits = "", single, double, bare, scopes] = KEY_LINE.exec(line) ?? [];
-    const patterns = single ?? double ?? bare ?? "*";
+    const [, name, digits = "", singleQuoted, doubleQuoted, unquoted, scopes] = KEY_LINE.exec(line) ?? [];
+    const patterns = singleQuoted ?? doubleQuoted ?? unquoted ?? "*";
     const hash = digits.toLowerCase();
     const firstLine = firstLines.get(hash);
     if (firstLine === undefined) firstLines.set(hash, at + 1);
     try {
-      // sha256sum prints "-" after the hash.
+      // Refuse "-" as a pattern: sha256sum prints it after the hash, so it was probably pasted by mistake.
       if (name === undefined || patterns === "-") {
         throw new OptionError(
           `Line ${at + 1} of ${path} must have a name, the SHA-256 of a key, and what it may call`,
@@ -122,7 +127,7 @@ function parseKeys(
       if (first === undefined) continue;
       keys.set(hash, { ...first, allows: (...called) => first.allows(...called) && allows(...called) });
     } catch (error) {
-      wrong(error as Error);
+      onInvalidLine(error as Error);
     }
   }
   return keys;
@@ -133,15 +138,15 @@ function changesBetween(
   before: ReadonlyMap<string, ApiKey>,
   after: ReadonlyMap<string, ApiKey>,
 ): Readonly<Record<"added" | "removed" | "changed", string>> {
-  const [gone, come] = [namesOnlyIn(before, after), namesOnlyIn(after, before)];
+  const [onlyBefore, onlyAfter] = [namesOnlyIn(before, after), namesOnlyIn(after, before)];
   return {
-    added: come.filter((name) => !gone.includes(name)).join(", "),
-    removed: gone.filter((name) => !come.includes(name)).join(", "),
-    changed: come.filter((name) => gone.includes(name)).join(", "),
+    added: onlyAfter.filter((name) => !onlyBefore.includes(name)).join(", "),
+    removed: onlyBefore.filter((name) => !onlyAfter.includes(name)).join(", "),
+    changed: onlyAfter.filter((name) => onlyBefore.includes(name)).join(", "),
   };
 }
 
-/** Lists the keys that the others lack, or have with other permissions. */
+/** Lists the names of the keys in `keys` that `others` lacks, or has with other permissions. */
 function namesOnlyIn(
   keys: ReadonlyMap<string, ApiKey>,
   others: ReadonlyMap<string, ApiKey>,

@@ -1,5 +1,6 @@
 /**
- * Finds out who calls the gateway, a sidecar or `muon mcp`: by a key, by a JSON Web Token, or by asking a service.
+ * Identifies the caller of the gateway, a sidecar or `muon mcp`: by an API key, by a JSON Web Token, or by asking a
+ * service.
  *
  * @module
  */
@@ -23,7 +24,7 @@ import { type Account, ANONYMOUS, checkSameAccount } from "./accounts.ts";
 
 export type { Account };
 
-/** What is known about a request before its caller is. */
+/** The information about a request from which {@link Authorize} identifies the caller. */
 export interface AuthorizeRequest {
   /** Returns a header's value; `null` if it is missing. The name must be in lower case. */
   header(name: string): string | null;
@@ -31,18 +32,18 @@ export interface AuthorizeRequest {
   readonly address: string;
   /** Name of the service that is called. */
   readonly service: string;
-  /** Method that is called, as on a typed client: `place`. */
+  /** The method that is called, by the name that it has on a typed client, such as `place`. */
   readonly method: string;
   /**
-   * The result of the first check, if an open stream or WebSocket is checked again. `header` then knows only the headers
-   * that the first check has read.
+   * The account from the first check, if this is a repeated check of an open stream or WebSocket. `header` then returns
+   * only the headers that the first check has read.
    *
    * @default {the request is new}
    */
   readonly admitted?: Account | undefined;
 }
 
-/** What is called, for rules that name services and methods. */
+/** The service and the method that a request calls, for rules that name services and methods. */
 export interface Called {
   /** The service. */
   readonly record: Pick<ServiceRecord, "name">;
@@ -51,9 +52,11 @@ export interface Called {
 }
 
 /**
- * Returns who calls. It is asked again every 4 s while a stream or a WebSocket is open, and a refusal then ends that.
+ * Returns the account of a request's caller. While a stream or a WebSocket is open, the function is called again every
+ * 4 s, and a refusal ends the stream or the socket.
  *
- * @throws {MuonError} `unauthenticated` if that is not known, `permission_denied` if the caller may not call this method.
+ * @throws {MuonError} `unauthenticated` if the caller is unknown, `permission_denied` if the caller may not call this
+ *   method.
  */
 export type Authorize = (request: AuthorizeRequest, called: Called) => Account | Promise<Account>;
 
@@ -61,55 +64,61 @@ export { ANONYMOUS };
 
 /** A caller whose credentials are valid. */
 export interface Caller {
-  /** Who it is. */
+  /** The caller's account. */
   readonly account: Account;
-  /** The key that it has sent. @default {none} */
+  /** The API key that the caller has sent. @default {none} */
   readonly key?: ApiKey;
-  /** Whether each of its calls needs a rule. @default {false} */
+  /** Whether an access rule must grant each of the caller's calls. @default {false} */
   readonly needsRules?: boolean;
-  /** Returns why it may not call a method; `undefined` if it may. */
+  /** Returns the error that refuses a call of a method; `undefined` if the caller may call it. */
   refusal(called: Called): MuonError | undefined;
 }
 
 /**
- * Returns who sends a request.
+ * Identifies the caller of a request.
  *
- * @throws {MuonError} `unauthenticated` if that is not known.
+ * @throws {MuonError} `unauthenticated` if the caller is unknown.
  */
 export type Identify = (request: Pick<AuthorizeRequest, "header" | "admitted">) => Promise<Caller>;
 
-/** Who has sent a request that may last long. */
+/** The caller of a long-running request, whose credentials can be checked again. */
 export interface Identified {
-  /** The caller when the request arrived. */
+  /** The caller as identified when the request arrived. */
   readonly caller: Caller;
-  /** Returns the same caller with what it may do now. Rejects if its credentials no longer hold. */
+  /**
+   * Checks the credentials again, and returns the same caller with its current permissions. Rejects if the credentials
+   * are no longer valid.
+   */
   current(): Promise<Caller>;
 }
 
-/** Finds out who sends a request, and keeps the credentials for later checks. */
+/** Identifies the caller of a request, and remembers the credentials for later checks. */
 export async function identifyAndRemember(
   identify: Identify,
   header: AuthorizeRequest["header"],
 ): Promise<Identified> {
-  const { first, again } = rememberHeaders(header);
-  const caller = await identify({ header: first });
+  const { first: readHeader, again: readRememberedHeader } = rememberHeaders(header);
+  const caller = await identify({ header: readHeader });
   const current = async (): Promise<Caller> => {
-    const found = await identify({ header: again, admitted: caller.account });
-    checkSameAccount(caller.account, found.account);
-    return found;
+    const currentCaller = await identify({ header: readRememberedHeader, admitted: caller.account });
+    checkSameAccount(caller.account, currentCaller.account);
+    return currentCaller;
   };
   return { caller, current };
 }
 
-/** Returns what is exposed to one caller. */
-export function exposureFor(caller: Pick<Caller, "refusal">, all: Exposure): Exposure {
+/** Narrows the exposed methods to those that one caller may call. */
+export function exposureFor(caller: Pick<Caller, "refusal">, exposure: Exposure): Exposure {
   return {
     allows: (record, method) =>
-      all.allows(record, method) && caller.refusal({ record, method }) === undefined,
+      exposure.allows(record, method) && caller.refusal({ record, method }) === undefined,
   };
 }
 
-/** Returns the metadata that tells a service who calls: the account's name, and `authorization` unless it has a key. */
+/**
+ * Returns the metadata that identifies the caller to a service: the account's name, and the `authorization` header
+ * unless that header contains an API key.
+ */
 export function metadataOf({ account }: Caller, authorization: string | null): Record<string, string> {
   return {
     ...account !== ANONYMOUS && { "muon-account": account.name },
@@ -119,21 +128,22 @@ export function metadataOf({ account }: Caller, authorization: string | null): R
 
 /** Options of {@link authorizeBy}. */
 export interface AuthorizeByOptions extends TokenOptions {
-  /** Calls the service that decides, and has the rules. */
+  /** Calls the service that authorizes requests, and provides the access rules. */
   readonly mesh: Pick<Mesh, "call" | "use">;
   /** Whether a rule in the store must grant each call. @default {false} */
   readonly rules?: boolean;
 }
 
 const SERVICE = /^[\w.-]+$/;
-/** A comma between two kinds of credentials. Paths and URLs may have other commas. */
-const NEXT_KIND = /,\s*(?=keys:|jwks:|auth:|https?:\/\/|none(?:,|$))/;
+/** Matches the comma between two kinds of credentials in `--api_auth`. Other commas may be part of a path or a URL. */
+const KIND_SEPARATOR = /,\s*(?=keys:|jwks:|auth:|https?:\/\/|none(?:,|$))/;
 
 /**
- * Returns the function that `--api_auth` describes: that of {@link identifyBy}, or the name of a service.
+ * Creates the {@link Authorize} function for a value of `--api_auth`. The value is one that {@link identifyBy} accepts,
+ * or the name of a service that authorizes requests.
  *
  * @returns `undefined` if everyone may call everything.
- * @throws {OptionError} If it is none of them, or the file cannot be read.
+ * @throws {OptionError} If the value is invalid, or the key file cannot be read.
  */
 export async function authorizeBy(text: string, options: AuthorizeByOptions): Promise<Authorize | undefined> {
   const admit = (caller: Caller, called: Called) => {
@@ -146,17 +156,22 @@ export async function authorizeBy(text: string, options: AuthorizeByOptions): Pr
     return identify && (async (request, called) => admit(await identify(request), called));
   }
   checkTokenFlags(undefined, options);
-  const ask = byService(text, schemeOf(options.setting("auth_scheme"), options.log), options);
-  const narrow = await rulesOf(options);
-  return async (request, called) => admit(await narrow(unlimited(await ask(request, called))), called);
+  const authorizeByService = createServiceAuthorizer(
+    text,
+    schemeOf(options.setting("auth_scheme"), options.log),
+    options,
+  );
+  const applyRules = await loadRuleRestriction(options);
+  return async (request, called) =>
+    admit(await applyRules(unrestrictedCaller(await authorizeByService(request, called))), called);
 }
 
 /**
- * Returns the function for `keys:FILE`, for tokens (the URLs of issuers, `jwks:URL` or `auth:`), for `none`, or for a list of
- * these.
+ * Creates the function that identifies callers, for a value of `--SERVER_auth`: `keys:FILE`, a source of tokens (the
+ * URLs of issuers, `jwks:URL` or `auth:`), `none`, or a list of these.
  *
  * @returns `undefined` if everyone may call everything.
- * @throws {OptionError} If it is none of them, or the file cannot be read.
+ * @throws {OptionError} If the value is invalid, or the key file cannot be read.
  */
 export async function identifyBy(text: string, options: AuthorizeByOptions): Promise<Identify | undefined> {
   const { system: { clock }, log, server = "api" } = options;
@@ -166,7 +181,7 @@ export async function identifyBy(text: string, options: AuthorizeByOptions): Pro
       `--${server}_auth keys:${text}`,
     );
   }
-  const parts = text.split(NEXT_KIND);
+  const parts = text.split(KIND_SEPARATOR);
   const files = parts.filter((part) => part.startsWith("keys:"));
   const tokens = parts.filter((part) => part !== "none" && !files.includes(part));
   const areIssuers = tokens.every((part) => parseIssuerAddress(part)?.plugin === "oidc");
@@ -181,7 +196,7 @@ export async function identifyBy(text: string, options: AuthorizeByOptions): Pro
   const source = tokens.length === 0 ? undefined : tokens.join();
   checkTokenFlags(source, options);
   if (text === "none" && options.rules !== true) return undefined;
-  const identify = byCredentials({
+  const identify = identifyByCredentials({
     scheme: schemeOf(options.setting("auth_scheme"), log),
     findKey: files[0] === undefined ? undefined : await openKeys(files[0].slice(5), { clock, log }),
     verify: source === undefined
@@ -189,16 +204,16 @@ export async function identifyBy(text: string, options: AuthorizeByOptions): Pro
       : await (await import("./tokens.ts")).tokenVerifier(source, options),
     optional: parts.includes("none"),
   });
-  const narrow = await rulesOf(options);
-  return async (request) => await narrow(await identify(request));
+  const applyRules = await loadRuleRestriction(options);
+  return async (request) => await applyRules(await identify(request));
 }
 
-/** Returns what the flag `--SERVER_auth` accepts, in words. */
+/** Describes the values that the flag `--SERVER_auth` accepts, for error messages. */
 export function credentialKinds(server: AuthorizeByOptions["server"]): string {
   return `keys:FILE, an issuer's URL, jwks:URL, auth:, ${server === "api" ? "a service, " : ""}or none`;
 }
 
-/** Whether a value of `--api_auth` is the name of a service that decides. */
+/** Whether a value of `--api_auth` is the name of a service that authorizes requests. */
 export function namesService(text: string): boolean {
   return text !== "none" && SERVICE.test(text) && !isFile(text);
 }
@@ -208,14 +223,17 @@ function isFile(text: string): boolean {
     statSync(text, { throwIfNoEntry: false })?.isFile() === true;
 }
 
-/** A flag that is ignored would look like a check. */
+/**
+ * Refuses an issuer or audience flag that would have no effect, because the user would believe that tokens are checked
+ * against it.
+ */
 function checkTokenFlags(
   source: string | undefined,
   { issuer, audience, log, server = "api" }: AuthorizeByOptions,
 ): void {
   const noEffect = (flag: string) =>
     `--${server}_${flag} has no effect without an issuer's URL or jwks:URL in --${server}_auth`;
-  // Not an error, as running gateways are started like this.
+  // Only warn in this case, because existing gateways are started with these flags.
   if (source === undefined && audience !== undefined) log.warn(noEffect("audience"));
   const hasIssuer = source !== undefined && source !== "auth:";
   const ignored = !hasIssuer && issuer !== undefined
@@ -226,14 +244,17 @@ function checkTokenFlags(
   if (ignored !== "") throw new OptionError(noEffect(ignored), `muon help ${server}`);
 }
 
-/** Each credential that is sent, and of a kind that the server takes, must be valid. */
-function byCredentials({ scheme, findKey, verify, optional }: {
+/**
+ * Creates a function that identifies a caller by its API key or its token. Each credential that is sent must be valid,
+ * if the server accepts that kind of credential.
+ */
+function identifyByCredentials({ scheme, findKey, verify, optional }: {
   readonly scheme: string;
   readonly findKey: FindKey | undefined;
   readonly verify: TokenVerifier | undefined;
   readonly optional: boolean;
 }): Identify {
-  const wanted = [
+  const acceptedCredentials = [
     ...verify ? ["a token as authorization: Bearer TOKEN"] : [],
     ...findKey ? ["a key as authorization: Bearer KEY, or as x-api-key"] : [],
   ].join(", or ");
@@ -245,8 +266,9 @@ function byCredentials({ scheme, findKey, verify, optional }: {
     const key = sentKey === null ? keyAsBearer : await findKey!(sentKey);
     const isKeySent = sentKey !== null ||
       findKey !== undefined && verify === undefined && bearer !== undefined;
-    if (key === undefined && isKeySent) throw unknownCaller("the key is not known");
-    // Beside x-api-key, authorization has the token of the application's user, which the service needs.
+    if (key === undefined && isKeySent) throw unauthenticatedError("the key is not known");
+    // Withhold only the headers that contain an API key. If the key is in x-api-key, authorization may have the token
+    // of the application's user, which the service needs.
     const secrets = [...sentKey === null ? [] : ["x-api-key"], ...keyAsBearer ? ["authorization"] : []];
     if (verify !== undefined && bearer !== undefined && keyAsBearer === undefined) {
       const { id: name, scopes, claims } = admitted?.claims === undefined
@@ -257,35 +279,38 @@ function byCredentials({ scheme, findKey, verify, optional }: {
           claims: admitted.claims,
         });
       if (!isMetadataValue(name)) throw invalidToken("its subject (sub) has a control character");
-      const caller = limitedBy(key, { name, scopes, claims, secrets });
+      const caller = callerLimitedByKey(key, { name, scopes, claims, secrets });
       return admitted === undefined ? caller : {
         ...caller,
         refusal: (called) =>
           verify.refusalByEdition({ claims }, editionIn(called.method.metadata)) ?? caller.refusal(called),
       };
     }
-    if (key !== undefined) return limitedBy(key, { name: key.name, scopes: key.scopes, secrets });
-    if (optional) return unlimited(ANONYMOUS);
-    throw unknownCaller(`send ${wanted}`);
+    if (key !== undefined) return callerLimitedByKey(key, { name: key.name, scopes: key.scopes, secrets });
+    if (optional) return unrestrictedCaller(ANONYMOUS);
+    throw unauthenticatedError(`send ${acceptedCredentials}`);
   };
 }
 
-function unlimited(account: Account): Caller {
+function unrestrictedCaller(account: Account): Caller {
   return { account, refusal: () => undefined };
 }
 
-function limitedBy(key: ApiKey | undefined, account: Account): Caller {
-  if (key === undefined) return unlimited(account);
+function callerLimitedByKey(key: ApiKey | undefined, account: Account): Caller {
+  if (key === undefined) return unrestrictedCaller(account);
   return {
     account: { ...account, patterns: key.patterns },
     key,
     refusal: (called) =>
-      key.allows(called.record, called.method) === true ? undefined : notAllowed(key.name, called),
+      key.allows(called.record, called.method) === true ? undefined : permissionDeniedError(key.name, called),
   };
 }
 
-/** Returns the function that limits a caller to what the rules of `allow()` grant, if they apply. */
-async function rulesOf(
+/**
+ * Returns a function that restricts a caller to what the rules of `allow()` grant. Without the option `rules`, it
+ * leaves the caller unchanged.
+ */
+async function loadRuleRestriction(
   { rules, mesh, log }: AuthorizeByOptions,
 ): Promise<(caller: Caller) => Caller | Promise<Caller>> {
   if (rules !== true) return (caller) => caller;
@@ -297,42 +322,52 @@ async function rulesOf(
   return async (caller) => {
     const { account, key, refusal } = caller;
     const decide = await auth.decider();
-    // A denial for all accounts is the user's to overcome: the key needs no grant of its own.
+    // If a request has both a key and a user's token, apply to the key only the denials that name one of its scopes. A
+    // denial for all accounts is overcome by a grant to the user, so the key needs no grant of its own.
     const decideForKey = key !== undefined && account.claims !== undefined
       ? await auth.decider(({ access, scope }) => access === "granted" || key.scopes.includes(scope))
       : undefined;
     const { name: id, scopes = [], claims = {} } = account;
-    const byRules = (called: Called) => {
+    const refusalByRules = (called: Called) => {
       const { record: { name: service }, method: { name: endpoint, metadata: { member = endpoint } } } =
         called;
-      const known = account === ANONYMOUS ? undefined : { id, scopes, claims };
-      const asked = { service, endpoint, definition: { member } };
-      const ofKey = decideForKey?.({ id: key!.name, scopes: key!.scopes, claims: {} }, asked);
-      if (ofKey?.access === "denied") return notAllowed(key!.name, called, `: ${reasonOf(ofKey)}`);
-      const rule = decide(known, asked);
+      const ruleAccount = account === ANONYMOUS ? undefined : { id, scopes, claims };
+      const ruleTarget = { service, endpoint, definition: { member } };
+      const keyRule = decideForKey?.({ id: key!.name, scopes: key!.scopes, claims: {} }, ruleTarget);
+      if (keyRule?.access === "denied") {
+        return permissionDeniedError(key!.name, called, `: ${reasonOf(keyRule)}`);
+      }
+      const rule = decide(ruleAccount, ruleTarget);
       if (rule?.access === "granted") return undefined;
-      const why = `: ${reasonOf(rule)}`;
-      return known
-        ? notAllowed(id, called, why)
-        : unknownCaller(`cannot call ${nameOf(called)} without an account${why}`);
+      const reasonSuffix = `: ${reasonOf(rule)}`;
+      return ruleAccount
+        ? permissionDeniedError(id, called, reasonSuffix)
+        : unauthenticatedError(`cannot call ${nameOf(called)} without an account${reasonSuffix}`);
     };
-    return { ...caller, needsRules: true, refusal: (called) => refusal(called) ?? byRules(called) };
+    return { ...caller, needsRules: true, refusal: (called) => refusal(called) ?? refusalByRules(called) };
   };
 }
 
-/** Asks `authorize` of a service, with the token and what is called. It returns `{ name }`, or throws. */
-function byService(service: string, scheme: string, { mesh, log }: AuthorizeByOptions): Authorize {
+/**
+ * Creates an {@link Authorize} that calls the method `authorize` of a service with the token and the called method.
+ * That method returns `{ name }`, or throws.
+ */
+function createServiceAuthorizer(
+  service: string,
+  scheme: string,
+  { mesh, log }: AuthorizeByOptions,
+): Authorize {
   const endpoint = endpointOf(service, "authorize");
-  const ask = (token: string, request: AuthorizeRequest) => {
+  const callAuthorize = (token: string, request: AuthorizeRequest) => {
     const input = { token, service: request.service, method: request.method };
-    // Not a field of the input, which a strict schema would refuse.
+    // Mark a repeated check in the metadata, because a strict schema would refuse another field in the input.
     const options = request.admitted && { metadata: { "muon-recheck": "true" } };
     return mesh.call<Partial<Account> | undefined>(service, endpoint, input, options);
   };
   return async (request) => {
     const token = tokenIn(request.header("authorization"), scheme) ?? request.header("x-api-key");
-    if (token === null) throw unknownCaller("send a token as authorization: Bearer TOKEN");
-    const account = await ask(token, request).catch((thrown) => {
+    if (token === null) throw unauthenticatedError("send a token as authorization: Bearer TOKEN");
+    const account = await callAuthorize(token, request).catch((thrown) => {
       const error = MuonError.from(thrown);
       if (error.answered && (error.status === "unauthenticated" || error.status === "permission_denied")) {
         throw error;
@@ -341,7 +376,7 @@ function byService(service: string, scheme: string, { mesh, log }: AuthorizeByOp
       throw new MuonError("unavailable", "cannot find out who calls", { id: "muon.api", cause: error });
     });
     if (typeof account?.name !== "string" || account.name === "") {
-      throw unknownCaller("the token is not known");
+      throw unauthenticatedError("the token is not known");
     }
     const { name, metadata, scopes } = account;
     return {
@@ -352,12 +387,12 @@ function byService(service: string, scheme: string, { mesh, log }: AuthorizeByOp
   };
 }
 
-function unknownCaller(detail: string): MuonError {
+function unauthenticatedError(detail: string): MuonError {
   return new MuonError("unauthenticated", detail, { id: "muon.api" });
 }
 
-function notAllowed(account: string, called: Called, why = ""): MuonError {
-  return new MuonError("permission_denied", `${account} may not call ${nameOf(called)}${why}`, {
+function permissionDeniedError(account: string, called: Called, reasonSuffix = ""): MuonError {
+  return new MuonError("permission_denied", `${account} may not call ${nameOf(called)}${reasonSuffix}`, {
     id: "muon.api",
   });
 }

@@ -1,5 +1,5 @@
 /**
- * Closes a WebSocket when its client has lost the permission for it.
+ * Closes a WebSocket when its client has lost the permission to use it.
  *
  * @module
  */
@@ -11,8 +11,9 @@ import type { PingableSocket } from "../../runtime/system/pings.ts";
 import { closeWithError, POLICY_VIOLATION } from "./socket_errors.ts";
 
 /**
- * Returns a socket that repeats a check while it is open. A refusal is its last message. Nothing passes after that, even
- * if the client does not complete the closing handshake.
+ * Wraps a socket so that a permission check is repeated while it is open. If the check fails, the error is sent as the
+ * last message. No message passes in either direction after that, even if the client does not complete the closing
+ * handshake.
  */
 export function checkedSocket(socket: PingableSocket, clock: Clock, check: Recheck): PingableSocket {
   let isRefused = false;

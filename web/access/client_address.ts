@@ -1,5 +1,5 @@
 /**
- * The address of a client, in one form however a socket or a proxy writes it.
+ * Normalizes the address of a client, however a socket or a proxy writes it.
  *
  * @module
  */
@@ -7,9 +7,10 @@
 const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){3}(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)$/;
 
 /**
- * Returns an IP address without port, brackets and zone. IPv6 has its shortest form, and IPv4 within IPv6 becomes IPv4.
+ * Returns an IP address without port, brackets and zone. An IPv6 address gets its shortest notation, and an IPv4-mapped
+ * IPv6 address becomes IPv4.
  *
- * @returns `undefined` if the text is no IP address.
+ * @returns `undefined` if the text is not an IP address.
  *
  * @example
  * ```ts
@@ -19,26 +20,32 @@ const IPV4 = /^(?:(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)\.){3}(?:25[0-5]|2[0-4]\d|1
 export function ipOf(address: string): string | undefined {
   const host = /^\[(.*)\](?::\d+)?$/.exec(address)?.[1] ?? /^([^:]*):\d+$/.exec(address)?.[1] ?? address;
   if (IPV4.test(host)) return host;
-  const [, plain] = /^([\da-f:.]+)(?:%.*)?$/i.exec(host) ?? [];
-  const short = plain && URL.parse(`http://[${plain}]`)?.hostname.slice(1, -1);
-  const mapped = /^::ffff:(\w+):(\w+)$/.exec(short ?? "")?.slice(1).map((group) =>
+  const [, withoutZone] = /^([\da-f:.]+)(?:%.*)?$/i.exec(host) ?? [];
+  const canonical = withoutZone && URL.parse(`http://[${withoutZone}]`)?.hostname.slice(1, -1);
+  const mapped = /^::ffff:(\w+):(\w+)$/.exec(canonical ?? "")?.slice(1).map((group) =>
     Number.parseInt(group, 16)
   );
-  return mapped?.flatMap((group) => [group >> 8, group & 255]).join(".") ?? short;
+  return mapped?.flatMap((group) => [group >> 8, group & 255]).join(".") ?? canonical;
 }
 
-/** Returns the address of the client that the outermost of some trusted proxies has seen; `undefined` if they report none. */
+/**
+ * Returns the client address that the outermost trusted proxy has written into `X-Forwarded-For`; `undefined` if there
+ * is none.
+ */
 export function forwardedAddress(
   headers: { get(name: string): string | null },
   trustedProxies: number,
 ): string | undefined {
-  const told = trustedProxies === 0
+  const reported = trustedProxies === 0
     ? undefined
     : headers.get("x-forwarded-for")?.split(",").at(-trustedProxies);
-  return told ? ipOf(told.trim()) : undefined;
+  return reported ? ipOf(reported.trim()) : undefined;
 }
 
-/** Returns what counts as one client, for an address of {@link ipOf}: an IPv6 host can use each address of its /64. */
+/**
+ * Returns the network that counts as one client, for an address from {@link ipOf}. For IPv6 this is the /64, because
+ * one host can use every address in it.
+ */
 export function networkOf(ip: string): string {
   if (!ip.includes(":")) return ip;
   const [head = [], tail = []] = ip.split("::").map((part) => part === "" ? [] : part.split(":"));

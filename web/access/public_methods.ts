@@ -9,8 +9,8 @@ import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 import type { Authorize } from "./authorize.ts";
 
 /**
- * Returns an {@link Authorize} for which a refused `authorization` counts as missing, if the method ignores tokens. It
- * admits nobody who would not be admitted without that header.
+ * Wraps an {@link Authorize}: if it refuses the `authorization` header for a method that ignores tokens, it is called
+ * again without that header. This admits nobody who would not be admitted without the header.
  */
 export function withPublicMethods(authorize: Authorize): Authorize {
   const ignoringRefusedToken: Authorize = async (request, called) => {

@@ -1,5 +1,5 @@
 /**
- * Events that the gateway, a sidecar or a command publishes for someone else.
+ * Checks and prepares the events that the gateway, a sidecar or a command publishes on behalf of a caller.
  *
  * @module
  */
@@ -18,7 +18,10 @@ import { verifyPublishers } from "./tokens.ts";
 /** The topics in which muon's services record changes, such as `muon.auth.changed`. */
 const AUDIT_TOPIC = /^muon\.\w+\.changed$/i;
 
-/** @throws {MuonError} `permission_denied` for an audit topic, unless the account's key names it. */
+/**
+ * @throws {MuonError} `permission_denied` for an audit topic, unless the patterns of the account's API key name exactly
+ *   that topic.
+ */
 export function checkTopic(topic: string, account: Account | undefined): void {
   if (!AUDIT_TOPIC.test(topic) || account?.patterns?.includes(topic)) return;
   throw new MuonError(
@@ -28,7 +31,10 @@ export function checkTopic(topic: string, account: Account | undefined): void {
   );
 }
 
-/** Returns the account of a verified token as an event carries it; `undefined` for other callers. */
+/**
+ * Encodes the account of a verified token so that an event can carry it. Returns `undefined` for a caller without a
+ * token.
+ */
 export function carriedAccount(account: Account | undefined): string | undefined {
   return account?.claims &&
     encodeAccount({ id: account.name, scopes: account.scopes ?? [], claims: account.claims });
@@ -49,7 +55,7 @@ export async function publishingAs(
     return { metadata };
   }
   const { keep } = mesh.use(eventCredentials);
-  const kept = Metadata.from([...metadata].filter(([name]) => keep || !isCredential(name)));
-  const options = { metadata: kept, [VOUCHED]: { account, keep } };
+  const forwardedMetadata = Metadata.from([...metadata].filter(([name]) => keep || !isCredential(name)));
+  const options = { metadata: forwardedMetadata, [VOUCHED]: { account, keep } };
   return options;
 }

@@ -1,6 +1,6 @@
 /**
- * Tokens in the query, for a WebSocket or an `EventSource`, on which browsers cannot set headers.
- * Source: {@link https://www.rfc-editor.org/rfc/rfc6750#section-2.3 | RFC 6750 §2.3}.
+ * Reads a token from the query, for a WebSocket or an `EventSource`, on which browsers cannot set headers. Source:
+ * {@link https://www.rfc-editor.org/rfc/rfc6750#section-2.3 | RFC 6750 §2.3}.
  *
  * @module
  */
@@ -10,38 +10,43 @@ import type { BareRequest, RequestHead } from "../../runtime/system/host.ts";
 import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 
-const NAME = "access_token";
+const TOKEN_PARAMETER = "access_token";
 
-/** Returns the request of a WebSocket with `?access_token=` as `authorization`, unless a header has credentials or the method has that field. */
+/**
+ * Moves `?access_token=` of a WebSocket request into the `authorization` header. The request stays unchanged if a
+ * header already has credentials, or if the method's input has a field of that name.
+ */
 export function headWithToken(head: RequestHead, target: ExposedMethod | undefined): RequestHead {
-  const mark = head.path.indexOf("?");
-  if (mark < 0 || (head.header("authorization") ?? head.header("x-api-key")) !== null) return head;
-  if (target !== undefined && Shape.of(target.input).field(NAME) !== undefined) return head;
-  const query = head.path.slice(mark + 1);
-  const token = new URLSearchParams(query).get(NAME);
+  const queryAt = head.path.indexOf("?");
+  if (queryAt < 0 || (head.header("authorization") ?? head.header("x-api-key")) !== null) return head;
+  if (target !== undefined && Shape.of(target.input).field(TOKEN_PARAMETER) !== undefined) return head;
+  const query = head.path.slice(queryAt + 1);
+  const token = new URLSearchParams(query).get(TOKEN_PARAMETER);
   if (token === null) return head;
-  // A key may have "+". What no header can carry is no valid token either.
+  // Restore "+", which a key may contain and the query decodes as a space. Replace the characters that a header cannot
+  // carry: a token with them is invalid anyway.
   const authorization = `Bearer ${token.replaceAll(" ", "+").replaceAll(/[^!-~]/g, "?")}`;
-  const rest = query.split("&").filter((pair) => !new URLSearchParams(pair).has(NAME)).join("&");
+  const remainingQuery = query.split("&").filter((pair) => !new URLSearchParams(pair).has(TOKEN_PARAMETER))
+    .join("&");
   return {
     method: head.method,
-    path: head.path.slice(0, rest === "" ? mark : mark + 1) + rest,
+    path: head.path.slice(0, remainingQuery === "" ? queryAt : queryAt + 1) + remainingQuery,
     header: (name) => name === "authorization" ? authorization : head.header(name),
     ...head.forEach && {
-      forEach(told) {
-        head.forEach!(told);
-        told(authorization, "authorization");
+      forEach(callback) {
+        head.forEach!(callback);
+        callback(authorization, "authorization");
       },
     },
   };
 }
 
-/** The same for a request over HTTP. */
+/** Like {@link headWithToken}, for an ordinary HTTP request. */
 export function requestWithToken(request: BareRequest, target: ExposedMethod | undefined): BareRequest {
   const { method, url } = request;
-  const given = headOf(request);
-  const head = headWithToken(given, target);
-  if (head === given) return request;
+  const originalHead = headOf(request);
+  const head = headWithToken(originalHead, target);
+  if (head === originalHead) return request;
   return {
     method,
     url: url.split("?", 1)[0] + head.path.replace(/^[^?]*/, ""),
@@ -53,7 +58,12 @@ export function requestWithToken(request: BareRequest, target: ExposedMethod | u
   };
 }
 
-/** Returns the head of a request. */
+/** Returns the method, the path and the headers of a request. */
 export function headOf({ method, url, path = pathOfUrl(url), headers }: BareRequest): RequestHead {
-  return { method, path, header: (name) => headers.get(name), forEach: (told) => headers.forEach(told) };
+  return {
+    method,
+    path,
+    header: (name) => headers.get(name),
+    forEach: (callback) => headers.forEach(callback),
+  };
 }

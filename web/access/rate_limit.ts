@@ -12,13 +12,13 @@ const PERIODS: Readonly<Record<string, number>> = { s: 1_000, m: 60_000, h: 3_60
 /**
  * Reads a rate, such as `50/s`, `300/m` or `1000/h`.
  *
- * @throws {OptionError} If it is none.
+ * @throws {OptionError} If the text is not a valid rate.
  */
-export function parseRate(text: string, from: string = "--api_rate"): Rate {
+export function parseRate(text: string, settingName: string = "--api_rate"): Rate {
   const [, requests, unit = ""] = /^([1-9]\d{0,8})\/(s|m|h)$/.exec(text) ?? [];
   if (requests === undefined) {
     throw new OptionError(
-      `${from} must be requests in a second, minute or hour: current value is ${JSON.stringify(text)}`,
+      `${settingName} must be requests in a second, minute or hour: current value is ${JSON.stringify(text)}`,
       "--api_rate 50/s, 300/m or 1000/h",
     );
   }

@@ -1,22 +1,27 @@
 /**
- * Keeps the credentials of a request for later checks.
+ * Remembers the credentials of a request for later checks.
  *
  * @module
  */
 
 /** Returns a header's value; `null` if it is missing. */
-type Header = (name: string) => string | null;
+type HeaderReader = (name: string) => string | null;
 
-/** Returns a function for the first check, and one that gives later checks the headers which the first has read. */
-export function rememberHeaders(header: Header): { readonly first: Header; readonly again: Header } {
-  // Some hosts forget the headers of a request once its response has begun.
-  const read = new Map<string, string | null>();
+/**
+ * Returns two functions that read headers. `first` is for the first check, and remembers each header that it reads.
+ * `again` is for later checks, and returns only the remembered headers.
+ */
+export function rememberHeaders(
+  header: HeaderReader,
+): { readonly first: HeaderReader; readonly again: HeaderReader } {
+  // Copy the values, because some hosts discard the headers of a request once its response has begun.
+  const remembered = new Map<string, string | null>();
   return {
     first(name) {
       const value = header(name);
-      read.set(name, value);
+      remembered.set(name, value);
       return value;
     },
-    again: (name) => read.get(name) ?? null,
+    again: (name) => remembered.get(name) ?? null,
   };
 }

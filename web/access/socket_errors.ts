@@ -1,5 +1,6 @@
 /**
- * How an error ends the WebSocket of a method: as the last message, and with a close code that tells whether to connect again.
+ * Ends the WebSocket of a method with an error. The error is the last message, and the close code says whether the
+ * client should reconnect.
  *
  * @module
  */
@@ -24,7 +25,8 @@ export function closeWithError(socket: MessageSocket, error: string, code: numbe
 /** Returns the close code for the error of a call that the site has admitted. */
 export function closeCodeOf(error: MuonError): number {
   if (isEndOfEndless(error)) return SERVICE_RESTART;
-  // After a logout, a guard ends the open socket, and `allow` refuses the next socket.
+  // A logout shows as two errors: a guard ends the open socket (`muon.permission`), and `allow` refuses the next socket
+  // (`muon.auth`).
   const isLoggedOut = error.id === "muon.permission" ||
     error.id === "muon.auth" && error.status === "unauthenticated";
   return isLoggedOut ? POLICY_VIOLATION : INTERNAL_ERROR;

@@ -1,5 +1,5 @@
 /**
- * Verifies the tokens that the servers of the command get, with the verifier of `allow`.
+ * Verifies the tokens that are sent to the servers of the `muon` command. It uses the same verifier as `allow`.
  *
  * @module
  */
@@ -19,38 +19,48 @@ import { checkedOption, OptionError } from "../../runtime/config/option_error.ts
 
 /** Which tokens a server accepts. */
 export interface TokenOptions {
-  /** Has the provider of `--auth`. */
+  /** Provides the token provider that `--auth` configures. */
   readonly mesh: Pick<Mesh, "use">;
   /** Clock and network. */
   readonly system: System;
   /** Logs why keys, tokens or the service cannot be used. */
   readonly log: Logger;
-  /** Returns a setting that `allow` reads, too, such as `auth_scope_claims`. */
+  /** Returns a setting that is shared with `allow`, such as `auth_scope_claims`. */
   readonly setting: (name: string) => string | undefined;
-  /** The command whose flags errors name. @default {"api"} */
+  /** The command whose flags are named in error messages. @default {"api"} */
   readonly server?: "api" | "mcp" | "sidecar";
-  /** For whom a JSON Web Token must be issued. @default {the setting `auth_audience`} */
+  /** The audience for which a JSON Web Token must be issued. @default {the setting `auth_audience`} */
   readonly audience?: string | undefined;
-  /** Who must have issued it. @default {the setting `auth_issuer`; else its issuer's URL, and with `jwks:` anyone} */
+  /**
+   * The issuer that a token must have.
+   * @default {the setting `auth_issuer`; else its issuer's URL, and with `jwks:` anyone}
+   */
   readonly issuer?: string | undefined;
 }
 
 /** Finds the account for a value of `authorization`. */
 export type TokenVerifier = Pick<TokenCache, "authenticate" | "recheck" | "refusalByEdition">;
 
-/** Returns the tokens and rules of `allow`. The events that wait in their store are left to the services. */
+/**
+ * Returns the authenticator of `allow`, with its tokens and rules. This process does not publish the events in the
+ * outbox of their store: it leaves them to the services.
+ */
 export function authOf(mesh: Pick<Mesh, "use">): ReturnType<typeof authenticator.open> {
   mesh.use(stores).of(BUCKET).leaveEvents();
   return mesh.use(authenticator);
 }
 
-/** Lets a command turn the token of an event that it publishes into an account, if `jose` is installed. */
+/**
+ * Opens the authenticator, so that a command can resolve the token of an event that it publishes to an account. Does
+ * nothing if `jose` is not installed.
+ */
 export async function verifyPublishers(mesh: Pick<Mesh, "use">): Promise<void> {
   if (await checkJose().then(() => true, () => false)) authOf(mesh);
 }
 
 /**
- * Returns the verifier for the URLs of issuers, `jwks:URL`, or `auth:`, which stands for the provider of `--auth`.
+ * Creates the verifier for a source of tokens: the URLs of issuers, `jwks:URL`, or `auth:`, which stands for the
+ * provider of `--auth`.
  *
  * @throws {OptionError} If a URL or a flag is wrong.
  */
@@ -58,7 +68,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
   const { mesh, system, log, setting, server = "api", audience = setting("auth_audience") } = options;
   const help = `muon help ${server}`;
   const auth = authOf(mesh);
-  const start = async (provider: { ready(): Promise<void> }) => {
+  const awaitReady = async (provider: { ready(): Promise<void> }) => {
     await checkJose();
     await checkedOption(() => provider.ready(), help).catch((error) => {
       if (!(error instanceof MuonError)) throw error;
@@ -66,17 +76,17 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
       log.warn("tokens are refused until their issuer responds", { error: error.detail });
     });
   };
-  const named = parseIssuerAddress(source);
-  if (named === undefined) {
-    await start(auth);
+  const issuerAddress = parseIssuerAddress(source);
+  if (issuerAddress === undefined) {
+    await awaitReady(auth);
     return auth;
   }
-  const isKeySet = named.plugin === "jwks";
+  const isKeySet = issuerAddress.plugin === "jwks";
   const issuers = itemsOf(options.issuer ?? setting("auth_issuer"));
-  const create = () =>
+  const createProvider = () =>
     new OidcAuth({
       ...claimRules(audience === "any" ? undefined : audience, setting),
-      address: named.address,
+      address: issuerAddress.address,
       isKeySet,
       issuers,
       httpOrigin: setting("auth_http_origin"),
@@ -84,7 +94,7 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
       system,
       log,
     });
-  const provider = await checkedOption(create, help);
+  const provider = await checkedOption(createProvider, help);
   if (audience === undefined) {
     throw new OptionError(
       "An issuer gives tokens to many programs: say for whom those of this server are",
@@ -92,21 +102,22 @@ export async function tokenVerifier(source: string, options: TokenOptions): Prom
     );
   }
   provider.warnOfAnyIssuer();
-  await (isKeySet ? checkJose() : start(provider));
-  // The keys of a key set may appear after the start. A second verifier tries, as one that fails pauses.
+  await (isKeySet ? checkJose() : awaitReady(provider));
+  // Only warn if the key set cannot be fetched, because its keys may appear after the start. Use a second verifier for
+  // this attempt, because a verifier pauses after a failure.
   if (isKeySet) {
-    create().ready().catch((error) =>
+    createProvider().ready().catch((error) =>
       log.warn("tokens are refused while their keys cannot be fetched", {
         error: MuonError.from(error).detail,
       })
     );
   }
-  const refuse = (error: unknown): never => {
+  const rethrowForCaller = (error: unknown): never => {
     throw auth.forCaller(error);
   };
   return new TokenCache({
-    verify: (token) => provider.verify(token).catch(refuse),
-    verifyExpired: (token) => provider.verifyExpired(token).catch(refuse),
+    verify: (token) => provider.verify(token).catch(rethrowForCaller),
+    verifyExpired: (token) => provider.verifyExpired(token).catch(rethrowForCaller),
     endsExpiredStreams: auth.endsExpiredStreams,
     scheme: schemeOf(setting("auth_scheme"), log),
   }, system.clock);
