@@ -1,5 +1,5 @@
 /**
- * The services that a door calls: those of a mesh, or those of this process.
+ * The services that an entry point calls: those of a mesh, or those of this process.
  *
  * @module
  */
@@ -13,12 +13,12 @@ import type { SocketCall } from "./sockets.ts";
 /** Knows the exposed methods, and calls them. */
 export interface Backend extends Pick<Unrouted, "routes" | "catalog" | "absences"> {
   /**
-   * Returns the version of a method by which to read a request, with its whole schemas.
+   * Chooses the version of a method with which a request is read, and returns it with its complete schemas.
    *
    * @throws {MuonError} `unavailable` if the method cannot be called now.
    */
   choose(method: ExposedMethod): ExposedMethod | Promise<ExposedMethod>;
-  /** Returns what the server of this process has to know about a call over HTTP. @default {nothing} */
+  /** Returns the settings that the server in this process needs for a call over HTTP. @default {nothing} */
   settingsFor?(target: ExposedMethod): CallSettings;
   /** Handles a call over HTTP. */
   readonly accept: (call: HttpCall, target: ExposedMethod) => void;

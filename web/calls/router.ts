@@ -17,17 +17,17 @@ import { wantsSocket } from "./sockets.ts";
 import { isFor, noteOf } from "./typed_call.ts";
 import type { ReadNote } from "./typed_input.ts";
 
-/** Finds the method whose route has the path of a request. */
+/** Finds the method whose route matches the HTTP method and the path of a request. */
 export type RouteFinder = (method: string, path: string) => RouteMatch<ExposedMethod> | undefined;
 
-/** Searches the current routes of a backend. */
+/** Finds the method for a request among the current routes of a backend. */
 export class MethodRouter {
   readonly backend: Backend;
   /** The path below which methods are served, or `""`. */
   readonly prefix: string;
   /** Whether the handler `typedCalls` is in use. */
   readonly servesTypedCalls: boolean;
-  /** Whether the rules of `web` apply, and not those of a plain gateway. */
+  /** Whether the rules of the option `web` apply, rather than those of a plain gateway. */
   readonly isWeb: boolean;
 
   constructor(backend: Backend, rules: Pick<MethodRouter, "prefix" | "servesTypedCalls" | "isWeb">) {
@@ -37,74 +37,88 @@ export class MethodRouter {
     this.isWeb = rules.isWeb;
   }
 
-  /** Finds the method that gets a request before any handler. */
+  /** Finds the method that serves a request directly. Without a match, the request goes to the handlers. */
   match(request: BareRequest, routeAt: RouteFinder = this.routeAt): RouteMatch<ExposedMethod> | undefined {
     const method = routeMethod(request.method, (name) => request.headers.get(name));
     const path = pathOf(request);
-    // The browser's client calls by name, and `/orders/cancel` must not be taken for the route `/orders/:id`.
+    // Never match a tagged request to a route. The browser client sends it to a method's name, and `/orders/cancel`
+    // must not be mistaken for the route `/orders/:id`.
     if (isTagged(request)) return undefined;
-    const note = this.noteOf(request);
-    if (note !== undefined) {
-      const match = note.http === "" ? undefined : routeAt(method, path);
-      return isFor(note, match?.target) ? match : undefined;
+    const callHeader = this.noteOf(request);
+    if (callHeader !== undefined) {
+      const match = callHeader.http === "" ? undefined : routeAt(method, path);
+      return isFor(callHeader, match?.target) ? match : undefined;
     }
     return this.isWeb && wantsSocket(request) && this.streamAt(path) || routeAt(method, path);
   }
 
-  /** Finds the method whose route has the path of a request. */
+  /** Finds the method whose route matches the HTTP method and the path of a request. */
   readonly routeAt: RouteFinder = (method, path) => {
-    const below = withoutPrefix(this.prefix, path);
-    if (below === undefined) return undefined;
-    const match = this.backend.routes.match(method, below);
-    // A route such as `/:owner/:repository/:file` must not take the requests that the typed client makes by itself.
+    const relativePath = withoutPrefix(this.prefix, path);
+    if (relativePath === undefined) return undefined;
+    const match = this.backend.routes.match(method, relativePath);
+    // A route with parameters, such as `/:owner/:repository/:file`, must not capture the paths at which the typed
+    // client fetches routes and timeouts.
     const isReserved = this.servesTypedCalls && method === "GET" &&
-      (below === ROUTES_PATH || below === TIMEOUT_PATH);
-    return isReserved && match?.target.route?.path !== below ? undefined : match;
+      (relativePath === ROUTES_PATH || relativePath === TIMEOUT_PATH);
+    return isReserved && match?.target.route?.path !== relativePath ? undefined : match;
   };
 
-  /** Returns `routeAt` for one request. It searches once, unless the request's path or the routes change on its way. */
+  /**
+   * Returns a caching `routeAt` for one request. It searches only once, unless the request's path or the routes change
+   * while the request is handled.
+   */
   routeFinder(): RouteFinder {
-    let last: { method: string; path: string; routes: Routes; match: ReturnType<RouteFinder> } | undefined;
+    let lastLookup:
+      | { method: string; path: string; routes: Routes; match: ReturnType<RouteFinder> }
+      | undefined;
     return (method, path) => {
       const { routes } = this.backend;
-      if (last?.path !== path || last.method !== method || last.routes !== routes) {
-        last = { method, path, routes, match: this.routeAt(method, path) };
+      if (lastLookup?.path !== path || lastLookup.method !== method || lastLookup.routes !== routes) {
+        lastLookup = { method, path, routes, match: this.routeAt(method, path) };
       }
-      return last.match;
+      return lastLookup.match;
     };
   }
 
-  /** Finds the method whose name is the path of a request. */
+  /** Finds the method that a path names, as in `/SERVICE/METHOD`. */
   namedAt(path: string): ExposedMethod | undefined {
-    const below = withoutPrefix(this.prefix, path);
-    return below === undefined ? undefined : this.backend.routes.named(below);
+    const relativePath = withoutPrefix(this.prefix, path);
+    return relativePath === undefined ? undefined : this.backend.routes.named(relativePath);
   }
 
-  /** Finds the method that streams at a path. Its route may have any HTTP method: a WebSocket always begins with GET. */
-  streamAt(whole: string): RouteMatch<ExposedMethod> | undefined {
-    const path = withoutPrefix(this.prefix, whole);
+  /**
+   * Finds the streaming method at a path. Its route may have any HTTP method, because a WebSocket always begins with
+   * `GET`.
+   */
+  streamAt(fullPath: string): RouteMatch<ExposedMethod> | undefined {
+    const path = withoutPrefix(this.prefix, fullPath);
     if (path === undefined) return undefined;
     const { backend: { routes }, isWeb } = this;
     const [, service = "", member = ""] = path.split("/");
     const target = routes.find(service, member);
-    const hasName = target !== undefined &&
+    const isServedByName = target !== undefined &&
       (!isWeb || target.route === undefined && namePathOf(target) === path);
-    const found = [
+    const candidates = [
       ...routes.methodsOf(path).map((method) => routes.match(method, path)!),
-      ...hasName ? [{ target, parameters: {} }] : [],
+      ...isServedByName ? [{ target, parameters: {} }] : [],
     ];
-    return found.find((match) => match.target.method.metadata.stream === "true");
+    return candidates.find((match) => match.target.method.metadata.stream === "true");
   }
 
-  /** Returns what a request says about itself, if it counts as a typed call. */
+  /** Returns the parsed `muon-call` header of a request, if the request counts as a typed call. */
   noteOf(request: BareRequest): ReadNote | undefined {
     return this.servesTypedCalls ? noteOf(request, this.prefix) : undefined;
   }
 
-  /** Whether a request without a match is a typed call that does not lead to the method that it names. */
+  /**
+   * Whether a request that matches no route is a typed call whose path does not lead to the method that its header
+   * names.
+   */
   isAstray(request: BareRequest): boolean {
-    const note = this.noteOf(request);
-    return note !== undefined &&
-      (note.http !== "" || request.method !== "POST" || !isFor(note, this.namedAt(pathOf(request))));
+    const callHeader = this.noteOf(request);
+    return callHeader !== undefined &&
+      (callHeader.http !== "" || request.method !== "POST" ||
+        !isFor(callHeader, this.namedAt(pathOf(request))));
   }
 }

@@ -1,44 +1,46 @@
 /**
- * Keeps the messages of a WebSocket until they are read. Most servers cannot pause a socket, so there is a limit instead.
+ * Buffers the messages of a WebSocket until they are read. The buffer has a size limit, because most servers cannot
+ * pause a socket.
  *
  * @module
  */
 
 import { PushIterator } from "../../runtime/util/push_iterator.ts";
 
-/** About the memory that a waiting message takes beside its bytes. */
+/** The approximate memory that a buffered message takes in addition to its content, in bytes. */
 export const MESSAGE_OVERHEAD = 256;
-/** Messages whose overhead does not count, so that a small limit still has room for a burst. */
-const FREE_MESSAGES = 1_024;
+/** The number of messages whose overhead does not count against the limit, so that a small limit still allows a burst. */
+const OVERHEAD_FREE_MESSAGES = 1_024;
 
-/** The messages of one socket, for one reader. */
+/** Buffers the incoming messages of one socket for one reader. */
 export class SocketInbox extends PushIterator<Uint8Array> {
   readonly #limit: number;
-  readonly #errorAt: (bytes: number) => Error;
-  #bytes = 0;
+  readonly #createOverflowError: (bytes: number) => Error;
+  #bufferedBytes = 0;
 
   /**
-   * @param limit Most bytes that may wait.
-   * @param errorAt Returns the error that the reader gets after the waiting messages, if they exceed the limit.
+   * @param limit The maximum number of buffered bytes.
+   * @param createOverflowError Creates the error for an exceeded limit. The reader gets it after the buffered messages.
    */
-  constructor(limit: number, errorAt: (bytes: number) => Error) {
+  constructor(limit: number, createOverflowError: (bytes: number) => Error) {
     super({ limit: Number.MAX_SAFE_INTEGER });
     this.#limit = limit;
-    this.#errorAt = errorAt;
+    this.#createOverflowError = createOverflowError;
   }
 
   override push(message: Uint8Array): boolean {
     if (this.ended) return false;
-    this.#bytes += message.length;
-    const held = this.#bytes + Math.max(0, this.waiting - FREE_MESSAGES) * MESSAGE_OVERHEAD;
-    if (held > this.#limit) this.end(this.#errorAt(held));
-    // A view would keep the whole buffer into which the server has read the message.
+    this.#bufferedBytes += message.length;
+    const usedBytes = this.#bufferedBytes +
+      Math.max(0, this.waiting - OVERHEAD_FREE_MESSAGES) * MESSAGE_OVERHEAD;
+    if (usedBytes > this.#limit) this.end(this.#createOverflowError(usedBytes));
+    // Copy a message that is a view into a larger buffer. The view would keep the server's whole read buffer in memory.
     return super.push(message.length < message.buffer.byteLength ? new Uint8Array(message) : message);
   }
 
   override async next(): Promise<IteratorResult<Uint8Array, undefined>> {
     const result = await super.next();
-    this.#bytes -= result.value?.length ?? 0;
+    this.#bufferedBytes -= result.value?.length ?? 0;
     return result;
   }
 }

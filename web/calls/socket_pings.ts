@@ -7,24 +7,31 @@
 import type { Clock, Timer } from "../../runtime/system/clock.ts";
 import { PING_INTERVAL, type PingableSocket } from "../../runtime/system/pings.ts";
 
-/** After so many intervals without a sign of life, a client counts as gone. It then has been silent for 50 to 75 s. */
+/**
+ * The number of ping intervals without a sign of life after which a client counts as gone. It has then been silent for
+ * 50 to 75 s.
+ */
 const SILENT_INTERVALS = 2;
 
 /**
- * A client shows that it is there by sending a frame, or by taking data that had to wait for it. Data that did not wait proves
- * nothing, because the kernel also accepts data for a client that is gone. The class counts intervals instead of reading
- * the clock, so the time in which this process was frozen does not count.
+ * Pings a socket, and terminates it if its client shows no sign of life. A sign of life is a frame from the client, or
+ * a shrinking backlog in the send buffer. Data that was sent without waiting proves nothing, because the kernel also
+ * accepts data for a client that is gone. The class counts intervals instead of reading the clock, so time during which
+ * this process was frozen does not count.
  */
 export class SocketPings {
-  /** Sent with each ping. @default {nothing} */
+  /** A message that is sent with each ping. @default {nothing} */
   heartbeat: Uint8Array | undefined;
   readonly #socket: PingableSocket;
   readonly #clock: Clock;
   #timer: Timer;
   #silentIntervals = 0;
   /** The value of `socket.received` at the last ping. */
-  #received: number | undefined;
-  /** Bytes that waited at the last ping, and those that were sent since; 0 if none waited. */
+  #receivedAtLastPing: number | undefined;
+  /**
+   * The bytes that were in the send buffer at the last ping, plus those sent since. It is 0 if the buffer was empty at
+   * that ping.
+   */
   #backlog = 0;
 
   constructor(socket: PingableSocket, clock: Clock) {
@@ -50,14 +57,15 @@ export class SocketPings {
   #ping(): void {
     const socket = this.#socket;
     const { received } = socket;
-    // A virtual clock leaves a real client no time to respond.
-    const isJudged = received !== undefined && !this.#clock.virtual;
-    const isSilent = isJudged && received === this.#received && socket.buffered >= this.#backlog;
+    // Do not judge the client under a virtual clock, which leaves a real client no time to respond.
+    const canDetectSilence = received !== undefined && !this.#clock.virtual;
+    const isSilent = canDetectSilence && received === this.#receivedAtLastPing &&
+      socket.buffered >= this.#backlog;
     this.#silentIntervals = isSilent ? this.#silentIntervals + 1 : 0;
     if (this.#silentIntervals === SILENT_INTERVALS) return socket.terminate();
     this.#timer = this.#schedule();
-    this.#received = received;
-    // Read the buffer before the ping: with TLS, every write counts as buffered for a moment.
+    this.#receivedAtLastPing = received;
+    // Read the buffer's size before the ping is sent, because with TLS every write counts as buffered for a moment.
     this.#backlog = socket.buffered;
     socket.ping?.();
     if (this.heartbeat !== undefined) socket.send(this.heartbeat);

@@ -23,18 +23,21 @@ import { MESSAGE_OVERHEAD, SocketInbox } from "./socket_inbox.ts";
 import { SocketPings } from "./socket_pings.ts";
 import { typedItem } from "./typed_input.ts";
 
-/** Bytes that may wait to be sent before the next value is read. */
-const WINDOW = 262_144;
-/** Bytes that may wait for the service, in messages of the largest size. A client that sends more is cut off. */
-const MOST_HELD = 16;
+/** The size of the send buffer, in bytes, at which the next output value is not read until the buffer drains. */
+const SEND_WINDOW_BYTES = 262_144;
+/**
+ * The limit for input that waits for the service, as a multiple of `maxMessage`. A client that sends more is
+ * disconnected.
+ */
+const MAX_BUFFERED_MESSAGES = 16;
 
-/** A call over a socket. Its values are JSON, with tags if its target is `tagged`. */
-export interface SocketCall extends Admitted {
+/** A call over a WebSocket. Its values are JSON, or tagged JSON if its target is `tagged`. */
+export interface SocketCall extends AdmittedSocket {
   /** The input, or its items if the method takes a stream. */
   readonly input: Uint8Array | AsyncIterable<Uint8Array>;
-  /** Aborted when the client has left. */
+  /** Aborted when the client has disconnected. */
   readonly signal: AbortSignal;
-  /** Sends a value of the output. Wait for a promise before you send more. */
+  /** Sends one output value. If it returns a promise, await the promise before you send more. */
   send(output: Uint8Array): Promise<void> | undefined;
 }
 
@@ -46,17 +49,20 @@ export interface SocketOptions {
   readonly clock: Clock;
   /** Limits of this process. */
   readonly limits: Required<Limits>;
-  /** Fields of the path, which each value gets. */
+  /** The parameters of the path. They are added to each input value. */
   readonly parameters: Readonly<Record<string, string>>;
-  /** The text after `?`, whose fields each value gets, too. */
+  /** The text after `?`. Its fields are also added to each input value. */
   readonly query: string;
-  /** Whether the socket is the typed client's. @default {false} */
+  /** Whether the typed client has opened the socket. @default {false} */
   readonly isTyped?: boolean;
-  /** Messages wait until this is known; if it rejects, the socket is closed with that error. */
-  readonly admitted: Promise<Admitted>;
+  /**
+   * Resolves when the caller is admitted; messages are buffered until then. If it rejects, the socket is closed with
+   * that error.
+   */
+  readonly admitted: Promise<AdmittedSocket>;
 }
 
-interface Admitted {
+interface AdmittedSocket {
   /** The method. */
   readonly target: ExposedMethod;
   /** Metadata of the call. */
@@ -66,20 +72,22 @@ interface Admitted {
 }
 
 /**
- * Calls a method over a WebSocket. Each message is a value of its input, an empty message ends the input. Each value of the
- * output is a message. An error is the last message, `{"error":…}`. A client that leaves cancels the handler.
+ * Calls a method over a WebSocket. Each incoming message is an input value, and an empty message ends the input. Each
+ * output value is sent as a message. An error is sent as the last message, `{"error":…}`. If the client disconnects,
+ * the handler is canceled.
  */
 export function serveSocket(socket: PingableSocket, options: SocketOptions): void {
   const { parameters: path, query, limits, clock, isTyped } = options;
   const messages = new SocketInbox(
-    MOST_HELD * limits.maxMessage,
-    (held) => refusal("resource_exhausted", `${held} bytes wait for the service: send more slowly`),
+    MAX_BUFFERED_MESSAGES * limits.maxMessage,
+    (bufferedBytes) =>
+      refusal("resource_exhausted", `${bufferedBytes} bytes wait for the service: send more slowly`),
   );
   const inputsFor = ({ input: schema, hasOneSpelling }: ExposedMethod) =>
     new MappedStream(messages, (bytes) => {
       const body = { bytes, contentType: null };
       const readInput: InputTarget["readInput"] = isTyped
-        ? (parts, how) => typedItem(parts, { ...how, hasOneSpelling })
+        ? (parts, decoding) => typedItem(parts, { ...decoding, hasOneSpelling })
         : undefined;
       return inputOf(
         { input: schema, hasOneSpelling, readInput },
@@ -103,44 +111,48 @@ export function serveSocket(socket: PingableSocket, options: SocketOptions): voi
       void messages.return();
     },
   });
-  const end = (error: MuonError, code: number = closeCodeOf(error)): void =>
+  const endWithError = (error: MuonError, code: number = closeCodeOf(error)): void =>
     closeWithError(socket, errorText(error), code);
   let sentSincePause = 0;
   const send = (output: Uint8Array): Promise<void> | undefined => {
-    socket.send(isTyped ? marked(output) : output);
+    socket.send(isTyped ? prependOutputMark(output) : output);
     pings?.sent(output.length);
     if (closed.signal.aborted) return undefined;
-    if (socket.buffered >= WINDOW) return (drained = Promise.withResolvers()).promise;
+    if (socket.buffered >= SEND_WINDOW_BYTES) return (drained = Promise.withResolvers()).promise;
     sentSincePause += output.length + MESSAGE_OVERHEAD;
-    if (sentSincePause < WINDOW || clock.virtual) return undefined;
-    // A fast client keeps the buffer empty, and workerd reports no buffer. A handler that never waits would hold the thread.
+    if (sentSincePause < SEND_WINDOW_BYTES || clock.virtual) return undefined;
+    // Yield to the event loop after each window of output, or a handler that never waits would block the thread. The
+    // buffer check above is not enough: a fast client keeps the buffer empty, and workerd reports no buffer.
     sentSincePause = 0;
     return sleep(clock, 0);
   };
-  const run = async (admitted: Admitted) => {
+  const run = async (admitted: AdmittedSocket) => {
     const inputs = inputsFor(admitted.target);
     if (isTyped) {
       const { streams, endless = false } = admitted.target;
-      socket.send(pings!.heartbeat = noticeOf({ method: { streams, endless } }));
+      socket.send(pings!.heartbeat = encodeNotice({ method: { streams, endless } }));
     }
     const input = takesStream(admitted.target) ? inputs : (await inputs.next()).value ?? EMPTY;
     if (closed.signal.aborted) return;
     await options.call({ ...admitted, input, signal: closed.signal, send });
-    if (isTyped) socket.send(noticeOf({ end: true }));
+    if (isTyped) socket.send(encodeNotice({ end: true }));
     socket.close(1000);
   };
   options.admitted.then(
-    (admitted) => run(admitted).catch((error) => end(MuonError.from(error))),
-    (error) => end(MuonError.from(error), POLICY_VIOLATION),
+    (admitted) => run(admitted).catch((error) => endWithError(MuonError.from(error))),
+    (error) => endWithError(MuonError.from(error), POLICY_VIOLATION),
   );
 }
 
-function noticeOf(notice: SocketNotice): Uint8Array {
+function encodeNotice(notice: SocketNotice): Uint8Array {
   return utf8(JSON.stringify(notice));
 }
 
-/** Marks an output for the typed client, which could not tell an output with the field `error` from an error otherwise. */
-function marked(output: Uint8Array): Uint8Array {
+/**
+ * Prefixes an output with the mark for the typed client. Without the mark, the client could not tell an output that has
+ * a field `error` from an error.
+ */
+function prependOutputMark(output: Uint8Array): Uint8Array {
   const message = new Uint8Array(1 + output.length);
   message[0] = TYPED_OUTPUT_MARK.charCodeAt(0);
   message.set(output, 1);
@@ -152,7 +164,10 @@ export function wantsSocket({ method, headers }: BareRequest): boolean {
   return method === "GET" && headers.get("upgrade")?.toLowerCase() === "websocket";
 }
 
-/** Returns the response to an upgrade that is not for a WebSocket. Its body cannot be read: a method would get no input. */
+/**
+ * Refuses an upgrade to anything but a WebSocket; returns `undefined` for a WebSocket. The body of an upgrade request
+ * cannot be read, so a method would get no input.
+ */
 export function refuseUpgrade(request: BareRequest): ProxyAnswer | undefined {
   if (wantsSocket(request)) return undefined;
   const detail = "only a GET can upgrade, and only to a WebSocket";

@@ -1,6 +1,6 @@
 /**
- * Calls of the typed client that arrive as the requests of their routes. Such a request differs from plain REST only in the
- * header `muon-call`.
+ * Handles calls of the typed client that arrive as requests to their routes. Such a request differs from plain REST
+ * only in the header `muon-call`.
  *
  * @module
  */
@@ -37,12 +37,12 @@ export interface MountedBackend {
   readonly prefix: string;
 }
 
-/** What the response to a typed `GET` has at the end of an `ETag`. */
-const VARIANT = new RegExp(`-${TAGGED_OUTPUT}(?="?\\s*(?:,|$))`, "g");
+/** Matches the suffix that is added to the `ETag` of the response to a typed `GET`. */
+const ETAG_SUFFIX = new RegExp(`-${TAGGED_OUTPUT}(?="?\\s*(?:,|$))`, "g");
 
 /**
- * Returns what a request says about itself as a typed call; `undefined` if it is none. The header of another request, which a
- * proxy or a middleware has copied, does not count.
+ * Parses the `muon-call` header of a request. Returns `undefined` if the request is not a typed call. A header that a
+ * proxy or a middleware has copied from another request does not count.
  *
  * @param prefix The path below which methods are served.
  */
@@ -53,7 +53,7 @@ export function noteOf(request: BareRequest, prefix: string): ReadNote | undefin
     new URLSearchParams(header),
   );
   const parts = http.split(" ");
-  const note = {
+  const callHeader = {
     service,
     method,
     http: parts.slice(0, 2).join(" ").replace(/ $/, " /"),
@@ -62,22 +62,25 @@ export function noteOf(request: BareRequest, prefix: string): ReadNote | undefin
     tags,
     lists: parts.slice(2).join("&"),
   };
-  return onlyReads(request) && hasOtherQuery(request, note) ? undefined : note;
+  return onlyReads(request) && hasOtherQuery(request, callHeader) ? undefined : callHeader;
 }
 
-/** Whether a query lacks a value that a note has, as that for the next page of a list does. */
+/**
+ * Whether the query differs from the values in the `muon-call` header. This happens if the header was copied to another
+ * request, such as the request for the next page of a list.
+ */
 function hasOtherQuery({ url, path = pathOfUrl(url) }: BareRequest, { http, fields }: ReadNote): boolean {
   const query = Map.groupBy(new URLSearchParams(queryOf(path)), ([name]) => name);
   const textsAt = (name: string): unknown => query.get(name)?.map(([, text]) => text);
   const inPath = new Set(http.split("/"));
   try {
-    const noted: unknown = JSON.parse(fields);
-    return isObject(noted) &&
-      Object.entries(noted).some(([name, value]) =>
+    const declaredFields: unknown = JSON.parse(fields);
+    return isObject(declaredFields) &&
+      Object.entries(declaredFields).some(([name, value]) =>
         !inPath.has(`:${name}`) && JSON.stringify(textsAt(name)) !== JSON.stringify(textsOf(value))
       );
   } catch {
-    // The method refuses a note that cannot be read.
+    // Treat an unreadable header as a typed call, which is refused when its input is read.
     return false;
   }
 }
@@ -87,13 +90,15 @@ export function queryOf(path: string): string {
   return path.includes("?") ? path.slice(path.indexOf("?") + 1) : "";
 }
 
-/** Whether a call is meant for a method, and was written for the route that the method has. */
-export function isFor(note: CallNote, target: ExposedMethod | undefined): boolean {
-  if (target?.service !== note.service || ![target.member, target.endpoint].includes(note.method)) {
+/** Whether a `muon-call` header names this method, and was written for the route that the method has. */
+export function isFor(callHeader: CallNote, target: ExposedMethod | undefined): boolean {
+  if (
+    target?.service !== callHeader.service || ![target.member, target.endpoint].includes(callHeader.method)
+  ) {
     return false;
   }
-  return (httpOf(target) ?? "") === note.http &&
-    (target.versions ?? [target]).some(({ body = "" }) => body === note.body);
+  return (httpOf(target) ?? "") === callHeader.http &&
+    (target.versions ?? [target]).some(({ body = "" }) => body === callHeader.body);
 }
 
 /** Returns the option `http` of a method, if it is a valid route. */
@@ -101,11 +106,14 @@ export function httpOf({ route }: ExposedMethod): string | undefined {
   return route && `${route.method} ${route.path}`;
 }
 
-/** What differs between plain REST, a call by name and a typed call. */
+/** The handling that differs between plain REST, a call by name and a typed call. */
 export interface CallStyle extends Pick<Admitted, "headers"> {
   /** Returns a version of the method that reads its input and writes its output in this style. */
   adapt(version: ExposedMethod): ExposedMethod;
-  /** Replaces `If-Match` with the tags as the method has set them. The method compares them itself. */
+  /**
+   * The `If-Match` header without the suffix of typed responses. The method compares the entity tags itself, so it
+   * needs them as it has set them.
+   */
   readonly ifMatch?: string | undefined;
 }
 
@@ -113,20 +121,24 @@ export interface CallStyle extends Pick<Admitted, "headers"> {
 export function callStyleOf(
   { request, headers }: Visit,
   method: ExposedMethod,
-  { note, byName }: {
+  { note: callHeader, byName }: {
     readonly note: ReadNote | undefined;
     readonly byName: Pick<Admitted, "input"> | undefined;
   },
 ): CallStyle {
   const readsRequest = byName?.input === undefined;
-  const forBrowser = withReconnectHeaders(headers, method);
-  if (readsRequest && note !== undefined && isFor(note, method)) {
-    const ifMatch = request.headers.get("if-match")?.replace(VARIANT, "");
-    return { headers: typedHeaders(forBrowser), ifMatch, adapt: (version) => readTyped(version, note) };
+  const browserHeaders = withReconnectHeaders(headers, method);
+  if (readsRequest && callHeader !== undefined && isFor(callHeader, method)) {
+    const ifMatch = request.headers.get("if-match")?.replace(ETAG_SUFFIX, "");
+    return {
+      headers: typedHeaders(browserHeaders),
+      ifMatch,
+      adapt: (version) => adaptForTypedCall(version, callHeader),
+    };
   }
   if (byName === undefined) return { headers, adapt: (version) => version };
   return readsRequest && isTagged(request)
-    ? { headers: forBrowser, adapt: (version) => calledByName(version, "browser") }
+    ? { headers: browserHeaders, adapt: (version) => calledByName(version, "browser") }
     : { headers, adapt: (version) => calledByName(version, "other") };
 }
 
@@ -134,58 +146,72 @@ export function callStyleOf(
 function withReconnectHeaders(headers: Visit["headers"], method: ExposedMethod): Visit["headers"] {
   if (method.endless) headers = { ...headers, [ENDLESS_HEADER]: "true" };
   if (method.resumeBy === undefined) return headers;
-  // A repeat may reach any version.
-  const isIdempotent = (method.versions ?? [method]).every((one) =>
-    one.method.metadata.idempotent === "true"
+  // Require that all versions are idempotent, because a repeated call may reach any version.
+  const isIdempotent = (method.versions ?? [method]).every((version) =>
+    version.method.metadata.idempotent === "true"
   );
   return { ...headers, [RESUMES_HEADER]: String(isIdempotent) };
 }
 
-function readTyped(method: ExposedMethod, note: ReadNote): ExposedMethod {
+function adaptForTypedCall(method: ExposedMethod, callHeader: ReadNote): ExposedMethod {
   return {
     ...calledByName(method, "browser"),
-    readInput: (parts, how) => typedInput(note, parts, { ...how, hasOneSpelling: method.hasOneSpelling }),
+    readInput: (parts, decoding) =>
+      typedInput(callHeader, parts, { ...decoding, hasOneSpelling: method.hasOneSpelling }),
     variant: TAGGED_OUTPUT,
   };
 }
 
-/** Adds the headers of a typed call's response. A cache must keep it apart from the response to plain REST. */
+/**
+ * Adds the headers of a response to a typed call. `Vary` makes a cache keep this response apart from the response to
+ * plain REST.
+ */
 function typedHeaders(headers: Visit["headers"], mark: string = TAGGED_OUTPUT): Visit["headers"] {
   return { ...headers, [TYPED_CALL_HEADER]: mark, vary: joinVary(headers?.vary, TYPED_CALL_HEADER) };
 }
 
 /** Whether a request is a typed call that was written for a path which its method does not have, in any version. */
 export function isStale(request: BareRequest, { backend: { routes }, prefix }: MountedBackend): boolean {
-  const note = noteOf(request, prefix);
-  const meant = note && routes.find(note.service, note.method);
-  if (meant === undefined || meant.away) return false;
-  // A contract cannot know that the route `/` has no slash below a prefix.
-  const hasSlash = prefix !== "" && note!.http.endsWith(" /") && pathOf(request) === `${prefix}/`;
-  return hasSlash || !(meant.versions ?? [meant]).some((one) => isFor(note!, one));
+  const callHeader = noteOf(request, prefix);
+  const intendedMethod = callHeader && routes.find(callHeader.service, callHeader.method);
+  if (intendedMethod === undefined || intendedMethod.away) return false;
+  // A trailing slash after the prefix counts as stale. The route `/` is served at the prefix itself, which a client
+  // with a contract cannot know.
+  const hasSlash = prefix !== "" && callHeader!.http.endsWith(" /") && pathOf(request) === `${prefix}/`;
+  return hasSlash ||
+    !(intendedMethod.versions ?? [intendedMethod]).some((version) => isFor(callHeader!, version));
 }
 
-/** Refuses a typed call whose request does not lead to its method. If its route is stale, the client asks for the new one. */
+/**
+ * Refuses a typed call whose request does not lead to its method. If the route is stale, the error makes the client
+ * fetch the new route.
+ */
 export function refuseAstray(
   { request, path, headers }: Pick<Visit, "request" | "path" | "headers">,
   { backend, prefix }: MountedBackend,
 ): BareAnswer {
   const { service, method: member } = noteOf(request, prefix)!;
-  const meant = backend.routes.find(service, member);
-  if (meant?.away || backend.absences?.awaited.has(service)) {
+  const intendedMethod = backend.routes.find(service, member);
+  if (intendedMethod?.away || backend.absences?.awaited.has(service)) {
     return refuse(request, notAvailable(service), { headers });
   }
   const name = `${service}.${member}`.slice(0, 200);
-  const sent = `${request.method} ${path.slice(0, 200)}`;
+  const requestLine = `${request.method} ${path.slice(0, 200)}`;
   const options = { id: "muon.api", notProcessed: true };
-  const error = meant === undefined
+  const error = intendedMethod === undefined
     ? new MuonError("not_found", `${name} is not served here: it needs a route or expose`, options)
     : new MuonError(
       "invalid_argument",
-      `${sent} is no path of ${name}: it may be the route of another method`,
+      `${requestLine} is no path of ${name}: it may be the route of another method`,
       options,
     );
-  // A gateway that has just started may not have seen the service yet.
-  const repeat = meant === undefined ? "later" : isStale(request, { backend, prefix }) ? "route" : undefined;
+  // Let the client retry an unknown method later, because a gateway that has just started may not have seen the service
+  // yet.
+  const repeat = intendedMethod === undefined
+    ? "later"
+    : isStale(request, { backend, prefix })
+    ? "route"
+    : undefined;
   return refuse(request, repeat === undefined ? error : new ErrorWithFacts(error, { repeat }), {
     headers: typedHeaders(headers, repeat === "route" ? STALE_ROUTE : TAGGED_OUTPUT),
   });

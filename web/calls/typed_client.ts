@@ -1,5 +1,6 @@
 /**
- * What is special to the calls of the browser's client: whether they may be repeated, how long they may take, and their size.
+ * The server's special handling of calls from the browser client: whether they may be repeated, their timeouts, and
+ * their size limit.
  *
  * @module
  */
@@ -20,35 +21,38 @@ import type { ExposedMethod } from "../routing/routes.ts";
 import { tag, untag } from "../client/tagged_json.ts";
 import type { Marshal } from "../../runtime/codec/codec.ts";
 
-/** What the typed client reads in an error, beside its usual members. */
-interface Facts {
+/** The additional fields of an error from which the typed client decides whether to repeat a call. */
+interface RetryHints {
   readonly notProcessed?: boolean;
   /** Whether the call may be repeated even if its handler has run. */
   readonly idempotent?: true;
   readonly repeat?: Repeat;
 }
 
-/** An error whose JSON has further members. A header would not do: a stream may have sent its headers already. */
+/**
+ * An error whose JSON also tells the typed client whether it may repeat the call. A header cannot carry this, because a
+ * stream may already have sent its headers.
+ */
 export class ErrorWithFacts extends MuonError {
-  readonly #facts: Facts;
+  readonly #retryHints: RetryHints;
 
-  constructor({ status, detail, id, code, details, notProcessed }: MuonError, facts: Facts) {
+  constructor({ status, detail, id, code, details, notProcessed }: MuonError, retryHints: RetryHints) {
     super(status, detail, {
       id,
       code,
-      notProcessed: facts.notProcessed ?? notProcessed,
+      notProcessed: retryHints.notProcessed ?? notProcessed,
       ...details && { details },
     });
-    this.#facts = facts;
+    this.#retryHints = retryHints;
   }
 
-  override toJSON(): ReturnType<MuonError["toJSON"]> & Facts {
-    return { ...super.toJSON(), ...this.#facts };
+  override toJSON(): ReturnType<MuonError["toJSON"]> & RetryHints {
+    return { ...super.toJSON(), ...this.#retryHints };
   }
 }
 
-/** What an error says about how far its call has come. */
-type Progress = Pick<MuonError, "trailer" | "id" | "answered" | "notProcessed">;
+/** The fields of an error that show how far its call has progressed. */
+type CallProgress = Pick<MuonError, "trailer" | "id" | "answered" | "notProcessed">;
 
 /** A call of the browser client. */
 interface BrowserCall {
@@ -57,16 +61,18 @@ interface BrowserCall {
 }
 
 /**
- * Adds to an `unauthenticated` error whether the handler certainly did not run, and whether the method is idempotent.
- * Tells the reader of a stream that is endless or resumes that an error is not the handler's own.
+ * Adds hints for a retry to an error. An `unauthenticated` error says whether the handler certainly did not run, and
+ * whether the method is idempotent. For a stream that is endless or resumable, an interruption that the handler did not
+ * cause says that the call can be repeated later.
  *
  * @param error The error that the client may see.
- * @param original The error of the gateway's call. @default {the gateway itself ends a running call}
+ * @param original The original error of the gateway's call to the service.
+ *   @default {the gateway itself ends a running call}
  */
 export function withProgress(
   error: MuonError,
   { target, metadata }: BrowserCall,
-  original?: Progress,
+  original?: CallProgress,
 ): MuonError {
   if (error.status !== "unauthenticated") {
     return alwaysReconnects(target) && isInterruption(error)
@@ -74,7 +80,8 @@ export function withProgress(
       : error;
   }
   const notProcessed = original !== undefined && isRefusedBeforeHandler(original);
-  // The call and its repeat may each reach any version. `once` has stored the refusal under the browser's key.
+  // Require that all versions are idempotent, because the call and its repeat may each reach any version. A repeat is
+  // useless with `once` and an idempotency key, because `once` has stored the refusal under that key.
   const idempotent = (target.versions ?? [target]).every(({ method }) =>
     method.metadata.idempotent === "true" &&
     !(IDEMPOTENCY_KEY in method.metadata && metadata.has(IDEMPOTENCY_KEY))
@@ -83,24 +90,25 @@ export function withProgress(
 }
 
 /**
- * As {@link withProgress}, for a WebSocket. If the call has reached no node, the error says so, and the client sends its items
- * again on its next socket.
+ * Like {@link withProgress}, for a WebSocket. If the call has reached no node, the error says so, and the client sends
+ * its items again on its next socket.
  */
-export function withSocketProgress(error: MuonError, call: BrowserCall, original: Progress): MuonError {
+export function withSocketProgress(error: MuonError, call: BrowserCall, original: CallProgress): MuonError {
   if (original.answered || !original.notProcessed) return withProgress(error, call, original);
   return new ErrorWithFacts(error, { notProcessed: true, ...isInterruption(error) && { repeat: "later" } });
 }
 
-function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: Progress): boolean {
+function isRefusedBeforeHandler({ trailer, id, answered, notProcessed }: CallProgress): boolean {
   if (!answered) return notProcessed;
   const started = trailer.get(HANDLER_STARTED);
-  // Older services send no trailer. The errors of their `allow` have this id, and lose it when they are passed on.
+  // Older services send no trailer, so go by the id. Only their own `allow` has the id `muon.auth`, because an error
+  // loses that id when a handler passes it on.
   return started === undefined ? id === "muon.auth" : started === "false";
 }
 
 /**
- * Creates the handler that serves `{ timeout }`: how long a call of a method may take, in ms. JSON writes no limit as
- * `null`, and leaves out a limit that is not known.
+ * Creates the handler that serves `{ timeout }`: how long a call of a method may take, in ms. The value is `null` if
+ * there is no limit, and is left out if the limit is not known.
  */
 export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandler {
   return servingGet(TIMEOUT_PATH, ({ query, routes }) => {
@@ -114,14 +122,17 @@ export function methodTimeouts(defaultTimeout: number | undefined): GatewayHandl
   });
 }
 
-/** Returns limits with room for the third that base64 adds to bytes. {@link checkInputSize} applies the real limit. */
+/**
+ * Returns limits whose `maxMessage` is a third higher, because base64 makes bytes that much larger.
+ * {@link checkInputSize} applies the real limit.
+ */
 export function withRoomForBase64(limits: Required<Limits>): Required<Limits> {
   return { ...limits, maxMessage: Math.min(Math.ceil(limits.maxMessage * 4 / 3), LARGEST_MESSAGE) };
 }
 
 /**
- * Returns the codec for the values of the browser client. It refuses an input that has a wrong tag, or is too large, with
- * a {@link MuonError}.
+ * Returns the tagged JSON codec for the values of the browser client. It throws a {@link MuonError} for an input that
+ * has an invalid tag, or is too large.
  */
 export function taggedJson(limits: Required<Limits>): Marshal {
   const [inputs, outputs] = [jsonWithin(limits), jsonForOutputs(limits)];
@@ -135,7 +146,7 @@ export function taggedJson(limits: Required<Limits>): Marshal {
   };
 }
 
-/** @throws {MuonError} `invalid_argument` if a tag is wrong. */
+/** @throws {MuonError} `invalid_argument` if a tag is invalid. */
 export function untagged(input: unknown): unknown {
   try {
     return untag(input);
@@ -145,14 +156,14 @@ export function untagged(input: unknown): unknown {
 }
 
 /**
- * Checks the size of an input, in which a file counts with its own size.
+ * Checks the size of an input. A file counts with its decoded size, not with the size of its base64.
  *
- * @param sent Bytes of the input as tagged JSON.
+ * @param encodedSize The size of the input as tagged JSON, in bytes.
  * @throws {MuonError} `resource_exhausted` if the input is too large.
  */
-function checkInputSize(input: unknown, sent: number, { maxMessage }: Limits): void {
-  if (sent <= maxMessage) return;
-  const size = sent - Math.ceil(fileBytesIn(input) / 3);
+function checkInputSize(input: unknown, encodedSize: number, { maxMessage }: Limits): void {
+  if (encodedSize <= maxMessage) return;
+  const size = encodedSize - Math.ceil(fileBytesIn(input) / 3);
   if (size <= maxMessage) return;
   throw refusal(
     "resource_exhausted",

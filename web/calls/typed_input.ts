@@ -1,7 +1,8 @@
 /**
- * Reads the input of a typed call from the request of its route. `route_form.ts` of the browser's client describes the
- * request. The client declares the types, so the method gets exactly what the client was given, whatever its schema says.
- * A declared value must have the spelling that the request shows, so that a guard has seen what the method gets.
+ * Reads the input of a typed call from the request to its route. `route_form.ts` of the browser client describes the
+ * request. The client declares the types, so the method gets exactly the value that the client was given, whatever its
+ * schema says. A declared value must match its text in the URL, so that a guard has seen the same value that the method
+ * gets.
  *
  * @module
  */
@@ -20,137 +21,147 @@ import { jsonWithin } from "../../runtime/rest/json.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { untagged } from "./typed_client.ts";
 
-/** A note whose `http` is only the route. */
+/** A parsed `muon-call` header. Its `http` holds only the route, and the long lists are moved to `lists`. */
 export interface ReadNote extends CallNote {
-  /** The query that names the long lists, with the kinds of their items. */
+  /** The names of the long lists and the types of their items, in the format of a query: `ids=string`. */
   readonly lists: string;
 }
 
 type Field = readonly [name: string, value: unknown];
 
 /**
- * Returns the input of a typed call, with tags.
+ * Returns the input of a typed call as a tagged value.
  *
- * @throws {MuonError} `invalid_argument` if the request does not fit its note, or has a field twice.
+ * @throws {MuonError} `invalid_argument` if the request does not match its `muon-call` header, or has a field twice.
  */
 export function typedInput(
-  note: ReadNote,
+  callHeader: ReadNote,
   { path = {}, query = "", body }: RequestParts,
-  how: Reading & Pick<InputTarget, "hasOneSpelling">,
+  decoding: Reading & Pick<InputTarget, "hasOneSpelling">,
 ): unknown {
-  const declared = untagged(decoded(utf8(note.fields), how));
-  const noted = new Map(isObject(declared) ? Object.entries(declared) : []);
-  const pairs = readFields(query, { ...how.limits, charset: "utf-8" });
-  const inQuery = new Map(Array.from(
+  const declared = untagged(parseJson(utf8(callHeader.fields), decoding));
+  const declaredFields = new Map(isObject(declared) ? Object.entries(declared) : []);
+  const pairs = readFields(query, { ...decoding.limits, charset: "utf-8" });
+  const queryTexts = new Map(Array.from(
     Map.groupBy(pairs, ([name]) => name),
-    ([name, all]) => [name, all.map(([, value]) => textOf(value, name))],
+    ([name, pairsOfName]) => [name, pairsOfName.map(([, value]) => textOf(value, name))],
   ));
-  for (const [name, kind] of new Map(new URLSearchParams(note.lists))) {
-    noted.set(name, inQuery.get(name)?.map((text) => itemOf(text, kind, how)));
+  for (const [name, kind] of new Map(new URLSearchParams(callHeader.lists))) {
+    declaredFields.set(name, queryTexts.get(name)?.map((text) => itemOf(text, kind, decoding)));
   }
   let fields = [
-    ...Object.entries(path).map(([name, text]) => pathField(name, text, noted)),
-    ...Array.from(inQuery, ([name, texts]) => urlField(name, texts, noted)),
+    ...Object.entries(path).map(([name, text]) => pathField(name, text, declaredFields)),
+    ...Array.from(queryTexts, ([name, texts]) => urlField(name, texts, declaredFields)),
   ];
-  if (body !== undefined && note.body !== "" && noted.has(note.body)) {
-    fields.push([note.body, rawValue(body, noted.get(note.body), how.shape.field(note.body)?.file?.type)]);
-    noted.delete(note.body);
+  if (body !== undefined && callHeader.body !== "" && declaredFields.has(callHeader.body)) {
+    fields.push([
+      callHeader.body,
+      rawValue(body, declaredFields.get(callHeader.body), decoding.shape.field(callHeader.body)?.file?.type),
+    ]);
+    declaredFields.delete(callHeader.body);
   } else if (body?.bytes.length) {
-    const value = jsonValue(body, note.tags, how);
-    if (note.body !== "") fields.push([note.body, value]);
-    else if (isPlain(value)) fields = fields.concat(Object.entries(value));
-    else if (fields.length === 0 && noted.size === 0) return tag(value);
+    const value = jsonValue(body, callHeader.tags, decoding);
+    if (callHeader.body !== "") fields.push([callHeader.body, value]);
+    else if (isPlainObject(value)) fields = fields.concat(Object.entries(value));
+    else if (fields.length === 0 && declaredFields.size === 0) return tag(value);
     else throw refusal("invalid_argument", "the body must be a JSON object");
   }
-  for (const name of noted.keys()) throw wrongField(name, "has not arrived in the path or the query");
-  checkEachOnce(fields, how);
-  if (how.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, how.shape);
+  for (const name of declaredFields.keys()) {
+    throw wrongField(name, "has not arrived in the path or the query");
+  }
+  checkNoDuplicateFields(fields, decoding);
+  if (decoding.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, decoding.shape);
   return tag(declared === undefined && fields.length === 0 ? undefined : Object.fromEntries(fields));
 }
 
 /**
- * Returns an item that the typed client has sent over a WebSocket, with tags.
+ * Returns an item that the typed client has sent over a WebSocket, as a tagged value.
  *
- * @throws {MuonError} `invalid_argument` if the item has other values than the path, or the socket's URL has a query.
+ * @throws {MuonError} `invalid_argument` if the item's fields differ from the parameters of the path, or the socket's
+ *   URL has a query.
  */
 export function typedItem(
   { path = {}, query = "", body }: RequestParts,
-  how: Reading & Pick<InputTarget, "hasOneSpelling">,
+  decoding: Reading & Pick<InputTarget, "hasOneSpelling">,
 ): unknown {
-  // A guard may have read the query, whose fields replace those of a plain message.
+  // Refuse a query, because a guard may have read it and assume that its fields override those of each message, as on a
+  // plain socket.
   if (query !== "") throw refusal("invalid_argument", "the URL of a typed WebSocket must have no query");
-  const item = untagged(decoded(body!.bytes, how));
+  const item = untagged(parseJson(body!.bytes, decoding));
   if (Object.keys(path).length === 0) return tag(item);
-  if (!isPlain(item)) {
+  if (!isPlainObject(item)) {
     throw refusal("invalid_argument", "an item must be an object with the fields of the path");
   }
   const rest = new Map(Object.entries(item));
   const inPath = Object.entries(path).map(([name, text]) =>
-    pathField(rest.has(name) ? name : how.shape.nameOf(name), text, rest)
+    pathField(rest.has(name) ? name : decoding.shape.nameOf(name), text, rest)
   );
   const fields = [...inPath, ...rest];
-  checkEachOnce(fields, how);
-  if (how.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, how.shape);
+  checkNoDuplicateFields(fields, decoding);
+  if (decoding.hasOneSpelling) checkSpellings(Object.fromEntries(fields), path, decoding.shape);
   return tag(Object.fromEntries(fields));
 }
 
-function pathField(name: string, text: string, noted: Map<string, unknown>): Field {
-  const field = urlField(name, [text], noted);
-  if (Array.isArray(field[1]) || isPlain(field[1])) {
+function pathField(name: string, text: string, declaredFields: Map<string, unknown>): Field {
+  const field = urlField(name, [text], declaredFields);
+  if (Array.isArray(field[1]) || isPlainObject(field[1])) {
     throw wrongField(name, "is a part of the path: it has no parts");
   }
   return field;
 }
 
-/** Reads an item of a long list, whose kind the client has named. */
-function itemOf(text: string, kind: string, how: Reading): unknown {
+/** Parses an item of a long list, with the type that the client has declared for the list. */
+function itemOf(text: string, kind: string, decoding: Reading): unknown {
   if (kind === "string") return text;
-  if (kind === "number" || kind === "boolean") return decoded(utf8(text), how);
+  if (kind === "number" || kind === "boolean") return parseJson(utf8(text), decoding);
   return kind === "u" ? undefined : untagged(`~${kind}${text}`);
 }
 
-/** Removes the field from `noted`. */
-function urlField(name: string, texts: readonly string[], noted: Map<string, unknown>): Field {
-  const value = noted.has(name) ? noted.get(name) : texts[0];
-  noted.delete(name);
+/**
+ * Returns a field of the path or the query with its declared value, after checking that this value matches the texts in
+ * the URL. Removes the field from `declaredFields`.
+ */
+function urlField(name: string, texts: readonly string[], declaredFields: Map<string, unknown>): Field {
+  const value = declaredFields.has(name) ? declaredFields.get(name) : texts[0];
+  declaredFields.delete(name);
   if (JSON.stringify(textsOf(tag(value))) === JSON.stringify(texts)) return [name, value];
   throw wrongField(name, "is not what the typed client has sent");
 }
 
-/** @param empty The value without its content. */
+/** @param placeholder The field's value as the header declares it, without the content that the body carries. */
 function rawValue(
   { bytes, contentType }: RequestBody,
-  empty: unknown,
-  declared: string | undefined,
+  placeholder: unknown,
+  declaredTypeField: string | undefined,
 ): unknown {
-  if (typeof empty === "string") return textOf({ bytes }, "the body");
-  if (!isPlain(empty)) return bytes;
-  const data = Object.keys(empty).find((key) => ArrayBuffer.isView(empty[key]));
-  const typeField = declared ?? (empty.contentType ? "contentType" : "type");
-  // A guard reads the type of a file in the header.
-  if (data !== undefined && (empty[typeField] || contentType) === contentType) {
-    return { ...empty, [data]: bytes };
+  if (typeof placeholder === "string") return textOf({ bytes }, "the body");
+  if (!isPlainObject(placeholder)) return bytes;
+  const dataField = Object.keys(placeholder).find((key) => ArrayBuffer.isView(placeholder[key]));
+  const typeField = declaredTypeField ?? (placeholder.contentType ? "contentType" : "type");
+  // The type of a file must equal the `Content-Type` header, because that is where a guard reads it.
+  if (dataField !== undefined && (placeholder[typeField] || contentType) === contentType) {
+    return { ...placeholder, [dataField]: bytes };
   }
   throw refusal("invalid_argument", "the body must be a file whose type is the header Content-Type");
 }
 
-function jsonValue({ bytes, contentType }: RequestBody, tags: string, how: Reading): unknown {
+function jsonValue({ bytes, contentType }: RequestBody, tags: string, decoding: Reading): unknown {
   if (!isJson(contentType)) throw unsupported("the typed client sends JSON as application/json");
-  const value = decoded(bytes, how);
-  return tags === TAGS_IN_BODY ? untagged(value) : withTags(value, tags);
+  const value = parseJson(bytes, decoding);
+  return tags === TAGS_IN_BODY ? untagged(value) : applyTags(value, tags);
 }
 
-/** Gives the values of plain JSON the types that {@link CallNote.tags} says. */
-function withTags(whole: unknown, tags: string): unknown {
-  const letters = new Map<number, string>();
+/** Restores the types of the values in plain JSON, according to {@link CallNote.tags}. */
+function applyTags(plainJson: unknown, tags: string): unknown {
+  const tagByPosition = new Map<number, string>();
   let length = 0;
   for (const [, skipped, letter] of tags.matchAll(/(\d+)([a-z]?)/g)) {
     length += Number(skipped);
-    if (letter) letters.set(length++, letter);
+    if (letter) tagByPosition.set(length++, letter);
   }
   let count = 0;
   const visit = (value: unknown): unknown => {
-    const letter = letters.get(count++);
+    const letter = tagByPosition.get(count++);
     if (Array.isArray(value)) return value.map(visit);
     if (isObject(value)) {
       return Object.fromEntries(Object.entries(value).map(([key, item]) => [key, visit(item)]));
@@ -158,16 +169,19 @@ function withTags(whole: unknown, tags: string): unknown {
     if (letter !== undefined) {
       return letter === "u" && value === null ? undefined : untagged(`~${letter}${value}`);
     }
-    // muon reads a large whole number as a bigint.
+    // Convert an untagged bigint back to a number: muon's codec reads a large integer as a bigint.
     return typeof value === "bigint" ? Number(value) : value;
   };
-  const typed = visit(whole);
-  if (letters.size === 0 || count === length) return typed;
+  const typed = visit(plainJson);
+  if (tagByPosition.size === 0 || count === length) return typed;
   throw refusal("invalid_argument", "the body has other fields than the typed client has sent");
 }
 
-/** Protobuf takes `user_id` and `userId`. A guard must not see one value, and the method the other. */
-function checkEachOnce(fields: readonly Field[], { shape }: Reading): void {
+/**
+ * Refuses a field that is sent twice, even under two names: protobuf accepts both `user_id` and `userId`. Otherwise a
+ * guard could see one value, and the method the other.
+ */
+function checkNoDuplicateFields(fields: readonly Field[], { shape }: Reading): void {
   const names = new Set<string>();
   for (const [name] of fields) {
     if (names.has(shape.nameOf(name))) throw wrongField(name, "is sent twice");
@@ -175,7 +189,7 @@ function checkEachOnce(fields: readonly Field[], { shape }: Reading): void {
   }
 }
 
-function decoded(json: Uint8Array, { limits }: Reading): unknown {
+function parseJson(json: Uint8Array, { limits }: Reading): unknown {
   try {
     return jsonWithin(limits).decode(json);
   } catch (error) {
@@ -183,6 +197,6 @@ function decoded(json: Uint8Array, { limits }: Reading): unknown {
   }
 }
 
-function isPlain(value: unknown): value is Readonly<Record<string, unknown>> {
+function isPlainObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return isObject(value) && Object.getPrototypeOf(value) === Object.prototype;
 }

@@ -31,31 +31,34 @@ export function offersTypedSocket(headers: Pick<BareHeaders, "get">): boolean {
 export function headersWithSocketToken(headers: BareHeaders): Headers | undefined {
   const token = offeredValue(headers, TOKEN_PREFIX);
   if (token === undefined) return undefined;
-  const moved = new Headers();
-  headers.forEach((value, name) => name.startsWith(":") || moved.append(name, value));
-  moved.set(PROTOCOL_HEADER, subprotocols(headers.get(PROTOCOL_HEADER)).join(", "));
-  // The error of `Headers` would show the token. What no header can carry is no valid token either.
-  moved.set("authorization", `Bearer ${token.replaceAll(/[^ -~]/g, "?")}`);
-  return moved;
+  const result = new Headers();
+  headers.forEach((value, name) => name.startsWith(":") || result.append(name, value));
+  result.set(PROTOCOL_HEADER, subprotocols(headers.get(PROTOCOL_HEADER)).join(", "));
+  // Replace the characters that a header cannot carry, because the error that `Headers` would throw shows the token. A
+  // token with such characters is invalid anyway.
+  result.set("authorization", `Bearer ${token.replaceAll(/[^ -~]/g, "?")}`);
+  return result;
 }
 
 /**
- * Checks that a path has led to the method that the client means. A value in the path may spell the route of another method.
+ * Checks that a path has led to the method that the client intends to call. A parameter's value can make the path match
+ * the route of another method.
  *
  * @throws {MuonError} `invalid_argument`, if the client has named another method.
  */
 export function checkMeantMethod(headers: BareHeaders, { service, member, endpoint }: ExposedMethod): void {
-  const meant = offeredValue(headers, METHOD_PREFIX) ?? "";
-  if (meant === `${service}/${member}` || meant === `${service}/${endpoint}`) return;
+  const intendedMethod = offeredValue(headers, METHOD_PREFIX) ?? "";
+  if (intendedMethod === `${service}/${member}` || intendedMethod === `${service}/${endpoint}`) return;
   const detail = `this path is not that of ${
-    JSON.stringify(meant.slice(0, 200))
+    JSON.stringify(intendedMethod.slice(0, 200))
   }: it leads to another method`;
   throw new MuonError("invalid_argument", detail, { id: "muon.api", notProcessed: true });
 }
 
 /**
- * Whether a refusal is sent through the socket instead of as a response. A page cannot read the response to a failed
- * handshake, and would take a refusal for an outage. A foreign page must not read the refusal, so it gets no socket.
+ * Whether a refusal is sent through the socket instead of as an HTTP response. A page cannot read the response to a
+ * failed handshake, and would mistake a refusal for an outage. A foreign page must not read the refusal, so it gets no
+ * socket.
  */
 export function isRefusedOverSocket(request: BareRequest, cors: Cors): boolean {
   return isTypedSocket(request) && cors.pageOf(request.method, pageHeaders(request)) !== "foreign";
