@@ -1,5 +1,6 @@
 /**
- * Types that the signatures of `browser` and `query` yield. The compiler names them in your declaration files, so you need not import them.
+ * The types that appear in the signatures of `browser` and `query`. The compiler refers to them in your declaration
+ * files; you need not import them.
  *
  * @module
  */

@@ -24,14 +24,14 @@ export type { Status } from "../../runtime/model/status.ts";
 export { CallError, type CallErrorOptions } from "./response.ts";
 export type { CallOptions, Client, ClientOptions, Stream } from "./types.ts";
 
-/** Longest time that a timer takes, in ms. */
-const MAX_TIMER = 2 ** 31 - 1;
-/** The lowest speed that is expected while an input is sent, in bytes per ms. */
-const SLOWEST_UPLOAD = 10;
-/** Names of headers that would not arrive as metadata. */
-const NO_METADATA = /^(?:(?:x-)?(?:micro|muon)-|content-|connect-|accept$|user-agent$)/;
-/** Header values that arrive unchanged. */
-const PLAIN = /^(?! |=\?)[ -~]*(?<! )$/;
+/** The longest delay that a timer supports, in ms. */
+const MAX_TIMER_DELAY = 2 ** 31 - 1;
+/** The lowest upload speed that the client allows for when it waits for a response, in bytes per ms. */
+const MIN_UPLOAD_BYTES_PER_MS = 10;
+/** Matches the names of headers that the gateway would not pass on as metadata. */
+const RESERVED_HEADER = /^(?:(?:x-)?(?:micro|muon)-|content-|connect-|accept$|user-agent$)/;
+/** Matches the header values that arrive unchanged, and so need no encoding. */
+const SAFE_HEADER_VALUE = /^(?! |=\?)[ -~]*(?<! )$/;
 
 /**
  * Creates a client from the contract of a service.
@@ -41,7 +41,8 @@ const PLAIN = /^(?! |=\?)[ -~]*(?<! )$/;
  * const user = await createClient(Users, { url: "/api" }).get({ id: "7" });
  * ```
  */
-// With the whole contract as the type parameter, a function that takes only names still fits `typeof createClient`.
+// The type parameter is the whole contract, so that a function that accepts only service names is still assignable to
+// `typeof createClient`.
 export function createClient<C>(
   contract: C & NamedContract<unknown>,
   options: ClientOptions,
@@ -80,16 +81,16 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
   const url = `${options.url}`.replace(/\/$/, "");
   const routes = (methods || options.routes) && atRoutes({ ...methods } as RouteList, url);
   const { credentials = "same-origin" } = options;
-  const client = { ...options, url, credentials, methods, routes, token: tokensOf(options) } as Caller;
+  const client = { ...options, url, credentials, methods, routes, token: tokensOf(options) } as ClientState;
   return new Proxy({} as Record<PropertyKey, unknown>, {
-    get: (plain, member) =>
+    get: (proxyTarget, member) =>
       typeof member !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(member)
-        ? plain[member]
-        : (input: unknown, own: CallOptions = {}) =>
+        ? proxyTarget[member]
+        : (input: unknown, callOptions: CallOptions = {}) =>
           call(client, {
-            ...own,
-            own,
-            metadata: { ...own?.metadata },
+            ...callOptions,
+            own: callOptions,
+            metadata: { ...callOptions?.metadata },
             input,
             path: `/${service}/${member}`,
             named: { service, method: member },
@@ -97,12 +98,12 @@ export function createClient<T>(named: string | NamedContract<T>, options: Clien
   }) as Client<T>;
 }
 
-interface Caller extends Omit<ClientOptions, "routes" | "token"> {
+interface ClientState extends Omit<ClientOptions, "routes" | "token"> {
   /** The URL, without a slash at its end. */
   readonly url: string;
   /** The methods of the contract, if the client has one. */
   readonly methods: Readonly<Record<string, { readonly endless?: boolean }>> | undefined;
-  /** Makes a call at its route, unless the client calls by name. */
+  /** Sends a call to its method's route. It is not set if the client calls methods by name. */
   readonly routes: Open | false | undefined;
   /** Returns the token of a call. */
   readonly token: (stopped: Promise<never>) => CallToken;
@@ -113,38 +114,42 @@ interface Call extends CallOptions {
   /** The path of a call by name. */
   readonly path: string;
   readonly input: unknown;
-  /** The options as they were given. */
+  /** The call options as the user passed them, without defaults. */
   readonly own: CallOptions;
 }
 
-/** Only the response says whether a method streams, so the result is both a promise and a stream. */
-function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
-  const { path, signal, timeout = client.timeout ?? Infinity } = asked;
+/** Starts a call. The result is both a promise and a stream, because only the response shows whether the method streams. */
+function call(client: ClientState, invocation: Call): Promise<unknown> & Stream<unknown> {
+  const { path, signal, timeout = client.timeout ?? Infinity } = invocation;
   const url = client.url + (client.routes ? "/" : path);
-  const control = new AbortController();
+  const controller = new AbortController();
   const stopped = new Promise<never>((_, reject) => {
-    control.signal.addEventListener("abort", () => reject(control.signal.reason));
+    controller.signal.addEventListener("abort", () => reject(controller.signal.reason));
   });
   stopped.catch(() => {});
   const stop = (error?: CallError) => {
     clearTimeout(timer);
     signal?.removeEventListener("abort", cancel);
-    control.abort(error);
+    controller.abort(error);
   };
   const cancel = () => stop(abortError(signal));
-  const late = () => stop(new CallError("deadline_exceeded", `no response within ${timeout} ms`));
-  const timer = timeout <= MAX_TIMER ? setTimeout(late, timeout) : undefined;
+  const stopAtTimeout = () => stop(new CallError("deadline_exceeded", `no response within ${timeout} ms`));
+  const timer = timeout <= MAX_TIMER_DELAY ? setTimeout(stopAtTimeout, timeout) : undefined;
   const fail = (cause: unknown): never => {
-    // A browser does not say whether CORS was the cause. For a path on the page's own site, CORS plays no part.
+    // Mention CORS as a possible cause, because a browser does not report it. CORS does not apply to a path on the
+    // page's own site.
     const cors = /^\/(?!\/)/.test(url) ? "" : ", and the gateway's --api_cors";
     const detail = `the connection to ${url} has failed: check the network${cors}`;
     stop(cause instanceof CallError ? cause : new CallError("unavailable", detail, { cause }));
-    throw control.signal.reason;
+    throw controller.signal.reason;
   };
   signal?.addEventListener("abort", cancel);
   if (signal?.aborted) cancel();
 
-  const opened = Promise.race([stopped, open(client, { ...asked, timeout, signal: control.signal }, stopped)])
+  const opened = Promise.race([
+    stopped,
+    open(client, { ...invocation, timeout, signal: controller.signal }, stopped),
+  ])
     .then((response) => {
       clearTimeout(timer);
       if (!response.streams) stop();
@@ -155,7 +160,7 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
       const { first, rest, streams } = await opened;
       if (!streams) return yield first.value;
       for (let item = first; !item.done; item = await rest.next()) {
-        control.signal.throwIfAborted();
+        controller.signal.throwIfAborted();
         yield item.value;
       }
     } catch (error) {
@@ -174,7 +179,7 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
       result.catch(() => {});
       return {
         next: () => iterator.next(),
-        // A generator would first wait for its next item, which may never come.
+        // Cancel the call first. The generator's own `return` would wait for the next item, which may never come.
         return() {
           cancel();
           return iterator.return();
@@ -186,44 +191,55 @@ function call(client: Caller, asked: Call): Promise<unknown> & Stream<unknown> {
   return Object.assign(result, stream);
 }
 
-async function open(client: Caller, asked: Call, stopped: Promise<never>): Promise<Opened> {
+async function open(client: ClientState, invocation: Call, stopped: Promise<never>): Promise<Opened> {
   let lastId = sendable("the call", () => {
-    checkOptions(asked.own, ["timeout", "signal", "metadata", "idempotencyKey", "lastEventId"]);
-    return firstId(asked);
+    checkOptions(invocation.own, ["timeout", "signal", "metadata", "idempotencyKey", "lastEventId"]);
+    return initialEventId(invocation);
   });
-  const input = sendable("the input", () => tag(asked.input));
+  const input = sendable("the input", () => tag(invocation.input));
   let callToken: CallToken;
-  let liveToken: CallToken | undefined;
-  const responded = (response: Response): Response => {
-    const isEndless = client.methods?.[asked.named.method]?.endless || headerOf(response, ENDLESS_HEADER);
+  let reconnectToken: CallToken | undefined;
+  const inspectResponse = (response: Response): Response => {
+    const isEndless = client.methods?.[invocation.named.method]?.endless ||
+      headerOf(response, ENDLESS_HEADER);
     const resumes = headerOf(response, RESUMES_HEADER);
-    // Without an id, a repeat runs the method from its beginning.
+    // Without an event id, a repeated call runs the method from its beginning, which is safe only if the method is
+    // endless or idempotent.
     const mayRepeat = isEndless || resumes === "true" || resumes && lastId;
-    if (client.reconnect && mayRepeat && isStream(response)) liveToken = callToken;
+    if (client.reconnect && mayRepeat && isStream(response)) reconnectToken = callToken;
     return response;
   };
   const onId = (id: string): void => {
     lastId = id;
-    if (client.reconnect) liveToken = callToken;
+    if (client.reconnect) reconnectToken = callToken;
   };
   const attempt = async (token: string | undefined): Promise<Opened> => {
-    // `sendOwn` is not `async`, so that wrong options fail before a request is shared.
-    const sendOwn: Send = (written, isShared) =>
-      send(client, { ...asked, token, lastId, signal: isShared ? undefined : asked.signal }, written).then(
-        responded,
+    // `sendForCall` is not `async`, so that invalid options throw before other calls can share the request.
+    const sendForCall: Send = (requestSpec, isShared) =>
+      send(
+        client,
+        { ...invocation, token, lastId, signal: isShared ? undefined : invocation.signal },
+        requestSpec,
+      ).then(
+        inspectResponse,
       );
-    return client.routes ? client.routes({ ...asked, input }, sendOwn, onId) : openResponse(
-      await sendOwn({ method: "POST", path: asked.path, body: JSON.stringify(input), type: TAGGED_JSON }),
+    return client.routes ? client.routes({ ...invocation, input }, sendForCall, onId) : openResponse(
+      await sendForCall({
+        method: "POST",
+        path: invocation.path,
+        body: JSON.stringify(input),
+        type: TAGGED_JSON,
+      }),
       false,
       onId,
     );
   };
   const openOnce = (): Promise<Opened> => withToken(callToken = client.token(stopped), attempt);
-  return await reopening(openOnce, stopped, () => liveToken);
+  return await reopening(openOnce, stopped, () => reconnectToken);
 }
 
-/** Returns the encoded id after which a call asks its stream to begin. */
-function firstId({ lastEventId }: CallOptions): string | undefined {
+/** Returns the encoded `lastEventId` of a call, after which its stream should begin. */
+function initialEventId({ lastEventId }: CallOptions): string | undefined {
   if (lastEventId === undefined || lastEventId === null) return undefined;
   if (!isEventId(lastEventId)) throw new TypeError("lastEventId must be a string, a number or a bigint");
   return encodeEventId(lastEventId);
@@ -239,10 +255,10 @@ async function withToken(
     return await attempt(token);
   } catch (error) {
     const { status, notProcessed } = error as CallError;
-    // A declared error is a result of the method, which has run.
+    // Do not retry a declared error: it is a result of the method, so the method has run.
     if (status !== "unauthenticated" || declaredOf(error)) throw error;
     if (notProcessed === false && !TOLD.get(error as object)?.idempotent) {
-      // The handler may have refused the token, so the next call needs a new one.
+      // The call cannot be repeated, but renew the token for the next call, because the handler may have refused it.
       renew().catch(() => {});
       throw error;
     }
@@ -252,48 +268,56 @@ async function withToken(
   }
 }
 
-/** One try of a call. */
+/** One attempt of a call. */
 interface Attempt extends Call {
   readonly token: string | undefined;
-  /** The encoded id of the last item that the reader has. */
+  /** The encoded id of the last item that the reader has received. */
   readonly lastId: string | undefined;
 }
 
-/** Sends a request. If its call has no timeout, the gateway is asked whether a late response may still come. */
-function send(client: Caller, asked: Attempt, written: Written): Promise<Response> {
-  asked.signal?.throwIfAborted();
-  const request = sendable("the call", () => requestOf(client, asked, written));
+/**
+ * Sends a request. If the call has no timeout and the response is late, the client asks the gateway for the method's
+ * timeout, to decide whether to keep waiting.
+ */
+function send(client: ClientState, invocation: Attempt, requestSpec: Written): Promise<Response> {
+  invocation.signal?.throwIfAborted();
+  const request = sendable("the call", () => requestOf(client, invocation, requestSpec));
   const fetchResponse = client.fetch ?? fetch;
   const response = fetchResponse(request);
-  if ((asked.own?.timeout ?? client.timeout) !== undefined) return Promise.resolve(response);
+  if ((invocation.own?.timeout ?? client.timeout) !== undefined) return Promise.resolve(response);
   return unlessSilent(response, silenceError, async (waited) => {
-    const url = `${client.url}${TIMEOUT_PATH}?${new URLSearchParams(asked.named)}`;
-    const told = await fetchResponse(
-      new Request(url, { signal: asked.signal!, credentials: client.credentials }),
+    const url = `${client.url}${TIMEOUT_PATH}?${new URLSearchParams(invocation.named)}`;
+    const timeoutResponse = await fetchResponse(
+      new Request(url, { signal: invocation.signal!, credentials: client.credentials }),
     );
-    return waited < await timeoutIn(told) + (written.body?.length ?? 0) / SLOWEST_UPLOAD;
+    return waited <
+      await timeoutIn(timeoutResponse) + (requestSpec.body?.length ?? 0) / MIN_UPLOAD_BYTES_PER_MS;
   });
 }
 
 function requestOf(
-  client: Caller,
-  asked: Attempt,
-  { method, path, body, type, note, cache }: Written,
+  client: ClientState,
+  invocation: Attempt,
+  { method, path, body, type, note: callHeader, cache }: Written,
 ): Request {
-  const { token, signal, timeout = Infinity, idempotencyKey, lastId } = asked;
-  // A response to plain REST varies by `Accept`, so a cache does not give it to a call at a route.
+  const { token, signal, timeout = Infinity, idempotencyKey, lastId } = invocation;
+  // Send a distinct `Accept` for a call at a route. A response to plain REST varies by `Accept`, so a cache then does
+  // not serve it to this call.
   const headers = new Headers({
-    accept: `application/json, text/event-stream${note ? ", */*" : ""}`,
+    accept: `application/json, text/event-stream${callHeader ? ", */*" : ""}`,
   });
   if (type) headers.set("content-type", type);
-  if (note) headers.set(TYPED_CALL_HEADER, note);
-  // The error of `Headers` would show the token.
-  if (token && !PLAIN.test(token)) throw new TypeError("the token must be printable ASCII");
+  if (callHeader) headers.set(TYPED_CALL_HEADER, callHeader);
+  // Check the token here, because the error that `Headers` would throw shows the token.
+  if (token && !SAFE_HEADER_VALUE.test(token)) throw new TypeError("the token must be printable ASCII");
   if (token) headers.set("authorization", `Bearer ${token}`);
-  const metadata = Object.entries({ ...client.metadata, ...asked.metadata });
+  const metadata = Object.entries({ ...client.metadata, ...invocation.metadata });
   for (const [key, value] of metadata) {
     if (typeof value !== "string") throw new TypeError(`the metadata ${key} must be a string`);
-    headers.set(key, PLAIN.test(value) ? value : `=?UTF-8?B?${toBase64(new TextEncoder().encode(value))}?=`);
+    headers.set(
+      key,
+      SAFE_HEADER_VALUE.test(value) ? value : `=?UTF-8?B?${toBase64(new TextEncoder().encode(value))}?=`,
+    );
   }
   if (idempotencyKey !== undefined) {
     if (!isIdempotencyKey(idempotencyKey)) {
@@ -303,16 +327,18 @@ function requestOf(
   }
   if (lastId) headers.set(LAST_EVENT_ID, lastId);
   if (!(timeout > 0)) throw new TypeError("timeout must be more than 0");
-  if (timeout <= MAX_TIMER) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
+  if (timeout <= MAX_TIMER_DELAY) headers.set("connect-timeout-ms", `${Math.ceil(timeout)}`);
   const request = new Request(
     client.url + path,
     { method, headers, body, signal, credentials: client.credentials, cache } as RequestInit,
   );
-  // Browsers drop some headers without an error, such as `cookie`.
-  const lost = metadata.find(([key]) => NO_METADATA.test(key.toLowerCase()) || !request.headers.has(key));
-  if (lost) throw new TypeError(`${lost[0]} cannot be a key of metadata`);
+  // Check that all metadata is in the request, because browsers silently drop some headers, such as `cookie`.
+  const droppedEntry = metadata.find(([key]) =>
+    RESERVED_HEADER.test(key.toLowerCase()) || !request.headers.has(key)
+  );
+  if (droppedEntry) throw new TypeError(`${droppedEntry[0]} cannot be a key of metadata`);
   return request;
 }
 
-// Loads the names that declaration files need for inferred types.
+// This empty export makes the compiler load the types that users' declaration files need for inferred types.
 export type {} from "./inferred.ts";

@@ -4,10 +4,12 @@
  * @module
  */
 
-/** @throws {TypeError} If the options are no object, or have another name than these. */
+/** @throws {TypeError} If the options are not an object, or have a key that is not in `names`. */
 export function checkOptions(options: unknown, names: readonly string[]): void {
-  const wrong = typeof options === "object"
+  const unknownOption = typeof options === "object"
     ? Object.keys(options ?? {}).find((key) => !names.includes(key))
     : `${options}`;
-  if (wrong !== undefined) throw new TypeError(`"${wrong}" is none of the options ${names.join(", ")}`);
+  if (unknownOption !== undefined) {
+    throw new TypeError(`"${unknownOption}" is none of the options ${names.join(", ")}`);
+  }
 }

@@ -10,7 +10,10 @@ import { tag } from "./tagged_json.ts";
 import type { CallOptions, Stream } from "./types.ts";
 
 export type { MethodQueries, Queries, QueryError } from "./query_types.ts";
-/** TanStack Query's options of these names keep dates, bigints and bytes when a cache travels as JSON. */
+/**
+ * Pass these functions as TanStack Query's options of the same names. They preserve dates, bigints and bytes when a
+ * cache is sent as JSON.
+ */
 export { tag as serializeData, untag as deserializeData } from "./tagged_json.ts";
 
 type Method = (input: unknown, options?: CallOptions) => PromiseLike<unknown>;
@@ -18,7 +21,7 @@ type Method = (input: unknown, options?: CallOptions) => PromiseLike<unknown>;
 /**
  * Returns options and keys for each method of a client.
  *
- * @param key What all keys begin with: the name of the service, or a list such as `["articles", user]`.
+ * @param key The prefix of all query keys: the name of the service, or a list such as `["articles", user]`.
  * @throws {TypeError} If the key or the client is missing.
  *
  * @example
@@ -34,12 +37,12 @@ export function createQueries<C extends object>(key: string | QueryKey, client: 
   }
   const methods = client as Readonly<Record<string, Method>>;
   return new Proxy({}, {
-    get: (plain, member) =>
+    get: (proxyTarget, member) =>
       typeof member !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(member)
-        ? Reflect.get(plain, member)
+        ? Reflect.get(proxyTarget, member)
         : queriesOf(
           [...prefix, member],
-          async (input, options) => single(await methods[member]!(input, options), member),
+          async (input, options) => requireSingleValue(await methods[member]!(input, options), member),
         ),
   }) as Queries<C>;
 }
@@ -48,18 +51,19 @@ function queriesOf(
   path: QueryKey,
   call: (input: unknown, options?: CallOptions) => Promise<unknown>,
 ): MethodQueries<unknown, unknown, unknown> {
-  // TanStack Query hashes a key as JSON, which has no bigints, and writes a date like a string.
+  // Tag the input, because TanStack Query hashes a key as JSON, which has no bigints and writes a date like a string.
   const keyOf = (input: unknown, type?: "query" | "infinite"): QueryKey => [
     ...path,
     { ...type && { type }, ...input !== undefined && { input: tag(input) } },
   ];
-  // TanStack Query takes `undefined` for a mistake.
+  // Return `null` instead of `undefined`, which TanStack Query treats as an error.
   const read = async (input: unknown, options: CallOptions) => await call(input, options) ?? null;
   return {
     key: (input) => input === undefined ? path : keyOf(input),
     queryKey: (input) => keyOf(input, "query"),
     queryOptions(input, { timeout } = {}) {
-      // The symbol is `skipToken`. Its key must not be that of a call without input, whose data it would show.
+      // The symbol is `skipToken`. A skipped query gets its own key, or it would show the data of the call without
+      // input.
       if (typeof input === "symbol") {
         return { queryKey: [...path, { type: "skipped" }], queryFn: input as never };
       }
@@ -73,38 +77,45 @@ function queriesOf(
     mutationOptions: (optionsFor) => ({
       mutationKey: path,
       mutationFn: (input, mutation?: unknown) =>
-        call(input, withFirstKey(optionsFor?.(input), mutation, [JSON.stringify(path), input])),
+        call(input, withFirstIdempotencyKey(optionsFor?.(input), mutation, [JSON.stringify(path), input])),
     }),
   };
 }
 
-type Called = readonly [member: unknown, input: unknown];
-
-/** The idempotency keys of each mutation. The map is shared, because a retry calls the `mutationFn` of the latest render. */
-const firstKeys = new WeakMap<object, (readonly [...Called, key: string | undefined])[]>();
+type MemberAndInput = readonly [member: unknown, input: unknown];
 
 /**
- * @param mutation The context that TanStack Query passes to all attempts of one mutation. A program may pass it on to several
- * calls, which keep their own keys.
+ * The idempotency keys of the first attempts, for each mutation. The map is global because a retry calls the
+ * `mutationFn` of the latest render, which may be another function.
  */
-function withFirstKey(
+const firstIdempotencyKeys = new WeakMap<object, (readonly [...MemberAndInput, key: string | undefined])[]>();
+
+/**
+ * @param mutation The context that TanStack Query passes to all attempts of one mutation. A program may pass it on to
+ *   several calls, and each call keeps its own key.
+ */
+function withFirstIdempotencyKey(
   options: CallOptions | undefined,
   mutation: unknown,
-  [member, input]: Called,
+  [member, input]: MemberAndInput,
 ): CallOptions | undefined {
-  const known = firstKeys.get(mutation as object) ?? [];
-  const idempotencyKey = known.find((one) => one[0] === member && one[1] === input && one[2])?.[2];
+  const earlierCalls = firstIdempotencyKeys.get(mutation as object) ?? [];
+  const idempotencyKey = earlierCalls.find((entry) => entry[0] === member && entry[1] === input && entry[2])
+    ?.[2];
   if (idempotencyKey) return { ...options, idempotencyKey };
-  firstKeys.set(Object(mutation), [...known, [member, input, options?.idempotencyKey]]);
+  firstIdempotencyKeys.set(Object(mutation), [...earlierCalls, [member, input, options?.idempotencyKey]]);
   return options;
 }
 
-/** A stream in the cache would stay open, and could be read only once. */
-function single(output: unknown, member: string): unknown {
+/**
+ * Returns an output, but throws if it is a stream. A stream in the query cache would stay open, and could be read only
+ * once.
+ */
+function requireSingleValue(output: unknown, member: string): unknown {
   if (!(Symbol.asyncIterator in Object(output))) return output;
   (output as Stream<unknown>).cancel?.();
   throw new TypeError(`${member} returns a stream: read it with the client itself`);
 }
 
-// Loads the names that declaration files need for inferred types.
+// This empty export makes the compiler load the types that users' declaration files need for inferred types.
 export type {} from "./inferred.ts";

@@ -1,5 +1,5 @@
 /**
- * The types of `createQueries`. They fit the options of TanStack Query 5 by their structure.
+ * The types of `createQueries`. They are structurally compatible with the options of TanStack Query 5.
  *
  * @module
  */
@@ -18,7 +18,7 @@ export type Queries<C> = {
     : never;
 };
 
-/** One of the declared errors `E`, or any other error of a call. They differ in `type`. */
+/** One of the declared errors `E`, or any other error of a call. The field `type` tells them apart. */
 export type QueryError<E = never> = E | CallError & { readonly type?: undefined };
 
 /** The union of the errors that the result of a call declares. */
@@ -27,21 +27,21 @@ export type DeclaredIn<R> = "~errors" extends keyof R ? R extends MayFailWith<in
 /** The data of a query, which is `null` where the output is `undefined`. */
 export type QueryData<Output> = Output extends void ? null : Output;
 
-/** The parameters of a function whose input may be left out if it may be `undefined`. */
+/** The parameter list of a function whose input is optional if its type includes `undefined`. */
 export type WithInput<Input, Rest extends unknown[] = []> = undefined extends Input ? [input?: Input, ...Rest]
   : [input: Input, ...Rest];
 
-/** TanStack Query infers the type of errors from these options. They never have a value. */
+/** Options that exist only so that TanStack Query can infer the error type. They never have a value. */
 export interface FailsWith<Failure> {
-  /** For the compiler only. */
+  /** Carries the error type for the compiler. It never has a value. */
   readonly throwOnError?: (error: Failure) => boolean;
-  /** For the compiler only, in case a program sets the other option. */
+  /** Also carries the error type, in case a program overrides `throwOnError`. It never has a value. */
   readonly retryDelay?: (failures: number, error: Failure) => number;
 }
 
 /** The options of a query. */
 export interface QueryOptions<Output, Failure, Page = unknown> extends FailsWith<Failure> {
-  /** The key of its data. */
+  /** The key under which the query's data is cached. */
   readonly queryKey: QueryKey;
   /** Calls the method. The signal cancels the call, also on the server. */
   readonly queryFn: (context: Page & { readonly signal: AbortSignal }) => Promise<QueryData<Output>>;

@@ -1,6 +1,7 @@
 /**
- * Calls a method again after its stream was interrupted. A server that stops asks for that if the method is endless. With the
- * option `reconnect`, any interruption counts that does not come from the handler, also for a stream that resumes.
+ * Calls a method again after its stream was interrupted. By default, this happens only if a stopping server asks for
+ * it, which it does for an endless method. With the option `reconnect`, it happens after any interruption that the
+ * handler did not cause, and also for a resumable stream.
  *
  * @module
  */
@@ -9,15 +10,19 @@ import { ENDLESS_ID } from "../../runtime/model/call.ts";
 import { CallError, TOLD } from "./response.ts";
 import type { CallToken } from "./tokens.ts";
 
-/** The pause before each call, in ms. */
-const PAUSE = 1_000;
-/** Without `reconnect`, how many calls may find the service unavailable. Its only node may be restarting. */
-const TRIES = 60;
+/** The delay before each new call, in ms. */
+const REOPEN_DELAY = 1_000;
 /**
- * The id and the status of an interruption. muon finds no node or is busy; or an error without an id, as of the network or a proxy,
- * is no refusal of the caller or the input.
+ * Without `reconnect`, the number of calls that may find the service unavailable before the stream fails. The service's
+ * only node may be restarting.
  */
-const INTERRUPTION = /^muon\.\S* (?:unav|res)|^ (?!unau|perm|inv)/;
+const MAX_REOPEN_ATTEMPTS = 60;
+/**
+ * Matches `"ID STATUS"` of an error that counts as an interruption. That is either an error of muon with the status
+ * `unavailable` or `resource_exhausted`, or an error without an id (from the network or a proxy) that does not refuse
+ * the caller or the input.
+ */
+const INTERRUPTION_PATTERN = /^muon\.\S* (?:unav|res)|^ (?!unau|perm|inv)/;
 
 /** A response whose first value has been read. */
 export interface Opened {
@@ -27,40 +32,43 @@ export interface Opened {
 }
 
 /**
- * Opens a response, whose items go on with those of a new call after each such end.
+ * Opens a response. Whenever its stream is interrupted, calls `open` again and continues with the items of the new
+ * response.
  *
  * @param stopped Rejects when the call is canceled.
- * @param liveToken Returns the token of the last stream that has been open, if `reconnect` may open that stream again.
+ * @param reconnectToken Returns the token of the last stream that was open, if `reconnect` may reopen that stream.
  */
 export async function reopening(
   open: () => Promise<Opened>,
   stopped: Promise<never>,
-  liveToken: () => CallToken | undefined,
+  reconnectToken: () => CallToken | undefined,
 ): Promise<Opened> {
   let opened!: Opened;
-  const begin = (tries: number): Promise<Opened["first"]> =>
-    open().then((next) => (opened = next).first, (error) => again(error, tries));
-  const again = async (error: unknown, tries = 0): Promise<Opened["first"]> => {
-    const token = liveToken();
+  const begin = (attemptsLeft: number): Promise<Opened["first"]> =>
+    open().then((next) => (opened = next).first, (error) => reopenOrThrow(error, attemptsLeft));
+  const reopenOrThrow = async (error: unknown, attemptsLeft = 0): Promise<Opened["first"]> => {
+    const token = reconnectToken();
     const { id = "", repeat } = TOLD.get(error as object) ?? {};
-    // The function for the token may need the network, too.
+    // Judge the error by its cause if it has one, because the user's token function may also fail for lack of a
+    // network.
     const { cause } = error as Error;
     const failure = token && (cause instanceof CallError || cause instanceof TypeError) ? cause : error;
-    // Any other error than a `CallError` comes from the network.
+    // An error that is not a `CallError` comes from the network.
     const status = failure instanceof CallError ? failure.status : "unavailable";
-    if (id === ENDLESS_ID) tries = TRIES;
-    // The site would accept the expired token for some more seconds, and end the stream again.
+    if (id === ENDLESS_ID) attemptsLeft = MAX_REOPEN_ATTEMPTS;
+    // Renew the token first. The site would accept the expired token for a few more seconds, and then end the stream
+    // again.
     if (token && id === "muon.permission") token.renew().catch(() => {});
     else if (
       token
-        ? repeat !== "later" && !INTERRUPTION.test(`${id} ${status}`)
-        : tries === 0 || status !== "unavailable"
+        ? repeat !== "later" && !INTERRUPTION_PATTERN.test(`${id} ${status}`)
+        : attemptsLeft === 0 || status !== "unavailable"
     ) throw error;
     // The pause is random, so that the pages of a site do not all reconnect at once.
-    const pause = PAUSE * (token ? 1 + 2 * Math.random() : 1);
+    const pause = REOPEN_DELAY * (token ? 1 + 2 * Math.random() : 1);
     await Promise.race([stopped, new Promise((resolve) => setTimeout(resolve, pause))]);
-    return begin(tries - 1);
+    return begin(attemptsLeft - 1);
   };
   await begin(0);
-  return { ...opened, rest: { next: () => opened.rest.next().catch(again) } };
+  return { ...opened, rest: { next: () => opened.rest.next().catch(reopenOrThrow) } };
 }

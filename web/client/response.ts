@@ -1,5 +1,5 @@
 /**
- * Reads what the gateway responds: a value, an error, or server-sent events.
+ * Reads the gateway's response: a value, an error, or server-sent events.
  *
  * @module
  */
@@ -11,10 +11,13 @@ import type { Repeat } from "./route_form.ts";
 import { LONGEST_SILENCE, unlessSilent } from "./silence.ts";
 import { untag } from "./tagged_json.ts";
 
-/** Statuses of proxies, and muon's with the same meaning. 413, 414 and 431 say that a request is too large. */
-const ALIKE: Readonly<Record<number, number>> = { 413: 429, 414: 429, 431: 429, 502: 503 };
+/**
+ * Maps HTTP statuses that proxies send to the status that muon uses for the same condition. 413, 414 and 431 say that a
+ * request is too large.
+ */
+const EQUIVALENT_STATUS: Readonly<Record<number, number>> = { 413: 429, 414: 429, 431: 429, 502: 503 };
 
-/** What a {@link CallError} has beside its status and text. */
+/** The optional fields of a {@link CallError}, in addition to its status and text. */
 export interface CallErrorOptions {
   /** Machine-readable information, such as the fields that a schema has refused. @default {none} */
   readonly details?: readonly { readonly type: string; readonly value: unknown }[] | undefined;
@@ -28,7 +31,7 @@ export interface CallErrorOptions {
 export class CallError extends Error {
   /** `CallError`. */
   override readonly name = "CallError";
-  /** Status, one of gRPC's sixteen. */
+  /** The status of the error, which is one of gRPC's sixteen error codes. */
   declare readonly status: Status;
   /** Description of the error, without its status. */
   declare readonly detail: string;
@@ -39,7 +42,7 @@ export class CallError extends Error {
   /** For `unauthenticated` from a service: whether the handler certainly did not run. Otherwise `undefined`. */
   declare readonly notProcessed: boolean | undefined;
 
-  /** Creates an error. A declared one also gets `type` and `data`. */
+  /** Creates an error. If its details describe a declared error, it also gets `type` and `data`. */
   constructor(status: Status, detail: string, options: CallErrorOptions = {}) {
     super(`[${status}] ${detail}`, options);
     this.status = status;
@@ -47,24 +50,28 @@ export class CallError extends Error {
     this.details = options.details;
     this.notProcessed = options.notProcessed;
     Object.assign(this, declaredOf(options));
-    const value = options.details?.find?.((one) => one?.type === "muon.Issues")?.value;
-    // Not enumerable, so that a copy or the JSON of an error has the issues only once. A subclass may have its own.
+    const value = options.details?.find?.((entry) => entry?.type === "muon.Issues")?.value;
+    // Define `issues` as not enumerable, so that a copy or the JSON of an error has the issues only once. Skip it if a
+    // subclass defines its own `issues`.
     if (status === "invalid_argument" && Array.isArray(value) && !("issues" in this)) {
       Object.defineProperty(this, "issues", { value, writable: true, configurable: true });
     }
   }
 }
 
-/** What a site has said about an error, beside what the caller gets to see. */
+/** The fields of a site's error that only the client itself reads, to decide about a retry. */
 export interface Told {
   /** The id of the error. */
   readonly id?: string;
-  /** Whether its method may run twice. */
+  /** Whether the called method may safely run twice. */
   readonly idempotent?: boolean;
   readonly repeat?: Repeat;
 }
 
-/** The errors that a site has sent. The others come from a proxy, the network or the client itself. */
+/**
+ * Maps each error that a site has sent to its hints for a retry. Errors that are not in the map come from a proxy, the
+ * network or the client itself.
+ */
 export const TOLD: WeakMap<object, Told> = new WeakMap();
 
 /** Creates the error for a connection on which nothing arrives. */
@@ -72,23 +79,31 @@ export function silenceError(): CallError {
   return new CallError("unavailable", `the connection was silent for ${LONGEST_SILENCE} ms`);
 }
 
-/** Creates the error for a call that its caller has ended, with a signal or without. */
+/** Creates the error for a call that its caller has canceled, with or without a signal. */
 export function abortError(signal: AbortSignal | undefined): CallError {
   const cause = signal?.reason;
-  const isLate = cause?.name === "TimeoutError";
-  return new CallError(isLate ? "deadline_exceeded" : "canceled", "the call was canceled", { cause });
+  const isTimeout = cause?.name === "TimeoutError";
+  return new CallError(isTimeout ? "deadline_exceeded" : "canceled", "the call was canceled", { cause });
 }
 
-/** Returns what a function makes, or throws the error of a call that cannot be sent. */
-export function sendable<T>(what: string, make: () => T): T {
+/**
+ * Returns the result of `make`. If `make` throws, throws an `invalid_argument` error which says that `subject` cannot
+ * be sent.
+ */
+export function sendable<T>(subject: string, make: () => T): T {
   try {
     return make();
   } catch (cause) {
-    throw new CallError("invalid_argument", `cannot send ${what}: ${(cause as Error)?.message}`, { cause });
+    throw new CallError("invalid_argument", `cannot send ${subject}: ${(cause as Error)?.message}`, {
+      cause,
+    });
   }
 }
 
-/** Returns a header of a response. SvelteKit's server throws for a header that its page would not get. */
+/**
+ * Returns a header of a response, or `null` if reading it throws. SvelteKit's server throws for a header that it would
+ * not pass on to the page.
+ */
 export function headerOf({ headers }: Response, name: string): string | null {
   try {
     return headers.get(name);
@@ -99,15 +114,17 @@ export function headerOf({ headers }: Response, name: string): string | null {
 
 /** Whether a response is a stream. */
 export function isStream(response: Response): boolean {
-  return response.ok && typeOf(response) === "text/event-stream";
+  return response.ok && mediaTypeOf(response) === "text/event-stream";
 }
 
 /**
  * Yields the output of a response, or each item of its stream.
  *
- * @param needsMark Whether only the body can show that it is for the typed client.
+ * @param needsMark Whether each output must begin with the mark, because no header shows that the response is for the
+ *   typed client.
  * @param onId Gets the id of an event, just before its item is yielded.
- * @throws {CallError} The error that it has, or that says why it cannot be read. Errors of the network pass unchanged.
+ * @throws {CallError} The error in the response, or an error that says why the response cannot be read. Network errors
+ *   pass unchanged.
  */
 export async function* valuesOf(
   response: Response,
@@ -116,13 +133,14 @@ export async function* valuesOf(
 ): AsyncGenerator<unknown, void> {
   if (!isStream(response)) {
     const { status } = response;
-    const type = typeOf(response);
+    const type = mediaTypeOf(response);
     const isJson = type === "application/json";
-    // A framework that replays a response in the browser may leave out its headers.
+    // Read the body even without a JSON content type, because a framework that replays a response in the browser may
+    // leave out its headers.
     const text = await wholeText(response, isJson);
     if (response.ok && (needsMark || isJson && text)) return yield valueOf(text, needsMark);
     throw errorOf(text) ?? new CallError(
-      statusOf(ALIKE[status] ?? status),
+      statusOf(EQUIVALENT_STATUS[status] ?? status),
       `the response is not from a muon gateway: HTTP ${status}, ${type || "no content type"}`,
     );
   }
@@ -132,13 +150,13 @@ export async function* valuesOf(
       "this fetch cannot read streams: pass another one in the option fetch",
     );
   }
-  let rest = "";
+  let partialLine = "";
   let event = "";
   let id = "";
-  for await (const piece of piecesOf(response.body)) {
-    const lines = piece.split("\n");
-    lines[0] = rest + lines[0];
-    rest = lines.pop()!;
+  for await (const chunk of textChunksOf(response.body)) {
+    const lines = chunk.split("\n");
+    lines[0] = partialLine + lines[0];
+    partialLine = lines.pop()!;
     // The gateway writes the data of an event in one line, after its name and its id. Only the last event has a name.
     for (const line of lines) {
       if (line.startsWith("event: ")) event = line.slice(7);
@@ -154,20 +172,26 @@ export async function* valuesOf(
   throw new CallError("unavailable", "the stream was cut off before its end");
 }
 
-/** A body of an unknown type may never end, so it is read on only if it begins as an output or an error does. */
+/**
+ * Reads a whole body as text. A body of an unknown type may never end, so reading stops unless it begins like an output
+ * or an error.
+ */
 async function wholeText(response: Response, isJson: boolean): Promise<string> {
   // React Native's `fetch` has no stream for a body.
   if (!response.body?.getReader) return unlessSilent(response.text(), silenceError);
   let text = "";
-  for await (const piece of piecesOf(response.body)) {
-    text += piece;
+  for await (const chunk of textChunksOf(response.body)) {
+    text += chunk;
     if (!isJson && /^[^\t{]/.test(text)) break;
   }
   return text;
 }
 
-/** Yields the text of a body as it arrives. The time that the consumer takes is no silence. */
-async function* piecesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<string, void> {
+/**
+ * Yields the text of a body as it arrives. Fails if the connection is silent for too long; time that the consumer takes
+ * does not count.
+ */
+async function* textChunksOf(body: ReadableStream<Uint8Array>): AsyncGenerator<string, void> {
   const reader = body.getReader();
   const decoder = new TextDecoder();
   while (true) {
@@ -177,13 +201,13 @@ async function* piecesOf(body: ReadableStream<Uint8Array>): AsyncGenerator<strin
   }
 }
 
-function typeOf(response: Response): string | undefined {
+function mediaTypeOf(response: Response): string | undefined {
   return headerOf(response, "content-type")?.split(";")[0];
 }
 
 /** Reads an output that is tagged JSON. */
 export function valueOf(text: string, needsMark?: boolean): unknown {
-  // The dates of a plain response would be texts.
+  // Refuse a response without the mark: it is plain REST, in which dates would arrive as strings.
   if (needsMark && text[0] !== TYPED_OUTPUT_MARK) {
     throw new CallError("internal", "the response is not from typedCalls");
   }
@@ -199,7 +223,7 @@ export function unreadable(cause?: unknown): CallError {
   return new CallError("internal", "the response cannot be read", { cause });
 }
 
-/** Returns `undefined` if the text is not an error of the gateway. */
+/** Parses an error that the gateway has sent. Returns `undefined` if the text is not such an error. */
 export function errorOf(text: string): CallError | undefined {
   try {
     const sent = JSON.parse(text);

@@ -1,6 +1,6 @@
 /**
- * Sends a call as the request of its route. During a deployment, the nodes of a site may know different routes. A node
- * refuses the route of another version before anything runs, so the call is repeated.
+ * Sends a call as a request to its method's route. During a deployment, the nodes of a site may know different routes.
+ * A node refuses the route of another version before anything runs, so the call can safely be repeated.
  *
  * @module
  */
@@ -12,17 +12,23 @@ import { type MethodRoute, ROUTES_PATH, STALE_ROUTE, TAGGED_OUTPUT } from "./rou
 import { type Asked, routeRequest, type Written } from "./route_request.ts";
 import { unlessSilent } from "./silence.ts";
 
-/** How often a call is sent. If two versions run, each request is accepted with a chance of about a half. */
-const MOST_TRIES = 24;
+/**
+ * The maximum number of attempts of a call. While two versions run, each attempt is accepted with a chance of about one
+ * half.
+ */
+const MAX_ATTEMPTS = 24;
 
 /** The routes of a service, by the names of its methods. */
 export type RouteList = Record<string, MethodRoute | undefined>;
 
-/** Sends a request of a call. Other calls wait for a shared request, too, so this call cannot cancel it. */
-export type Send = (written: Written, isShared?: boolean) => Promise<Response>;
+/**
+ * Sends one request of a call. If `isShared` is set, other calls also wait for the request, so this call's signal does
+ * not cancel it.
+ */
+export type Send = (requestSpec: Written, isShared?: boolean) => Promise<Response>;
 
-/** Makes one try of a call. `onId` gets the id of each item that has one. */
-export type Open = (asked: Asked, send: Send, onId: (id: string) => void) => Promise<Opened>;
+/** Makes one attempt of a call. `onId` is called with the event id of each item that has an id. */
+export type Open = (call: Asked, send: Send, onId: (id: string) => void) => Promise<Opened>;
 
 /** Reads the first value of a response. */
 export async function openResponse(
@@ -37,59 +43,63 @@ export async function openResponse(
 /**
  * Returns the function with which a client makes its calls at their routes.
  *
- * @param declared The routes of its contract. A route that turns out to be stale is removed.
+ * @param contractRoutes The routes in the client's contract. A route that turns out to be stale is removed from this object.
  * @param base The client's URL, without a slash at its end.
  */
-export function atRoutes(declared: RouteList, base: string): Open {
-  let listed: Promise<Opened> | undefined;
-  const listedRoute = async ({ named }: Asked, send: Send): Promise<MethodRoute> => {
-    // A call whose options are wrong fails here, before other calls wait for its request.
-    listed ??= unlessSilent(
+export function atRoutes(contractRoutes: RouteList, base: string): Open {
+  let fetchedRoutes: Promise<Opened> | undefined;
+  const fetchRoute = async ({ named }: Asked, send: Send): Promise<MethodRoute> => {
+    // `send` throws at once for a call with invalid options, before other calls can wait for its request.
+    fetchedRoutes ??= unlessSilent(
       send({ path: `${ROUTES_PATH}?${new URLSearchParams(named)}` }, true),
       silenceError,
     )
       .then(openResponse);
     try {
-      const routes = (await listed).first.value as RouteList;
-      declared[named.method] = undefined;
+      const routes = (await fetchedRoutes).first.value as RouteList;
+      contractRoutes[named.method] = undefined;
       return routes[named.method] ?? {};
     } catch (cause) {
-      listed = undefined;
+      fetchedRoutes = undefined;
       const error: Pick<CallError, "status" | "detail"> = cause instanceof CallError
         ? cause
         : { status: "unavailable", detail: "check the network" };
-      // The caller has not written this request, and would look for the cause at its method.
+      // Name the request for the routes in the error. The caller did not write this request, and would otherwise look
+      // for the cause in the called method.
       throw new CallError(error.status, `GET ${base}${ROUTES_PATH} has failed: ${error.detail}`, {
         ...error,
         cause,
       });
     }
   };
-  return async (asked, send, onId) => {
-    let route = declared[asked.named.method] ?? await listedRoute(asked, send);
+  return async (call, send, onId) => {
+    let route = contractRoutes[call.named.method] ?? await fetchRoute(call, send);
     let needsItems: boolean | undefined;
     let cache: Written["cache"];
-    let refusedList: unknown;
-    for (let tries = 1;; tries++) {
-      const written = sendable("the input", () => routeRequest(asked, route, needsItems));
-      const response = await send({ ...written, cache });
+    let routeListError: unknown;
+    for (let attempt = 1;; attempt++) {
+      const requestSpec = sendable("the input", () => routeRequest(call, route, needsItems));
+      const response = await send({ ...requestSpec, cache });
       const mark = headerOf(response, TYPED_CALL_HEADER);
       try {
         return await openResponse(response, mark !== TAGGED_OUTPUT, onId);
       } catch (error) {
         const repeat = TOLD.get(error as object)?.repeat;
-        // Also without the mark: a proxy may have refused a path that the method has no longer.
-        if (mark !== TAGGED_OUTPUT) listed = undefined;
-        if (tries === MOST_TRIES) throw refusedList ?? error;
-        // The browser's cache may have given this request the response to plain REST.
-        if (response.ok && !mark && !isStream(response) && written.method === "GET" && !cache) {
+        // Discard the fetched routes even if the response has no `muon-call` header, because a proxy may have refused a
+        // path that the method no longer has.
+        if (mark !== TAGGED_OUTPUT) fetchedRoutes = undefined;
+        if (attempt === MAX_ATTEMPTS) throw routeListError ?? error;
+        // Retry without the browser's cache, which may have served this request the response to plain REST.
+        if (response.ok && !mark && !isStream(response) && requestSpec.method === "GET" && !cache) {
           cache = "reload";
         } else if (repeat !== "route" && mark !== STALE_ROUTE) throw error;
-        // The choice is random: with round robin, a fixed order could send every try to a node of the other version.
-        else if (tries === 1 || Math.random() < 0.5) {
-          // A site whose error lacks `repeat` also takes a header without the items of a list for stale.
+        // Choose at random whether to fetch the routes again. With round-robin balancing, a fixed order could send
+        // every attempt to a node of the other version.
+        else if (attempt === 1 || Math.random() < 0.5) {
+          // If the error lacks `repeat`, put all list items into the header, because such a site also treats a header
+          // without them as stale.
           needsItems = !repeat;
-          route = await listedRoute(asked, send).catch((refusal) => (refusedList = refusal, route));
+          route = await fetchRoute(call, send).catch((refusal) => (routeListError = refusal, route));
         }
       }
     }

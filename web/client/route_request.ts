@@ -1,5 +1,5 @@
 /**
- * Writes an input as the request of its method's route. `route_form.ts` describes the result.
+ * Turns an input into a request to its method's route. `route_form.ts` describes the result.
  *
  * @module
  */
@@ -16,13 +16,13 @@ import {
 import { untag } from "./tagged_json.ts";
 
 /** The body of a request. */
-interface Content {
+interface BodyContent {
   readonly body?: string | Uint8Array | undefined;
   readonly type?: string | undefined;
 }
 
-/** What differs between the requests for an input. */
-export interface Written extends Content {
+/** The parts of an HTTP request that depend on the method and its input. */
+export interface Written extends BodyContent {
   /** @default {"GET"} */
   readonly method?: string | undefined;
   /** Path and query, below the client's URL. */
@@ -33,48 +33,53 @@ export interface Written extends Content {
   readonly cache?: "reload" | undefined;
 }
 
-/** A method of a service. */
+/** The names of a service and of one of its methods. */
 export type Named = Pick<CallNote, "service" | "method">;
 
-/** A call. */
+/** A call for which a request is built. */
 export interface Asked {
   readonly named: Named;
   /** The path of a call by name. */
   readonly path: string;
-  /** The result of `tag`. */
+  /** The input, after `tag` has converted it. */
   readonly input: unknown;
 }
 
 type Fields = Record<string, unknown>;
 
-/** Most characters that the header says about a body or a list. Proxies limit a header to 8 kB. */
-const LONGEST_NOTE = 2_000;
+/**
+ * The maximum number of characters that the `muon-call` header may use to describe a body or a list. Proxies limit a
+ * header to 8 kB.
+ */
+const MAX_DECLARATION_LENGTH = 2_000;
 const MEDIA_TYPE = /^\w+\/[ -~]*(?<! )$/;
 
 /**
- * Returns the request of a route for an input.
+ * Builds the request to a route for an input.
  *
  * @param needsItems Whether the header must have all items of a long list.
  * @throws {TypeError | URIError} If the route cannot carry the input.
  */
 export function routeRequest(
-  { named, path: byName, input }: Asked,
+  { named, path: pathByName, input }: Asked,
   { http = "", body = "" }: MethodRoute,
   needsItems?: boolean,
 ): Written {
-  const [method, pattern] = (http || `POST ${byName}`).split(" ") as [string, string];
-  const rest: Fields = { ...isObject(input) && input };
-  const noted: [name: string, value: unknown][] = [];
+  const [method, pattern] = (http || `POST ${pathByName}`).split(" ") as [string, string];
+  const remainingFields: Fields = { ...isObject(input) && input };
+  const declaredFields: [name: string, value: unknown][] = [];
   let tags = "";
   let query = "";
-  const take = (name: string): unknown => {
-    // Protobuf lets a route say `user_id` for the field `userId`.
-    const key = name in rest ? name : name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
-    const value = rest[key];
-    delete rest[key];
+  const takeField = (name: string): unknown => {
+    // Also look for the camel-case name, because protobuf lets a route say `user_id` for the field `userId`.
+    const key = name in remainingFields
+      ? name
+      : name.replace(/_(.)/g, (_, letter: string) => letter.toUpperCase());
+    const value = remainingFields[key];
+    delete remainingFields[key];
     return value;
   };
-  const asJson = (value: unknown): Content => {
+  const jsonBodyOf = (value: unknown): BodyContent => {
     let skipped = 0;
     const json = JSON.stringify(value, (_, part) => {
       if (tagOf(part)) {
@@ -83,45 +88,55 @@ export function routeRequest(
       } else skipped++;
       return plainOf(part);
     });
-    tags = tags.length > LONGEST_NOTE ? TAGS_IN_BODY : tags + skipped;
+    tags = tags.length > MAX_DECLARATION_LENGTH ? TAGS_IN_BODY : tags + skipped;
     return { body: tags === TAGS_IN_BODY ? JSON.stringify(value) : json, type: "application/json" };
   };
-  const asField = (value: unknown): Content => {
+  const fieldBodyOf = (value: unknown): BodyContent => {
     const file: Fields = { ...isObject(value) && value };
-    const data = Object.keys(file).find((key) => tagOf(file[key]) === "b");
-    const content = data ? file[data] : value;
-    const empty = data ? { ...file, [data]: "~b" } : tagOf(content) ? "~b" : "";
+    const dataField = Object.keys(file).find((key) => tagOf(file[key]) === "b");
+    const content = dataField ? file[dataField] : value;
+    const placeholder = dataField ? { ...file, [dataField]: "~b" } : tagOf(content) ? "~b" : "";
     const type = (file.contentType || file.type || "application/octet-stream") as string;
     const isRaw = isText(content) && (tagOf(content) ?? "b") === "b" && MEDIA_TYPE.test(type);
-    if (!isRaw || JSON.stringify(empty).length > LONGEST_NOTE) return asJson(value);
-    noted.push([body, empty]);
+    if (!isRaw || JSON.stringify(placeholder).length > MAX_DECLARATION_LENGTH) return jsonBodyOf(value);
+    declaredFields.push([body, placeholder]);
     return { body: untag(content) as string | Uint8Array, type };
   };
 
   const path = pattern.replace(/\/:(\w+)/g, (_, name: string) => {
-    const value = take(name) ?? "";
+    const value = takeField(name) ?? "";
     const text = `${plainOf(value)}`;
-    // Also a text: a proxy may resolve the slashes and dots in it.
-    noted.push([name, value]);
+    // Declare a path parameter in the header even if it is a string, because a proxy may resolve the slashes and dots
+    // in the path.
+    declaredFields.push([name, value]);
     if (typeof value === "object" || /^\.{0,2}$/.test(text)) {
       throw new TypeError(`${name} cannot be a part of ${http}`);
     }
     return `/${encodeURIComponent(text)}`;
   });
   const hasQuery = body || method === "GET" || method === "DELETE";
-  const isValue = input !== "~" && !isObject(input);
-  if (isValue && (body || method === "GET")) throw new TypeError(`${http} needs an object`);
-  const content = isValue ? asJson(input) : body ? asField(take(body)) : hasQuery ? {} : asJson(rest);
-  for (const [name, value] of Object.entries(hasQuery ? rest : {})) {
-    const isLong = !needsItems && Array.isArray(value) && JSON.stringify(value).length > LONGEST_NOTE;
-    const [kind = "object", other] = new Set(isLong ? value.map((item) => tagOf(item) ?? typeof item) : []);
-    if (kind !== "object" && !other) http += ` ${encodeURIComponent(name)}=${kind}`;
-    else if (!isText(value) || tagOf(value)) noted.push([name, value]);
+  const isNonObjectInput = input !== "~" && !isObject(input);
+  if (isNonObjectInput && (body || method === "GET")) throw new TypeError(`${http} needs an object`);
+  const content = isNonObjectInput
+    ? jsonBodyOf(input)
+    : body
+    ? fieldBodyOf(takeField(body))
+    : hasQuery
+    ? {}
+    : jsonBodyOf(remainingFields);
+  for (const [name, value] of Object.entries(hasQuery ? remainingFields : {})) {
+    const isLong = !needsItems && Array.isArray(value) &&
+      JSON.stringify(value).length > MAX_DECLARATION_LENGTH;
+    const [kind = "object", secondKind] = new Set(
+      isLong ? value.map((item) => tagOf(item) ?? typeof item) : [],
+    );
+    if (kind !== "object" && !secondKind) http += ` ${encodeURIComponent(name)}=${kind}`;
+    else if (!isText(value) || tagOf(value)) declaredFields.push([name, value]);
     for (const text of textsOf(value)) query += `&${encodeURIComponent(name)}=${encodeURIComponent(text)}`;
   }
-  const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(noted));
-  const note = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;
-  return { ...content, method, path: path + query.replace("&", "?"), note };
+  const fields = JSON.stringify(input === "~" ? input : Object.fromEntries(declaredFields));
+  const callHeader = `${new URLSearchParams({ ...named, http, body, fields, tags } satisfies CallNote)}`;
+  return { ...content, method, path: path + query.replace("&", "?"), note: callHeader };
 }
 
 function isObject(value: unknown): value is Fields {

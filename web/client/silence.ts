@@ -1,29 +1,30 @@
 /**
- * Notices a connection that has gone silent without closing, as after a change of network.
+ * Detects a connection that has gone silent without closing, for example after a change of network.
  *
  * @module
  */
 
-/** Where a gateway says how long a call of a method may take. */
+/** The path at which a gateway reports how long a call of a method may take. */
 export const TIMEOUT_PATH = "/.well-known/muon/timeout";
 /** Longest wait without a sign of life, in ms. The heartbeats of a stream are at most 30 s apart. */
 export const LONGEST_SILENCE = 60_000;
 
 /** Time between two checks, in ms. */
-const CHECK = 15_000;
+const CHECK_INTERVAL = 15_000;
 /** How long a call may take if the gateway responds, but does not know the method's timeout, in ms. */
 const UNKNOWN_TIMEOUT = 3_600_000;
 
 /**
- * Waits for a promise, and rejects after {@link LONGEST_SILENCE}. It counts checks instead of reading a clock, so the time
- * in which a page was frozen does not count.
+ * Waits for a promise, and rejects after {@link LONGEST_SILENCE} without a sign of life. It counts checks instead of
+ * reading a clock, so time during which the page was frozen does not count.
  *
- * @param silent Creates the error.
- * @param isAlive Asked at each check, with the ms waited so far. If it resolves with `true`, the silence begins again.
+ * @param createError Creates the error for the rejection.
+ * @param isAlive Is called at each check, with the ms waited so far. If it resolves with `true`, the silence is
+ *   measured anew.
  */
 export function unlessSilent<T>(
   pending: T | Promise<T>,
-  silent: () => Error,
+  createError: () => Error,
   isAlive?: (waited: number) => Promise<boolean>,
 ): Promise<T> {
   let timer: ReturnType<typeof setInterval>;
@@ -31,15 +32,18 @@ export function unlessSilent<T>(
     let waited = 0;
     let lastAlive = 0;
     timer = setInterval(async () => {
-      waited += CHECK;
-      if (waited - lastAlive >= LONGEST_SILENCE) reject(silent());
+      waited += CHECK_INTERVAL;
+      if (waited - lastAlive >= LONGEST_SILENCE) reject(createError());
       else if (await isAlive?.(waited).catch(() => false)) lastAlive = waited;
-    }, CHECK);
+    }, CHECK_INTERVAL);
     Promise.resolve(pending).then(resolve, reject);
   }).finally(() => clearInterval(timer));
 }
 
-/** Reads the response from {@link TIMEOUT_PATH}. Older gateways refuse that path, which still shows that they run. */
+/**
+ * Reads the timeout in a response from {@link TIMEOUT_PATH}. Older gateways refuse that path. Their refusal still shows
+ * that they are running, so it gives a long default timeout.
+ */
 export async function timeoutIn(response: Response): Promise<number> {
   const { timeout = UNKNOWN_TIMEOUT } = await response.json().catch(() => ({}));
   return timeout ?? Infinity;

@@ -1,6 +1,6 @@
 /**
- * A call of a method that takes a stream. It may use several WebSockets, one after the other: after its token was renewed, and
- * after an interruption.
+ * A call of a method that takes a stream. The call may use several WebSockets in sequence: it opens a new socket after
+ * its token was renewed, and after an interruption.
  *
  * @module
  */
@@ -17,7 +17,7 @@ import { tag } from "./tagged_json.ts";
 import type { CallToken } from "./tokens.ts";
 import type { ClientOptions, Stream } from "./types.ts";
 
-/** What the calls of a client share. */
+/** The settings that all calls of one socket client share. */
 export interface SocketCaller extends Pick<ClientOptions, "routes" | "reconnect" | "credentials" | "fetch"> {
   /** The URL, without a slash at its end. */
   readonly url: string;
@@ -27,7 +27,7 @@ export interface SocketCaller extends Pick<ClientOptions, "routes" | "reconnect"
   readonly token: (stopped: Promise<never>) => CallToken;
 }
 
-/** What a page has asked for. */
+/** The arguments with which a page starts a call. */
 export interface SocketRequest {
   readonly named: Named;
   /** The first item of the input. @default {the call begins without an item} */
@@ -36,59 +36,63 @@ export interface SocketRequest {
 }
 
 /** The message that ends the input. */
-const END = "";
+const END_OF_INPUT = "";
 
 /** A running call. Its socket opens at once. */
 export class SocketCall implements Stream<unknown> {
   readonly #client: SocketCaller;
   readonly #named: Named;
-  /** Aborted when the call is over, with the error for later items. */
-  readonly #over = new AbortController();
+  /** Aborted when the call is over. Its reason is the error that later calls of `send` throw. */
+  readonly #ended = new AbortController();
   /** Resolves when the method has ended, and rejects with the error of the call. */
   readonly #result: Promise<void>;
   readonly #outputs: unknown[] = [];
   /** Messages that wait for a socket. */
   #unsent: string[] = [];
-  /** Messages that were sent before the handler is known to run. They are sent again if the site says that it has not run. */
+  /**
+   * Messages that were sent before the handler was known to be running. They are sent again if the site reports that
+   * the handler has not run.
+   */
   #unconfirmed: string[] | undefined;
-  /** The socket, from the time at which the site has admitted the call. */
+  /** The current socket. It is set only after the site has admitted the call. */
   #socket: WebSocket | undefined;
-  /** The token of the last socket, if `reconnect` may open that socket again. */
-  #liveToken: CallToken | undefined;
+  /** The token of the last socket, if `reconnect` may reopen that socket. */
+  #reconnectToken: CallToken | undefined;
   #hasOneOutput = false;
   #isInputEnded = false;
   /** Wakes the loop that waits for an output. */
-  #wake: (() => void) | undefined;
+  #wakeReader: (() => void) | undefined;
 
   constructor(client: SocketCaller, { named, first, signal }: SocketRequest) {
     this.#client = client;
     this.#named = named;
-    const { signal: over } = this.#over;
+    const { signal: endedSignal } = this.#ended;
     const abort = (): void => this.#stop(abortError(signal!));
-    signal?.addEventListener("abort", abort, { signal: over });
-    over.addEventListener("abort", () => this.#wake?.());
+    signal?.addEventListener("abort", abort, { signal: endedSignal });
+    endedSignal.addEventListener("abort", () => this.#wakeReader?.());
     const stopped = new Promise<never>((_, reject) =>
-      over.addEventListener("abort", () => reject(over.reason))
+      endedSignal.addEventListener("abort", () => reject(endedSignal.reason))
     );
     if (signal?.aborted) abort();
     this.#result = Promise.race([stopped, this.#run(first, stopped)]);
     this.#result.then(
-      () => this.#over.abort(new CallError("failed_precondition", "the method has ended")),
-      (error) => this.#over.abort(error),
+      () => this.#ended.abort(new CallError("failed_precondition", "the method has ended")),
+      (error) => this.#ended.abort(error),
     );
   }
 
   readonly send = (item: unknown): void => {
-    this.#over.signal.throwIfAborted();
+    this.#ended.signal.throwIfAborted();
     if (this.#isInputEnded) throw new CallError("failed_precondition", "the input has ended");
     this.#send(sendable("the item", () => JSON.stringify(tag(item))));
   };
 
   readonly end = (): Promise<unknown> => {
-    if (!this.#isInputEnded) this.#send(END);
+    if (!this.#isInputEnded) this.#send(END_OF_INPUT);
     this.#isInputEnded = true;
     const output = this.#result.then(() => this.#hasOneOutput ? this.#outputs[0] : undefined);
-    // The loop over a method that streams gets the error, and nobody awaits this promise.
+    // Prevent an unhandled rejection. If the method streams, the loop over its outputs gets the error, and nobody
+    // awaits this promise.
     output.catch(() => {});
     return output;
   };
@@ -98,10 +102,10 @@ export class SocketCall implements Stream<unknown> {
   [Symbol.asyncIterator](): AsyncIterator<unknown, void> {
     return {
       next: async () => {
-        while (this.#outputs.length === 0 && !this.#over.signal.aborted) {
-          const earlier = this.#wake;
+        while (this.#outputs.length === 0 && !this.#ended.signal.aborted) {
+          const previousWake = this.#wakeReader;
           await new Promise<void>((resolve) =>
-            this.#wake = () => (earlier?.(), resolve(), this.#wake = undefined)
+            this.#wakeReader = () => (previousWake?.(), resolve(), this.#wakeReader = undefined)
           );
         }
         if (this.#outputs.length > 0) return { done: false, value: this.#outputs.shift() };
@@ -115,12 +119,12 @@ export class SocketCall implements Stream<unknown> {
   }
 
   #stop(error: CallError): void {
-    if (!this.#over.signal.aborted) this.#outputs.length = 0;
-    this.#over.abort(error);
+    if (!this.#ended.signal.aborted) this.#outputs.length = 0;
+    this.#ended.abort(error);
   }
 
   #send(message: string): void {
-    // A socket that is closing would drop the message.
+    // Queue the message unless the socket is open, because a closing socket would drop it.
     if (this.#socket?.readyState !== WebSocket.OPEN) return void this.#unsent.push(message);
     this.#unconfirmed?.push(message);
     this.#socket.send(message);
@@ -130,8 +134,9 @@ export class SocketCall implements Stream<unknown> {
     const tagged = sendable("the input", () => tag(first));
     const open = (): Promise<void> => this.#connectWithToken(tagged, this.#client.token(stopped));
     if (!this.#client.reconnect) return await open();
-    // A socket passes its outputs on by itself, so only its end is reported to `reopening`.
-    await reopening(() => open().then(() => ({}) as Opened), stopped, () => this.#liveToken);
+    // Give `reopening` an empty response that resolves at the socket's end, because the socket delivers its outputs
+    // itself.
+    await reopening(() => open().then(() => ({}) as Opened), stopped, () => this.#reconnectToken);
   }
 
   /** Opens a socket, and opens a second socket if the token was refused before the handler ran. */
@@ -141,10 +146,10 @@ export class SocketCall implements Stream<unknown> {
     if (refusal === undefined) return;
     const mayRenew = refusal.status === "unauthenticated" && !declaredOf(refusal);
     const renewed = mayRenew ? await callToken.renew() : undefined;
-    const last = renewed && renewed !== token
+    const finalError = renewed && renewed !== token
       ? await this.#connect(first, { callToken, token: renewed })
       : refusal;
-    if (last !== undefined) throw last;
+    if (finalError !== undefined) throw finalError;
   }
 
   /** Runs the method over one socket. Returns the error if the handler has certainly not run, and throws any other error. */
@@ -156,25 +161,26 @@ export class SocketCall implements Stream<unknown> {
       await runSocket(this.#client.url + await this.#pathOf(first, token), {
         named: this.#named,
         token,
-        signal: this.#over.signal,
+        signal: this.#ended.signal,
         onMethod: ({ streams, endless }, socket) => {
-          // A refusal would have come before the first heartbeat.
+          // A second notice on the same socket is a heartbeat. It confirms the sent messages, because a refusal would
+          // have arrived before it.
           if (this.#socket === socket) return this.#unconfirmed = undefined;
           this.#hasOneOutput = !streams;
-          if (endless) this.#liveToken = callToken;
+          if (endless) this.#reconnectToken = callToken;
           this.#begin(socket, first);
         },
         onOutput: (output) => {
           this.#unconfirmed = undefined;
           this.#outputs.push(output);
-          this.#wake?.();
+          this.#wakeReader?.();
         },
       });
       return undefined;
     } catch (thrown) {
       const error = thrown as CallError;
       if (this.#socket === undefined) {
-        // A gateway knows no route of a service whose nodes are all away.
+        // Let `not_found` be retried, because a gateway knows no routes of a service whose nodes are all unreachable.
         if (error.status === "not_found") TOLD.set(error, { repeat: "later" });
         return error;
       }
@@ -186,22 +192,22 @@ export class SocketCall implements Stream<unknown> {
     }
   }
 
-  /** Sends the first item, and all messages that have waited. */
+  /** Sends the first item, and then all queued messages. */
   #begin(socket: WebSocket, first: unknown): void {
-    const waiting = this.#unsent.filter((message) => message !== END);
+    const waiting = this.#unsent.filter((message) => message !== END_OF_INPUT);
     this.#socket = socket;
     this.#unsent = [];
     this.#unconfirmed = [];
     if (first !== tag(undefined)) socket.send(JSON.stringify(first));
     for (const message of waiting) this.#send(message);
-    if (this.#isInputEnded) this.#send(END);
+    if (this.#isInputEnded) this.#send(END_OF_INPUT);
   }
 
-  /** Returns the path of the method, with the values of the first item. */
+  /** Returns the path of the method, with its parameters filled in from the first item. */
   async #pathOf(first: unknown, token: string | undefined): Promise<string> {
     const named = this.#named;
     const { declared, routes } = this.#client;
-    const { http = "" } = (declared ?? (routes ? await this.#listedRoutes(token) : {}))[named.method] ?? {};
+    const { http = "" } = (declared ?? (routes ? await this.#fetchRoutes(token) : {}))[named.method] ?? {};
     const path = http.split(" ")[1] ?? `/${named.service}/${named.method}`;
     if (!path.includes("/:")) return path;
     return sendable("the input", () => routeRequest({ named, path, input: first }, { http })).path.split(
@@ -209,19 +215,19 @@ export class SocketCall implements Stream<unknown> {
     )[0]!;
   }
 
-  async #listedRoutes(token: string | undefined): Promise<RouteList> {
+  async #fetchRoutes(token: string | undefined): Promise<RouteList> {
     const { url, credentials = "same-origin", fetch: fetchResponse = fetch } = this.#client;
-    const list = `${url}${ROUTES_PATH}`;
+    const routesUrl = `${url}${ROUTES_PATH}`;
     try {
       const headers: Record<string, string> = token ? { authorization: `Bearer ${token}` } : {};
-      const init = { headers, credentials, signal: this.#over.signal };
-      const request = new Request(`${list}?${new URLSearchParams(this.#named)}`, init);
+      const init = { headers, credentials, signal: this.#ended.signal };
+      const request = new Request(`${routesUrl}?${new URLSearchParams(this.#named)}`, init);
       return (await valuesOf(await unlessSilent(fetchResponse(request), silenceError)).next())
         .value as RouteList;
     } catch (cause) {
-      // The error of `Headers` would show the token, so only an error of the site is passed on.
+      // Pass on only an error that the site has sent, because an error of `Headers` would show the token.
       const error = cause instanceof CallError ? cause : new CallError("unavailable", "check the network");
-      throw new CallError(error.status, `GET ${list} has failed: ${error.detail}`, error);
+      throw new CallError(error.status, `GET ${routesUrl} has failed: ${error.detail}`, error);
     }
   }
 }

@@ -16,7 +16,7 @@ import type { Named } from "./route_request.ts";
 import { unlessSilent } from "./silence.ts";
 
 /** The close code for a message that is too large. */
-const TOO_LARGE = 1009;
+const MESSAGE_TOO_LARGE_CODE = 1009;
 
 /** Options of {@link runSocket}. */
 export interface ConnectionOptions {
@@ -43,39 +43,40 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
     () =>
       new WebSocket(new URL(url, globalThis.location?.href).href.replace(/^http/, "ws"), [
         TYPED_SOCKET,
-        METHOD_PREFIX + escaped(`${service}/${method}`),
-        ...token ? [TOKEN_PREFIX + escaped(token)] : [],
+        METHOD_PREFIX + encodeForSubprotocol(`${service}/${method}`),
+        ...token ? [TOKEN_PREFIX + encodeForSubprotocol(token)] : [],
       ]),
   );
-  let hasHeard = false;
+  let hasReceivedMessage = false;
   let abort!: () => void;
   const ended = new Promise<void>((resolve, reject) => {
     const receive = (text: string): void => {
       if (text[0] === TYPED_OUTPUT_MARK) return options.onOutput(valueOf(text));
-      const notice = valueOfNotice(text);
+      const notice = parseNotice(text);
       if (notice.error) throw errorOf(JSON.stringify(notice.error)) ?? unreadable();
       if (notice.end) resolve();
       else if (notice.method) options.onMethod(notice.method, socket);
     };
     socket.onmessage = ({ data }) => {
-      hasHeard = true;
+      hasReceivedMessage = true;
       try {
         receive(data);
       } catch (error) {
-        // No output may follow an output that was lost.
+        // Ignore all further messages, so that no output is delivered after an output that was lost.
         socket.onmessage = null;
         reject(error);
       }
     };
-    // The event `close` follows, but Deno would end the process for an error without a listener.
+    // The `close` event that follows reports the error. This listener exists because Deno would end the process for an
+    // error without a listener.
     socket.onerror = () => {};
     socket.onclose = ({ code }) => reject(closeError(code, url));
     signal.addEventListener("abort", abort = () => reject(signal.reason));
   });
   try {
     await unlessSilent(ended, silenceError, () => {
-      const isAlive = hasHeard;
-      hasHeard = false;
+      const isAlive = hasReceivedMessage;
+      hasReceivedMessage = false;
       return Promise.resolve(isAlive);
     });
   } finally {
@@ -85,12 +86,15 @@ export async function runSocket(url: string, options: ConnectionOptions): Promis
   }
 }
 
-/** A subprotocol may have all characters that `encodeURIComponent` leaves, except for parentheses. */
-function escaped(text: string): string {
+/**
+ * Percent-encodes a text for use in a subprotocol. Parentheses are encoded too, because a subprotocol must not contain
+ * them and `encodeURIComponent` leaves them.
+ */
+function encodeForSubprotocol(text: string): string {
   return encodeURIComponent(text).replaceAll("(", "%28").replaceAll(")", "%29");
 }
 
-function valueOfNotice(text: string): SocketNotice {
+function parseNotice(text: string): SocketNotice {
   try {
     return { ...JSON.parse(text) };
   } catch (cause) {
@@ -99,12 +103,12 @@ function valueOfNotice(text: string): SocketNotice {
 }
 
 function closeError(code: number, url: string): CallError {
-  if (code === TOO_LARGE) {
+  if (code === MESSAGE_TOO_LARGE_CODE) {
     const error = new CallError(
       "resource_exhausted",
       "an item is larger than the site takes (limit maxMessage)",
     );
-    // An error without an id would count as an interruption, and the item would be lost in silence.
+    // Give the error an id. Without an id it would count as an interruption, and the item would be lost silently.
     TOLD.set(error, { id: "socket" });
     return error;
   }

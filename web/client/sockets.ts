@@ -18,9 +18,9 @@ import type { CallOptions, ClientOptions, NamedContract, Stream } from "./types.
 export interface SocketClientOptions
   extends Pick<ClientOptions, "url" | "token" | "routes" | "credentials" | "fetch"> {
   /**
-   * Whether the socket of an endless method is opened again after a deployment, a crash, a lost connection, or the end of
-   * its token. The method then starts from the beginning, with the first item of the call. Items that were on their way
-   * when the connection broke are lost. The loop still ends if the handler ends or refuses the call.
+   * Whether the socket of an endless method is opened again after a deployment, a crash, a lost connection, or the
+   * expiry of its token. The method then starts from the beginning, with the first item of the call. Items that were in
+   * transit when the connection broke are lost. The loop still ends if the handler ends or refuses the call.
    *
    * @default {false: the loop throws}
    */
@@ -45,8 +45,8 @@ export type SocketClient<T> = {
 };
 
 /**
- * A method that takes a stream, as the client has it. The argument is the first item of the input, and has the values for the
- * path of the method's route.
+ * The client's function for a method that takes a stream. Its argument is the first item of the input, which supplies
+ * the path parameters of the method's route.
  */
 export type SocketMethod<F> = F extends (input: infer P, ctx: never) => infer R
   ? Sendable<P> extends AsyncIterable<infer Input> ? (first?: Input, options?: Pick<CallOptions, "signal">) =>
@@ -96,15 +96,15 @@ export function createSocketClient<T>(
     token: tokensOf(options),
   };
   return new Proxy({} as Record<PropertyKey, unknown>, {
-    get: (plain, method) =>
+    get: (proxyTarget, method) =>
       typeof method !== "string" || (RESERVED_MEMBERS as readonly string[]).includes(method)
-        ? plain[method]
-        : (first: unknown, own: Pick<CallOptions, "signal"> = {}) => {
-          checkOptions(own, ["signal"]);
-          return new SocketCall(client, { named: { service, method }, first, signal: own?.signal });
+        ? proxyTarget[method]
+        : (first: unknown, callOptions: Pick<CallOptions, "signal"> = {}) => {
+          checkOptions(callOptions, ["signal"]);
+          return new SocketCall(client, { named: { service, method }, first, signal: callOptions?.signal });
         },
   }) as SocketClient<T>;
 }
 
-// Loads the names that declaration files need for inferred types.
+// This empty export makes the compiler load the types that users' declaration files need for inferred types.
 export type {} from "./inferred.ts";

@@ -1,46 +1,54 @@
 /**
- * JSON that keeps dates, bigints and bytes without a schema. The browser's client and the gateway exchange it.
+ * Tagged JSON, which preserves dates, bigints and bytes without a schema. The browser client and the gateway exchange
+ * it.
  *
- * Such a value is a string: `~`, a letter for its type, and its text. A string of the user that begins with `~` gets a
- * second one. Lists and objects stay as they are, so the gateway's limits count as they do for plain JSON.
+ * A date, a bigint or bytes become a string: `~`, a letter for the type, and the value as text. A user's string that
+ * begins with `~` gets a second `~`. Lists and objects stay as they are, so the gateway's limits count as they do for
+ * plain JSON.
  *
  * @module
  */
 
 import { bytesOfBase64 } from "../../runtime/model/declared_detail.ts";
 
-/** Content type of a request. It does not end in `+json`, so that a server that does not know the tags refuses it. */
+/**
+ * The content type of a request in tagged JSON. It does not end in `+json`, so that a server that does not know the
+ * tags refuses the request.
+ */
 export const TAGGED_JSON = "application/vnd.muon.tagged";
 
 /** The highest `maxDepth` that a gateway can have. */
 const MAX_DEPTH = 1_000;
-/** At most 512 bits, as in muon's codecs: the time to read a bigint grows with the square of its length. */
+/**
+ * Matches a bigint of at most 512 bits, the same limit as in muon's codecs. The time to parse a bigint grows with the
+ * square of its length.
+ */
 const BIGINT = /^-?\d{1,155}$/;
-/** Bytes that are passed as arguments at once. */
-const CHUNK = 8_192;
+/** The number of bytes that are passed to one call of `String.fromCharCode`. */
+const CHUNK_SIZE = 8_192;
 
 /**
  * Returns a value as plain JSON data with tags. Calls `toJSON`.
  *
- * @throws {TypeError} If a part of the value cannot be sent. The message says what, and where.
+ * @throws {TypeError} If a part of the value cannot be sent. The message names the problem and its path.
  */
 export function tag(whole: unknown): unknown {
   const path: (string | number)[] = [];
-  const refuse = (what: string): never => {
-    const where = path.length === 0 ? "" : ` at ${path.join(".").slice(0, 200)}`;
-    throw new TypeError(`the value${where} is ${what}`);
+  const refuse = (problem: string): never => {
+    const location = path.length === 0 ? "" : ` at ${path.join(".").slice(0, 200)}`;
+    throw new TypeError(`the value${location} is ${problem}`);
   };
-  const part = (value: unknown, key: string | number): unknown => {
+  const tagChild = (value: unknown, key: string | number): unknown => {
     if (path.push(key) > MAX_DEPTH) refuse("nested too deeply, or contains itself");
     const tagged = visit(value, true);
     path.pop();
     return tagged;
   };
-  const visit = (value: unknown, mayConvert: boolean): unknown => {
+  const visit = (value: unknown, mayCallToJson: boolean): unknown => {
     if (value === undefined) return "~";
     if (value === null || typeof value === "boolean") return value;
     if (typeof value === "string") return value[0] === "~" ? `~${value}` : value;
-    // Without a tag, muon would read a larger number as a bigint.
+    // Tag a number beyond the safe integers, because muon would otherwise read it as a bigint.
     if (typeof value === "number") return Math.abs(value) < 2 ** 53 ? value : `~n${value}`;
     if (typeof value === "bigint") {
       return BIGINT.test(`${value}`) ? `~i${value}` : refuse("too large a bigint");
@@ -52,8 +60,8 @@ export function tag(whole: unknown): unknown {
       return `~b${toBase64(new Uint8Array(value as ArrayBuffer))}`;
     }
     const { toJSON } = value as { readonly toJSON?: unknown };
-    if (mayConvert && typeof toJSON === "function") return visit(toJSON.call(value), false);
-    if (Array.isArray(value)) return Array.from(value, part);
+    if (mayCallToJson && typeof toJSON === "function") return visit(toJSON.call(value), false);
+    if (Array.isArray(value)) return Array.from(value, tagChild);
     if (kind !== "Object") refuse(`of the type ${kind}. Send plain data, a Date, a bigint or a Uint8Array`);
     const entries = Object.entries(value);
     const prototype = Object.getPrototypeOf(value);
@@ -61,7 +69,7 @@ export function tag(whole: unknown): unknown {
       refuse("an instance of a class without public fields");
     }
     return Object.fromEntries(
-      entries.filter(([, item]) => item !== undefined).map(([key, item]) => [key, part(item, key)]),
+      entries.filter(([, item]) => item !== undefined).map(([key, item]) => [key, tagChild(item, key)]),
     );
   };
   return visit(whole, true);
@@ -70,7 +78,7 @@ export function tag(whole: unknown): unknown {
 /**
  * Reverses {@link tag}.
  *
- * @throws {Error} If a tag is unknown, or its text does not fit.
+ * @throws {Error} If a tag is unknown, or its text is not valid for its type.
  */
 export function untag(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(untag);
@@ -92,8 +100,8 @@ export function untag(value: unknown): unknown {
 /** Writes bytes as base64. */
 export function toBase64(bytes: Uint8Array): string {
   let binary = "";
-  for (let at = 0; at < bytes.length; at += CHUNK) {
-    binary += String.fromCharCode(...bytes.subarray(at, at + CHUNK));
+  for (let at = 0; at < bytes.length; at += CHUNK_SIZE) {
+    binary += String.fromCharCode(...bytes.subarray(at, at + CHUNK_SIZE));
   }
   return btoa(binary);
 }

@@ -17,13 +17,14 @@ export interface CallToken {
 }
 
 /**
- * Returns a function that each call of a client calls once, with a promise that rejects when the call ends. All calls
- * that began before a renewal share that renewal, however late they are refused: a refresh token may be valid only once.
+ * Returns a function that gives each call of a client its token. A call invokes it once, with a promise that rejects
+ * when the call ends. All calls that began before a renewal share that renewal, however late they are refused, because
+ * a refresh token may be valid only once.
  */
 export function tokensOf({ token }: ClientOptions): (stopped: Promise<never>) => CallToken {
   let latestRenewal: Promise<string | undefined> | undefined;
   let isRenewing = false;
-  const ask = async (renew: boolean) => {
+  const requestToken = async (renew: boolean) => {
     try {
       return typeof token === "function" ? await token({ renew }) : token;
     } catch (cause) {
@@ -33,11 +34,15 @@ export function tokensOf({ token }: ClientOptions): (stopped: Promise<never>) =>
   return (stopped) => {
     const renewalAtStart = latestRenewal;
     return {
-      current: isRenewing ? latestRenewal! : unlessSilent(Promise.race([stopped, ask(false)]), late),
+      current: isRenewing
+        ? latestRenewal!
+        : unlessSilent(Promise.race([stopped, requestToken(false)]), tokenTimeoutError),
       renew() {
         if (latestRenewal === renewalAtStart) {
           isRenewing = true;
-          latestRenewal = unlessSilent(ask(true), late).finally(() => isRenewing = false);
+          latestRenewal = unlessSilent(requestToken(true), tokenTimeoutError).finally(() =>
+            isRenewing = false
+          );
         }
         return latestRenewal!;
       },
@@ -45,7 +50,7 @@ export function tokensOf({ token }: ClientOptions): (stopped: Promise<never>) =>
   };
 }
 
-function late(): CallError {
+function tokenTimeoutError(): CallError {
   return new CallError(
     "deadline_exceeded",
     `the function for the token took more than ${LONGEST_SILENCE} ms`,

@@ -11,8 +11,8 @@ import type { CallError } from "./response.ts";
 /** Options of a call, the second argument of a client's methods. */
 export interface CallOptions {
   /**
-   * Timeout in ms. For a stream: of its first item. The gateway allows a service 60 s, or the method's own timeout
-   * if that is longer.
+   * Timeout in ms. For a stream, it limits the wait for the first item. The gateway allows a service at most 60 s, or
+   * the method's own timeout if that is longer.
    *
    * @default {that of the method, else the gateway's 5 s; none for a stream. A silent connection fails after 60 s}
    */
@@ -20,8 +20,8 @@ export interface CallOptions {
   /** Cancels the call, also on the server. @default {none} */
   readonly signal?: AbortSignal | undefined;
   /**
-   * Metadata, which is sent as headers. It is merged by key with that of the client. A name that would not arrive, such as
-   * `cookie`, is an error.
+   * Metadata, which is sent as headers. It is merged by key with the client's metadata. A name that would not reach the
+   * service, such as `cookie`, is an error.
    *
    * @default {none}
    */
@@ -33,8 +33,8 @@ export interface CallOptions {
    */
   readonly idempotencyKey?: string | undefined;
   /**
-   * For a method with `resumeBy`: that field of the last item that the page has, as after a reload. The stream continues after
-   * this item.
+   * For a method with `resumeBy`: the value of that field in the last item that the page has received, for example
+   * before a reload. The stream continues after this item.
    *
    * @default {none: the stream starts from the beginning}
    */
@@ -46,9 +46,9 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
   /** Address of the gateway, such as `https://api.shop.example` or `/api`. */
   readonly url: string | URL;
   /**
-   * Bearer token, or a function that is asked for it before each call. If a call is refused as `unauthenticated`, the
-   * function is asked once more, with `renew: true`. If it returns another token, and the handler has not run, the call
-   * is repeated. The function has 60 s to return.
+   * A bearer token, or a function that is called for the token before each call. If a call is refused as
+   * `unauthenticated`, the function is called once more, with `renew: true`. If it returns another token, and the
+   * handler has not run, the call is repeated. The function has 60 s to return.
    *
    * @default {none}
    */
@@ -57,16 +57,16 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
     | ((asked: { readonly renew: boolean }) => string | undefined | PromiseLike<string | undefined>)
     | undefined;
   /**
-   * Whether the client asks the site for the routes of its service, and sends each call as the request of its route. The
-   * site needs the handler `typedCalls`. A client of a contract always uses routes.
+   * Whether the client fetches the routes of its service from the site, and sends each call as a request to its route.
+   * The site needs the handler `typedCalls`. A client of a contract always uses routes.
    *
    * @default {false: each call is `POST /SERVICE/METHOD`}
    */
   readonly routes?: boolean | undefined;
   /**
-   * Whether the stream of a method with `endless` or `resumeBy` is opened again after a crash, a lost connection, or the end of
-   * its token. With `resumeBy`, the method gets the last id; otherwise it starts from the beginning. The loop still ends if the
-   * handler ends or refuses the stream, or if no new token is accepted.
+   * Whether the stream of a method with `endless` or `resumeBy` is opened again after a crash, a lost connection, or
+   * the expiry of its token. With `resumeBy`, the method gets the last id; otherwise it starts from the beginning. The
+   * loop still ends if the handler ends or refuses the stream, or if no new token is accepted.
    *
    * @default {false: only an endless stream, after a graceful stop}
    */
@@ -77,18 +77,21 @@ export interface ClientOptions extends Pick<CallOptions, "timeout" | "metadata">
   readonly fetch?: (request: Request) => Promise<Response>;
 }
 
-/** What the client needs of the result of `contract`. A `.proto` service lacks `methods`: its messages need its codec. */
+/**
+ * The part of the result of `contract` that the client needs. A `.proto` service has no `methods` and does not fit this
+ * type, because its messages need its codec.
+ */
 export interface NamedContract<T> {
   /** Name of the service. */
   readonly name: string;
-  /** Its methods as they were written. */
-  readonly methods: Readonly<Record<string, object & { readonly output?: NoMessage | undefined }>>;
-  /** Type of its calls, for the compiler only. Never has a value. */
+  /** The methods of the contract, as they were declared. */
+  readonly methods: Readonly<Record<string, object & { readonly output?: NonProtobufSchema | undefined }>>;
+  /** The type of the service's methods, for the compiler only. It never has a value. */
   readonly "~type"?: T;
 }
 
-/** Any schema but that of a protobuf message. */
-interface NoMessage {
+/** Any schema except the schema of a protobuf message. */
+interface NonProtobufSchema {
   readonly "~standard": unknown;
   readonly "~codec"?: "a page would get the JSON form of this message, and not its generated type";
 }
@@ -102,7 +105,7 @@ export interface Stream<T> extends AsyncIterable<T> {
 /** Typed client of a service class. It needs only an `import type` of the class. */
 export type Client<T> = { readonly [K in keyof T & string]: Remote<T[K]> };
 
-/** A service method as the client has it. A method that takes a stream needs `createSocketClient`. */
+/** The client's function for a service method. A method that takes a stream needs `createSocketClient`. */
 export type Remote<F> = F extends (...parameters: infer A) => infer R
   ? A extends [] ? (input?: void, options?: CallOptions) => Result<R>
   : F extends (input: infer P, ctx: never) => unknown ? (
