@@ -1,6 +1,6 @@
 /**
- * The typed client calls a method by its name, but middleware goes by the path. So the middleware gets the request that a
- * REST client would have sent to the method's route for the same input.
+ * Builds the request that a REST client would send to a method's route for a given input. Middleware needs that request
+ * because it is selected by path, whereas the typed client calls a method by its name.
  *
  * @module
  */
@@ -12,7 +12,10 @@ import { JSON_CODEC } from "../../runtime/rest/json.ts";
 import { looseText, utf8 } from "../../runtime/util/bytes.ts";
 import type { ExposedMethod, Routes } from "../routing/routes.ts";
 
-/** A parameter of such a `GET`. A cache in the middleware must keep the tagged response apart from the plain response. */
+/**
+ * A query parameter that is added to an imitated `GET`, so that a cache in the middleware keeps the tagged response
+ * apart from the plain response.
+ */
 export const TYPED_CALL = "muon-typed-call";
 
 /** A request to a route, without the client's own headers. */
@@ -33,34 +36,36 @@ export function asRoute(target: ExposedMethod, input: unknown, routes: Pick<Rout
   const { method, path: pattern } = target.route!;
   const shape = Shape.of(target.input);
   const fields = fieldsOf(input, shape);
-  const take = (name: string): unknown => {
+  const takeField = (name: string): unknown => {
     const value = fields.get(shape.nameOf(name));
     fields.delete(shape.nameOf(name));
     return value;
   };
-  const path = pattern.replaceAll(/:(\w+)/g, (_, name: string) => segmentOf(name, take(name)));
-  // With the id `me`, `/users/:id` would pass the middleware of another route.
-  const reached = routes.match(method, path)?.target;
-  if (reached?.service !== target.service || reached.endpoint !== target.endpoint) {
+  const path = pattern.replaceAll(/:(\w+)/g, (_, name: string) => segmentOf(name, takeField(name)));
+  // Check that the path leads to the same method. With the id `me`, `/users/:id` would become another route, and pass
+  // through that route's middleware.
+  const matchedMethod = routes.match(method, path)?.target;
+  if (matchedMethod?.service !== target.service || matchedMethod.endpoint !== target.endpoint) {
     throw refusal("invalid_argument", `${method} ${path.slice(0, 200)} is the route of another method`);
   }
   if (method === "GET") return { method, path: path + queryWith(fields.set(TYPED_CALL, 1)) };
   if (target.body === undefined) {
-    // Clients send the fields of a DELETE in either place.
+    // Put the fields of a DELETE into both the query and the body, because REST clients use either.
     return {
       method,
       path: method === "DELETE" ? path + queryWith(fields) : path,
       body: jsonBody(input ?? {}),
     };
   }
-  const body = rawBody(take(target.body), shape.field(target.body));
+  const body = rawBody(takeField(target.body), shape.field(target.body));
   return { method, path: path + queryWith(fields), body };
 }
 
 function fieldsOf(input: unknown, shape: Shape): Map<string, unknown> {
   const fields = new Map<string, unknown>();
   for (const [name, value] of isObject(input) && !ArrayBuffer.isView(input) ? Object.entries(input) : []) {
-    // Protobuf takes `user_id` and `userId`. The middleware must not see one value, and the method the other.
+    // Refuse a field with two names: protobuf accepts both `user_id` and `userId`. The middleware must not see one
+    // value, and the method the other.
     if (fields.has(shape.nameOf(name))) throw wrongField(name, "is given under two names");
     fields.set(shape.nameOf(name), value);
   }

@@ -10,8 +10,8 @@ import { belowPrefix } from "../routing/prefix.ts";
 import { namePathOf } from "../routing/routes.ts";
 
 /**
- * Serves a typed client that knows no routes, for all exposed methods, at their names. The middleware of `web` gets an
- * imitation of the route's request, and a proxy does not. Prefer `typedCalls`.
+ * Serves all exposed methods at their names, for a typed client that knows no routes. The middleware of `web` sees an
+ * imitated request to the method's route, but a proxy sees only the call by name. Prefer `typedCalls`.
  */
 export const browserCalls: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.map((method) => `POST ${namePathOf(method)}`),

@@ -1,7 +1,7 @@
 /**
  * Shows a call of the handler `browserCalls` to the middleware as a request to the method's route.
  *
- * This file and `as_route.ts` are frozen: they keep working, and get nothing new.
+ * This file and `as_route.ts` are frozen: they keep working, and get no new features.
  *
  * @module
  */
@@ -26,28 +26,28 @@ export interface ImitationOptions extends BodyLimits {
 }
 
 /**
- * Returns the passage of a call by name to a method with a route; `undefined` for any other request.
+ * Returns the middleware view for a call by name to a method that has a route; `undefined` for any other request.
  *
- * @param request It matches no route.
- * @throws {MuonError} `invalid_argument` if the route cannot carry its input.
+ * @param request A request that matches no route.
+ * @throws {MuonError} `invalid_argument` if the route cannot carry the call's input.
  */
 export function imitation(
   request: Request,
   options: ImitationOptions,
 ): Passage | Promise<Passage> | undefined {
   const url = new URL(request.url);
-  const named = options.router.namedAt(url.pathname);
-  if (named?.route === undefined) return undefined;
-  if (isTagged(request)) return typedCall(request, named, options);
+  const namedMethod = options.router.namedAt(url.pathname);
+  if (namedMethod?.route === undefined) return undefined;
+  if (isTagged(request)) return imitateTypedCall(request, namedMethod, options);
   if (request.method !== "OPTIONS") return undefined;
-  // The middleware for CORS may be on the path of the route, too.
+  // Show a preflight at the route's path too, because the CORS middleware may be registered for that path.
   return {
-    shown: rebuilt(request, { url: url.origin + withPrefix(options.router.prefix, named.route.path) }),
+    shown: rebuilt(request, { url: url.origin + withPrefix(options.router.prefix, namedMethod.route.path) }),
     forDoor: () => request,
   };
 }
 
-async function typedCall(
+async function imitateTypedCall(
   request: Request,
   target: ExposedMethod,
   { clock, limits, router: { backend, prefix } }: ImitationOptions,
@@ -55,45 +55,51 @@ async function typedCall(
   const { origin } = new URL(request.url);
   const { bytes } = await readRequestBody(request, { clock, limits: withRoomForBase64(limits) });
   const { input, hasOneSpelling } = await backend.choose(target);
-  const given = taggedJson(limits).decode(bytes);
+  const callInput = taggedJson(limits).decode(bytes);
   const { method, path, body } = asRoute(
     { ...target, input },
-    given,
+    callInput,
     backend.routes,
   );
   if (hasOneSpelling) {
-    checkSpellings(given, backend.routes.match(method, path.split("?", 1)[0]!)!.parameters, Shape.of(input));
+    checkSpellings(
+      callInput,
+      backend.routes.match(method, path.split("?", 1)[0]!)!.parameters,
+      Shape.of(input),
+    );
   }
-  const shown = rebuilt(request, {
+  const shownRequest = rebuilt(request, {
     url: origin + withPrefix(prefix, path),
     method,
-    headers: describing(body, request),
+    headers: headersForBody(body, request),
     body: body?.bytes ?? null,
   });
   const hasSameBody = async (other: Request): Promise<boolean> =>
     looseText(new Uint8Array(await other.arrayBuffer())) ===
       (body === undefined ? "" : looseText(body.bytes));
-  const forDoor = async (passed: Request): Promise<Request> => {
-    const isReplaced = passed !== shown && body !== undefined && !passed.bodyUsed &&
-      !await hasSameBody(passed);
-    if (isReplaced || passed.url !== shown.url) {
+  const forEntryPoint = async (passedRequest: Request): Promise<Request> => {
+    const isReplaced = passedRequest !== shownRequest && body !== undefined && !passedRequest.bodyUsed &&
+      !await hasSameBody(passedRequest);
+    if (isReplaced || passedRequest.url !== shownRequest.url) {
       throw new TypeError("A middleware cannot change the URL or the body of a call of the typed client");
     }
-    const headers = describing({ bytes, contentType: TAGGED_JSON }, passed);
-    // Without the client's query, which could replace a field that the middleware has checked.
+    const headers = headersForBody({ bytes, contentType: TAGGED_JSON }, passedRequest);
+    // Drop the client's query, because it could override a field that the middleware has checked.
     return rebuilt(request, { url: origin + prefix + namePathOf(target), headers, body: bytes });
   };
   return {
-    shown,
-    forDoor,
-    // The door has responded to a POST, which no cache keeps, but a cache in the middleware has seen a GET.
-    fromDoor: (answer) => isForEveryone(answer) ? answer : withVary(answer, method),
-    isCopy: async (other) => other.url === shown.url && (other.bodyUsed || await hasSameBody(other.clone())),
+    shown: shownRequest,
+    forDoor: forEntryPoint,
+    // Add `Vary` unless the response is for everyone. The entry point has responded to a POST, which no cache stores,
+    // but a cache in the middleware has seen a GET.
+    fromDoor: (response) => isForEveryone(response) ? response : withVary(response, method),
+    isCopy: async (other) =>
+      other.url === shownRequest.url && (other.bodyUsed || await hasSameBody(other.clone())),
   };
 }
 
-/** Returns the headers of a request for another body. */
-function describing(
+/** Returns the headers of a request, with the content headers replaced by those of another body. */
+function headersForBody(
   body: { readonly bytes: Uint8Array; readonly contentType: string } | undefined,
   request: Request,
 ): Headers {
