@@ -57,17 +57,17 @@ import { serveUnrouted } from "./unrouted.ts";
 /** The method that a handler has chosen for a request without a route. */
 interface HandlerChoice extends RouteMatch<ExposedMethod> {
   readonly visit: Visit<ApiArrival>;
-  /** The input; `undefined`: what the query and the body of the request have. */
+  /** The input. If it is `undefined`, the input is read from the query and the body of the request. */
   readonly input: unknown;
 }
 
-const ID = "muon.api";
-/** What is called if it is no method. */
+const ERROR_ID = "muon.api";
+/** The placeholder for the method when a request that calls no method is admitted. */
 const NO_METHOD = { name: "", request: null, response: null, metadata: {} };
-/** Headers of a WebSocket's request that become metadata, if its host cannot list them all. */
-const SOCKET_METADATA: readonly string[] = ["authorization", "cookie", "x-api-key"];
+/** The headers of a WebSocket request that become metadata if the host cannot list all headers. */
+const SOCKET_METADATA_HEADERS: readonly string[] = ["authorization", "cookie", "x-api-key"];
 
-/** Serves the methods of a backend, and handlers. */
+/** Serves requests with the methods of a backend, or else with the handlers. */
 export class Dispatcher {
   readonly settings: DispatchSettings;
   readonly #server: RestServer<ExposedMethod>;
@@ -79,61 +79,70 @@ export class Dispatcher {
     const servesTypedCalls = options.handlers.includes(typedCalls);
     const router = new MethodRouter(backend, { prefix, servesTypedCalls, isWeb });
     const admission = requests ? recordedAdmission(options.admission, requests) : options.admission;
-    this.settings = { ...options, id: ID, router, admission };
+    this.settings = { ...options, id: ERROR_ID, router, admission };
     const shared = { clock, accept: backend.accept, servesTypedCalls, prefix, checkDownload };
     this.#server = new RestServer({ ...shared, limits, reconnectStreams, refusesConflicts });
     this.#typedServer = new RestServer({ ...shared, limits: withRoomForBase64(limits) });
   }
 
-  /** All that is served now, as `GET /orders/:id`. */
+  /** All routes that are currently served, in the format `GET /orders/:id`. */
   get paths(): readonly string[] {
     const { backend: { routes }, handlers, prefix = "" } = this.settings;
     const versions = routes.methods.flatMap((method) => method.versions ?? method);
-    const routed = versions.flatMap(({ route }) =>
+    const methodPaths = versions.flatMap(({ route }) =>
       route === undefined ? [] : `${route.method} ${withPrefix(prefix, route.path)}`
     );
-    const ofHandlers = handlers.flatMap((handler) => pathsOfHandler(handler, routes, prefix));
-    return [...new Set([...routed, ...ofHandlers])];
+    const handlerPaths = handlers.flatMap((handler) => pathsOfHandler(handler, routes, prefix));
+    return [...new Set([...methodPaths, ...handlerPaths])];
   }
 
-  /** Responds to a request, and gives an error its final form. It neither throws nor rejects. */
-  answer(request: BareRequest, arrival: ApiArrival): Answer {
+  /** Responds to a request, and converts an error response to its final format. It neither throws nor rejects. */
+  answer(request: BareRequest, context: ApiArrival): Answer {
     const { reconnectStreams, errorAnswer } = this.settings;
-    let answer = this.#dispatch(request, arrival);
-    if (arrival.isUpgrade && isRefusedOverSocket(request, this.settings.cors)) {
-      return andThen(answer, (final) => final.error ? refusalOverSocket(errorText(final.error)) : final);
+    let response = this.#dispatch(request, context);
+    if (context.isUpgrade && isRefusedOverSocket(request, this.settings.cors)) {
+      return andThen(
+        response,
+        (settled) => settled.error ? refusalOverSocket(errorText(settled.error)) : settled,
+      );
     }
-    if (reconnectStreams) answer = withRetryForEventSource(answer, request);
-    if (errorAnswer === undefined) return answer;
-    return andThen(answer, (final) => final.error === undefined ? final : errorAnswer(final, request));
+    if (reconnectStreams) response = withRetryForEventSource(response, request);
+    if (errorAnswer === undefined) return response;
+    return andThen(
+      response,
+      (settled) => settled.error === undefined ? settled : errorAnswer(settled, request),
+    );
   }
 
   /**
-   * Takes a request to its method. A handler that calls a method comes back here with its `choice`. A WebSocket goes on in
-   * {@link Dispatcher.socket}, which a gateway also calls directly.
+   * Routes a request to its method. When a handler calls a method, this function is called again with the handler's
+   * `choice`. A WebSocket continues in {@link Dispatcher.socket}, which a gateway also calls directly.
    */
-  #dispatch(sent: BareRequest, arrival: ApiArrival, choice?: HandlerChoice): Answer {
+  #dispatch(original: BareRequest, context: ApiArrival, choice?: HandlerChoice): Answer {
     const { settings } = this;
     const { router, backend, isWeb } = settings;
 
     // Find the method, and check where the request comes from.
-    const match = choice ?? router.match(sent, arrival.routeAt);
-    const visit = choice?.visit ?? checkHostAndOrigin(sent, settings, { arrival, target: match?.target });
-    if ("status" in visit) return visit;
-    if (match === undefined) return serveUnrouted(visit, this.#forHandlers(visit), settings);
+    const match = choice ?? router.match(original, context.routeAt);
+    const admittedRequest = choice?.visit ??
+      checkHostAndOrigin(original, settings, { arrival: context, target: match?.target });
+    if ("status" in admittedRequest) return admittedRequest;
+    if (match === undefined) {
+      return serveUnrouted(admittedRequest, this.#unroutedOf(admittedRequest), settings);
+    }
     const { target: method, parameters } = match;
-    const refusal = isWeb ? this.#refusalOfSite(visit, method) : undefined;
-    if (refusal !== undefined) return refuse(sent, refusal, visit);
-    if (isWeb && method.method.metadata.stream === "true" && wantsSocket(sent)) {
-      return orRefusal(visit, () => this.#upgrade(visit, match));
+    const refusal = isWeb ? this.#refusalOfSite(admittedRequest, method) : undefined;
+    if (refusal !== undefined) return refuse(original, refusal, admittedRequest);
+    if (isWeb && method.method.metadata.stream === "true" && wantsSocket(original)) {
+      return catchAsResponse(admittedRequest, () => this.#upgrade(admittedRequest, match));
     }
 
     // Admit the caller, choose the method's version, and call it.
-    const style = callStyleOf(visit, method, { note: router.noteOf(sent), byName: choice });
-    const request = this.#withToken(visit, method.streams && isEventSource(sent), method);
+    const style = callStyleOf(admittedRequest, method, { note: router.noteOf(original), byName: choice });
+    const request = this.#withToken(admittedRequest, method.streams && isEventSource(original), method);
     const call = ({ added, without, recheck }: Passed, target: ExposedMethod): Answer =>
       (target.tagged ? this.#typedServer : this.#server).answer(request, {
-        peer: arrival.peer,
+        peer: context.peer,
         match: { target: recheck === undefined ? target : { ...target, recheck }, parameters },
         contentType: target.tagged && target.readInput === undefined ? "application/json" : undefined,
         headers: style.headers,
@@ -142,42 +151,43 @@ export class Dispatcher {
         input: choice?.input,
         settings: backend.settingsFor?.(target),
       });
-    let answer = orRefusal({ request, headers: style.headers }, () =>
+    let response = catchAsResponse({ request, headers: style.headers }, () =>
       andThen(
-        this.#admit(request, arrival, method),
+        this.#admit(request, context, method),
         (caller) => andThen(backend.choose(method), (version) => call(caller, style.adapt(version))),
       ));
-    arrival.onCall?.(answer);
+    context.onCall?.(response);
 
     if (alwaysReconnects(method) || method.serverSentEvents && settings.reconnectStreams) {
-      answer = withRetryForEventSource(answer, sent, method);
+      response = withRetryForEventSource(response, original, method);
     }
-    return isWeb && method.download !== undefined ? andThen(answer, withDownloadPolicy) : answer;
+    return isWeb && method.download !== undefined ? andThen(response, withDownloadPolicy) : response;
   }
 
   #refusalOfSite(
-    { request, page, arrival }: Visit<ApiArrival>,
+    { request, page, arrival: context }: Visit<ApiArrival>,
     method: ExposedMethod,
   ): MuonError | undefined {
     if (page === "embedding" && !method.crossSite) {
-      return this.settings.cors.refusal(pageHeaders(request), ID);
+      return this.settings.cors.refusal(pageHeaders(request), ERROR_ID);
     }
-    if (arrival.hasPassed?.(method) !== false && request.headers.get(ROUTES_ONLY) === null) return undefined;
+    if (context.hasPassed?.(method) !== false && request.headers.get(ROUTES_ONLY) === null) return undefined;
     const detail = "this method is served only at its own path, behind the guards of that path";
-    return new MuonError("permission_denied", detail, { id: ID, notProcessed: true });
+    return new MuonError("permission_denied", detail, { id: ERROR_ID, notProcessed: true });
   }
 
   /**
-   * Returns a request with its token in `authorization`.
+   * Returns the request with the token from its cookie or its query moved to `authorization`.
    *
-   * @param lacksHeaders Whether a browser cannot set headers on such a request, so that the token may be in the query.
+   * @param cannotSetHeaders Whether browsers cannot set headers on this kind of request, so that the token may be in the
+   *   query.
    */
-  #withToken({ request, page }: Visit, lacksHeaders: boolean, method?: ExposedMethod): BareRequest {
-    const readsQuery = lacksHeaders && this.settings.readsQueryToken;
+  #withToken({ request, page }: Visit, cannotSetHeaders: boolean, method?: ExposedMethod): BareRequest {
+    const readsQuery = cannotSetHeaders && this.settings.readsQueryToken;
     return requestWithCookieToken(readsQuery ? requestWithToken(request, method) : request, page);
   }
 
-  /** As `Admission.admit`, with the metadata of the site's middleware. */
+  /** Like `Admission.admit`, but also adds the metadata from the site's middleware. */
   #admit(
     request: Pick<BareRequest, "headers">,
     { peer, metadata }: ApiArrival,
@@ -185,23 +195,23 @@ export class Dispatcher {
   ): Passed | Promise<Passed> {
     const passed = this.settings.admission.admit(request, peer, called);
     if (metadata === undefined) return passed;
-    const given = Object.entries(metadata).filter((entry): entry is [string, string] =>
+    const definedEntries = Object.entries(metadata).filter((entry): entry is [string, string] =>
       entry[1] !== undefined
     );
-    return andThen(passed, (first) => ({
-      ...first,
-      without: [...first.without, ...Object.keys(metadata)],
-      added: { ...Object.fromEntries(given), ...first.added },
+    return andThen(passed, (admission) => ({
+      ...admission,
+      without: [...admission.without, ...Object.keys(metadata)],
+      added: { ...Object.fromEntries(definedEntries), ...admission.added },
     }));
   }
 
-  #upgrade(visit: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>): Answer {
-    if (!visit.arrival.isUpgrade) {
-      throw new MuonError("unimplemented", "this server accepts no WebSockets", { id: ID });
+  #upgrade(admittedRequest: Visit<ApiArrival>, match: RouteMatch<ExposedMethod>): Answer {
+    if (!admittedRequest.arrival.isUpgrade) {
+      throw new MuonError("unimplemented", "this server accepts no WebSockets", { id: ERROR_ID });
     }
-    const head = headOf(visit.request);
-    const { admitted, serve } = this.socket(head, match, visit);
-    if (isTypedSocket(visit.request)) return admitted.then(() => openingTypedSocket(serve));
+    const head = headOf(admittedRequest.request);
+    const { admitted, serve } = this.socket(head, match, admittedRequest);
+    if (isTypedSocket(admittedRequest.request)) return admitted.then(() => openingTypedSocket(serve));
     const offersJson = subprotocols(head.header(PROTOCOL_HEADER)).includes("json");
     const headers: BareAnswer["headers"] = offersJson ? { [PROTOCOL_HEADER]: "json" } : {};
     return admitted.then(() => ({ status: 101, headers, body: null, opened: serve }));
@@ -209,45 +219,50 @@ export class Dispatcher {
 
   /** Begins a call over a WebSocket. If the caller is refused, `admitted` rejects, and `serve` sends only that error. */
   socket(
-    sent: RequestHead,
+    original: RequestHead,
     { target, parameters }: RouteMatch<ExposedMethod>,
-    { arrival, page }: Pick<Visit<ApiArrival>, "arrival" | "page">,
+    { arrival: context, page }: Pick<Visit<ApiArrival>, "arrival" | "page">,
   ): { readonly admitted: Promise<unknown>; serve(socket: MessageSocket): void } {
     const { backend, clock, limits, readsQueryToken } = this.settings;
-    const head = readsQueryToken ? headWithToken(sent, target) : sent;
+    const head = readsQueryToken ? headWithToken(original, target) : original;
     const sentHeaders: BareHeaders = {
       get: (name) => head.header(name),
-      forEach: head.forEach?.bind(head) ?? ((told) => {
-        for (const name of SOCKET_METADATA) if (head.header(name) !== null) told(head.header(name)!, name);
+      forEach: head.forEach?.bind(head) ?? ((callback) => {
+        for (const name of SOCKET_METADATA_HEADERS) {
+          if (head.header(name) !== null) callback(head.header(name)!, name);
+        }
       }),
     };
     const isTyped = offersTypedSocket(sentHeaders);
     const headers = headersWithCookieToken(headersWithSocketToken(sentHeaders) ?? sentHeaders, page);
-    const given = new CallHeaders(headers);
+    const callHeaders = new CallHeaders(headers);
     const passed = new Promise<Passed>((resolve) => {
       if (isTyped) checkMeantMethod(headers, target);
-      resolve(this.#admit({ headers }, arrival, target));
+      resolve(this.#admit({ headers }, context, target));
     });
     const admitted = passed.then(async ({ added, without }) => ({
       target: isTyped ? calledByName(await backend.choose(target), "browser") : await backend.choose(target),
-      metadata: withoutInternal(given.metadata(limits.maxMetadata), without).with(added),
-      peer: arrival.peer,
+      metadata: withoutInternal(callHeaders.metadata(limits.maxMetadata), without).with(added),
+      peer: context.peer,
     }));
     const recheck = async (): Promise<unknown> => (await passed).recheck?.();
     const query = queryOf(head.path);
-    // The host calls `serve` after the middleware has returned. The callback of `then` has the middleware's async context.
-    const begun = Promise.withResolvers<SocketCall>();
-    const ended = begun.promise.then((one) => one.signal.aborted ? undefined : backend.acceptSocket(one));
-    const call = (one: SocketCall): Promise<void> => (begun.resolve(one), ended);
-    const how = { call, clock, limits, parameters, query, isTyped, admitted };
-    return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), how) };
+    // Start the call in a `then` callback that is registered here, so that it runs in the middleware's async context.
+    // The host calls `serve` only after the middleware has returned.
+    const callStarted = Promise.withResolvers<SocketCall>();
+    const ended = callStarted.promise.then((socketCall) =>
+      socketCall.signal.aborted ? undefined : backend.acceptSocket(socketCall)
+    );
+    const call = (socketCall: SocketCall): Promise<void> => (callStarted.resolve(socketCall), ended);
+    const socketOptions = { call, clock, limits, parameters, query, isTyped, admitted };
+    return { admitted, serve: (socket) => serveSocket(checkedSocket(socket, clock, recheck), socketOptions) };
   }
 
-  #forHandlers(visit: Visit<ApiArrival>): Unrouted {
+  #unroutedOf(admittedRequest: Visit<ApiArrival>): Unrouted {
     const { backend: { routes, catalog, absences }, clock, limits, errorAnswer, isWeb, cors } = this.settings;
-    const { path, page, arrival } = visit;
-    const upgrade = arrival.isUpgrade === true;
-    const request = this.#withToken(visit, upgrade || isEventSource(visit.request));
+    const { path, page, arrival: context } = admittedRequest;
+    const upgrade = context.isUpgrade === true;
+    const request = this.#withToken(admittedRequest, upgrade || isEventSource(admittedRequest.request));
     return {
       request,
       path,
@@ -255,11 +270,11 @@ export class Dispatcher {
       routes,
       catalog,
       ...absences && { absences },
-      environment: arrival.environment,
+      environment: context.environment,
       isWeb,
       prefix: this.settings.router.prefix,
       apiAuth: this.settings.apiAuth,
-      anySpelling: arrival.anySpelling,
+      anySpelling: context.anySpelling,
       hasOwnErrors: errorAnswer !== undefined,
       clock,
       limits,
@@ -268,27 +283,35 @@ export class Dispatcher {
           .map(([name, value]) => [name, textOf(value, name)]),
       body: () => readRequestBody(request, { clock, limits }),
       call: (target, input) =>
-        this.#dispatch(visit.request, arrival, { target, parameters: {}, visit, input }),
+        this.#dispatch(admittedRequest.request, context, {
+          target,
+          parameters: {},
+          visit: admittedRequest,
+          input,
+        }),
       admit: async (name) => {
-        if (isWeb && page === "embedding") throw cors.refusal(pageHeaders(request), ID);
-        return await this.#admit(request, arrival, { record: { name }, method: NO_METHOD });
+        if (isWeb && page === "embedding") throw cors.refusal(pageHeaders(request), ERROR_ID);
+        return await this.#admit(request, context, { record: { name }, method: NO_METHOD });
       },
     };
   }
 
-  /** Waits for running calls. At the signal, ends the streams that are still open. */
+  /** Waits until the running calls have finished or the signal aborts. Then ends the streams that are still open. */
   async drain(signal: AbortSignal): Promise<void> {
     await Promise.all([this.#server.drain(signal), this.#typedServer.drain(signal)]);
   }
 }
 
-/** Returns the response of a step. What the step throws or rejects with becomes the response. */
-function orRefusal({ request, headers }: Pick<Visit, "request" | "headers">, step: () => Answer): Answer {
-  const refused = (error: unknown): BareAnswer => refuse(request, error, { headers });
+/** Runs a step and returns its response. If the step throws or rejects, returns the error as a response. */
+function catchAsResponse(
+  { request, headers }: Pick<Visit, "request" | "headers">,
+  step: () => Answer,
+): Answer {
+  const errorResponse = (error: unknown): BareAnswer => refuse(request, error, { headers });
   try {
-    const answer = step();
-    return isPromise(answer) ? answer.catch(refused) : answer;
+    const response = step();
+    return isPromise(response) ? response.catch(errorResponse) : response;
   } catch (error) {
-    return refused(error);
+    return errorResponse(error);
   }
 }

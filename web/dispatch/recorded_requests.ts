@@ -1,5 +1,5 @@
 /**
- * Shows the requests of a door to the recorder of `muon dev`.
+ * Reports the requests of an entry point to the request recorder of `muon dev`.
  *
  * @module
  */
@@ -13,26 +13,27 @@ import { isPromise } from "../../runtime/util/async.ts";
 import type { Admission } from "../access/admission.ts";
 import type { Passed } from "../routing/handler.ts";
 
-/** Returns a function that also records each request. Without a recorder, that is `respond` itself. */
+/** Wraps `respond` so that each request is recorded. Without a recorder, returns `respond` itself. */
 export function recording<Q extends BareRequest, A extends Arrival, R>(
   recorder: RequestRecorder | undefined,
-  respond: (request: Q, arrival: A) => R,
+  respond: (request: Q, context: A) => R,
   statusOf: (result: Awaited<R>) => number,
-): (request: Q, arrival: A) => R | Promise<Awaited<R>> {
+): (request: Q, context: A) => R | Promise<Awaited<R>> {
   if (recorder === undefined) return respond;
-  return (request, arrival) => {
-    // The requests of a connection share their peer, unless the door has made one with a destination for each.
-    const { address, identity } = arrival.peer;
-    const peer: Peer = destinationOf(arrival.peer) ? arrival.peer : { address, identity };
+  return (request, context) => {
+    // Give each request its own peer object, by which the recorder identifies it. The requests of a connection share
+    // one peer, unless the entry point has already created a peer with a destination for each request.
+    const { address, identity } = context.peer;
+    const peer: Peer = destinationOf(context.peer) ? context.peer : { address, identity };
     return recorder.around(
       request,
       { peer, statusOf },
-      async (): Promise<Awaited<R>> => await respond(request, { ...arrival, peer }),
+      async (): Promise<Awaited<R>> => await respond(request, { ...context, peer }),
     );
   };
 }
 
-/** Returns an admission that tells the recorder who calls what. */
+/** Wraps an admission so that it reports the caller and the called method to the recorder. */
 export function recordedAdmission(
   admission: Pick<Admission, "admit">,
   recorder: RequestRecorder,
@@ -41,7 +42,7 @@ export function recordedAdmission(
     admit(request, peer, called) {
       const { record, method } = called;
       if (method.name !== "") recorder.isFor(peer, record.name, method.metadata.member ?? method.name);
-      const note = (passed: Passed): Passed => {
+      const recordCaller = (passed: Passed): Passed => {
         const caller = { account: passed.account?.name, traceparent: request.headers.get(TRACEPARENT) };
         const traceparent = recorder.admitted(peer, caller);
         return traceparent === undefined
@@ -49,7 +50,7 @@ export function recordedAdmission(
           : { ...passed, added: { ...passed.added, [TRACEPARENT]: traceparent } };
       };
       const passed = admission.admit(request, peer, called);
-      return isPromise(passed) ? passed.then(note) : note(passed);
+      return isPromise(passed) ? passed.then(recordCaller) : recordCaller(passed);
     },
   };
 }

@@ -1,5 +1,5 @@
 /**
- * What a dispatcher is given: once at its start, and with each request.
+ * The options that a dispatcher gets at its creation, and the context that it gets with each request.
  *
  * @module
  */
@@ -24,33 +24,36 @@ export interface DispatcherOptions
   readonly limits: Required<Limits>;
   /** Whether a stream or a WebSocket may have its token in `?access_token=`. */
   readonly readsQueryToken: boolean;
-  /** Serve the requests that no route matches, tried in order. */
+  /** The handlers for requests that match no route. They are tried in order. */
   readonly handlers: readonly GatewayHandler[];
-  /** Whether the rules of `web` apply, and not those of a plain gateway. @default {false} */
+  /** Whether the rules of the option `web` apply, rather than those of a plain gateway. @default {false} */
   readonly isWeb?: boolean;
-  /** Learns who calls what, under `muon dev`. @default {nothing is recorded} */
+  /** Records the caller and the method of each request, under `muon dev`. @default {nothing is recorded} */
   readonly requests?: RequestRecorder | undefined;
-  /** Gets the errors of handlers whose text the client does not get. @default {none} */
+  /** Logs the errors of handlers whose text is hidden from the client. @default {none} */
   readonly log?: Logger;
-  /** Gives the response for an error another form. @default {it has muon's form} */
-  readonly errorAnswer?: ((answer: BareAnswer, request: BareRequest) => BareAnswer) | undefined;
+  /** Converts an error response to another format. @default {errors have muon's format} */
+  readonly errorAnswer?: ((response: BareAnswer, request: BareRequest) => BareAnswer) | undefined;
 }
 
 /** The options of a dispatcher, with its router and the id of its errors. */
 export type DispatchSettings = DispatcherOptions & DoorPolicy & { readonly router: MethodRouter };
 
-/** What the code in front of a dispatcher knows about a request. */
+/** The context of a request: what the code in front of a dispatcher knows about it. */
 export interface ApiArrival extends Arrival, Pick<Unrouted, "environment" | "anySpelling"> {
   /** Metadata from the site's middleware. The client's headers of these names are dropped. @default {none} */
   readonly metadata?: Readonly<Record<string, string | undefined>> | undefined;
-  /** Whether it asks for a WebSocket, and its host can open one. @default {false} */
+  /** Whether the request asks for a WebSocket, and its host can open one. @default {false} */
   readonly isUpgrade?: boolean;
-  /** Whether the request has passed the middleware of a method. @default {there is no middleware} */
+  /** Returns whether the request has passed through the middleware of a method. @default {there is no middleware} */
   readonly hasPassed?: (method: ExposedMethod) => boolean;
-  /** From {@link MethodRouter.routeFinder}, if the request's route was needed before. @default {it was not} */
+  /**
+   * The caching route lookup from {@link MethodRouter.routeFinder}, if the request's route was already looked up.
+   * @default {it was not}
+   */
   readonly routeAt?: RouteFinder;
   /** Called if neither a route nor a handler serves the request. */
   readonly unserved?: () => void;
-  /** Gets the response of the method that the request calls. */
-  readonly onCall?: ((answer: Answer) => void) | undefined;
+  /** Is called with the response of the method that the request calls. */
+  readonly onCall?: ((response: Answer) => void) | undefined;
 }

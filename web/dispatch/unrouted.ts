@@ -20,70 +20,82 @@ import { collectingLastResorts, type LastResort, lastResortFor } from "../routin
 import { withoutPrefix } from "../routing/prefix.ts";
 import type { ApiArrival, DispatchSettings } from "./settings.ts";
 
-/** Responds to a request without a route, which the handlers get as `unrouted`. It never rejects. */
+/**
+ * Responds to a request that matches no route. `unrouted` is the view of the request that the handlers get. It never
+ * rejects.
+ */
 export async function serveUnrouted(
-  visit: Visit<ApiArrival>,
+  admitted: Visit<ApiArrival>,
   unrouted: Unrouted,
   settings: DispatchSettings,
 ): Promise<ProxyAnswer> {
-  const { request, path, headers } = visit;
+  const { request, path, headers } = admitted;
   const { router, log } = settings;
   // A typed call that has missed its method must not reach a handler that serves any path.
-  if (router.isAstray(request)) return refuseAstray(visit, router);
-  const failed = (error: unknown): ProxyAnswer => {
+  if (router.isAstray(request)) return refuseAstray(admitted, router);
+  const errorResponse = (error: unknown): ProxyAnswer => {
     if (!(error instanceof MuonError)) log?.error("a handler failed", { path, error });
-    return refuse(request, error, visit);
+    return refuse(request, error, admitted);
   };
-  const offered: LastResort[] = [];
-  const answer = await askHandlers(visit, collectingLastResorts(unrouted, offered), settings)
-    .then((served) => served ?? unserved(visit, settings)).catch(failed);
-  return await lastResortFor(answer, offered)
-    .then((found) => found ? { ...found, headers: { ...headers, ...found.headers } } : answer, failed);
+  const lastResorts: LastResort[] = [];
+  const response = await tryHandlers(admitted, collectingLastResorts(unrouted, lastResorts), settings)
+    .then((served) => served ?? respondToUnserved(admitted, settings)).catch(errorResponse);
+  return await lastResortFor(response, lastResorts)
+    .then(
+      (found) => found ? { ...found, headers: { ...headers, ...found.headers } } : response,
+      errorResponse,
+    );
 }
 
-async function askHandlers(
-  { request, path, headers, arrival }: Visit<ApiArrival>,
+async function tryHandlers(
+  { request, path, headers, arrival: context }: Visit<ApiArrival>,
   unrouted: Unrouted,
   { handlers, router }: DispatchSettings,
 ): Promise<ProxyAnswer | undefined> {
-  // Files and proxies ignore an empty part of a path, but `//admin/a` has not passed a middleware for `/admin/*`.
-  if (arrival.hasPassed !== undefined && path.includes("//")) return undefined;
-  // The path of a page may look like the name of a method, and a reload must still show the page.
+  // Serve no path with `//` behind middleware. Files and proxies ignore an empty segment, but `//admin/a` has not
+  // passed through a middleware for `/admin/*`.
+  if (context.hasPassed !== undefined && path.includes("//")) return undefined;
+  // If a browser requests a page, try the handler that calls methods by name last. The path of a page may look like the
+  // name of a method, and a reload must still show the page.
   const wantsPage = request.method === "GET" &&
     request.headers.get("accept")?.includes("text/html") === true;
   const isLast = (handler: GatewayHandler): number =>
     Number(wantsPage && handler === methodsWithoutRoutes && !router.namedAt(path)?.download);
-  let answer: ProxyAnswer | undefined;
+  let response: ProxyAnswer | undefined;
   for (const handler of handlers.toSorted((a, b) => isLast(a) - isLast(b))) {
-    answer = await handler(unrouted) ?? answer;
-    if (answer !== undefined && !(wantsPage && answer.status === 405 && answer.error !== undefined)) break;
+    response = await handler(unrouted) ?? response;
+    if (response !== undefined && !(wantsPage && response.status === 405 && response.error !== undefined)) {
+      break;
+    }
   }
-  if (answer === undefined) return undefined;
-  if (request.method === "HEAD") answer = { ...answer, ...headAnswer(answer) };
-  const readWhole = SENT_WHOLE.get(answer.body as object);
-  if (readWhole) answer = { ...answer, body: await readWhole() };
-  // A mix of two policies could allow what neither does, or what browsers refuse.
-  const own = answer.headers["access-control-allow-origin"] !== undefined;
-  const vary = headers && { vary: joinVary(answer.headers.vary, "origin") };
-  return { ...answer, headers: { ...!own && headers, ...answer.headers, ...vary } };
+  if (response === undefined) return undefined;
+  if (request.method === "HEAD") response = { ...response, ...headAnswer(response) };
+  const readWhole = SENT_WHOLE.get(response.body as object);
+  if (readWhole) response = { ...response, body: await readWhole() };
+  // If the handler has set CORS headers itself, do not add ours. A mix of two policies could allow what neither allows,
+  // or give headers that browsers refuse.
+  const hasOwnCors = response.headers["access-control-allow-origin"] !== undefined;
+  const vary = headers && { vary: joinVary(response.headers.vary, "origin") };
+  return { ...response, headers: { ...!hasOwnCors && headers, ...response.headers, ...vary } };
 }
 
-function unserved(visit: Visit<ApiArrival>, settings: DispatchSettings): ProxyAnswer {
+function respondToUnserved(admitted: Visit<ApiArrival>, settings: DispatchSettings): ProxyAnswer {
   const { backend: { routes, absences }, router, isWeb, id } = settings;
-  const { request, path } = visit;
+  const { request, path } = admitted;
   const tagged = isTagged(request);
-  const below = withoutPrefix(router.prefix, path);
+  const relativePath = withoutPrefix(router.prefix, path);
   // Any path may be a route of an expected service, except for a call by name of another service.
   if (
-    below !== undefined && (tagged ? absences?.awaited.has(below.split("/")[1]!) : absences?.awaited.size)
+    relativePath !== undefined &&
+    (tagged ? absences?.awaited.has(relativePath.split("/")[1]!) : absences?.awaited.size)
   ) {
     throw notAvailable("a service");
   }
-  const methods = tagged || below === undefined ? [] : routes.methodsOf(below);
-  if (methods.length > 0) return wrongMethod(visit, methods, id);
-  if (!tagged) visit.arrival.unserved?.();
-  const forWeb = isFromTypedClient(request) ? `; ${hintForTypedClient(visit, settings)}` : "";
-  const hint = isWeb ? forWeb : "; /openapi.json has what is";
+  const methods = tagged || relativePath === undefined ? [] : routes.methodsOf(relativePath);
+  if (methods.length > 0) return wrongMethod(admitted, methods, id);
+  if (!tagged) admitted.arrival.unserved?.();
+  const typedClientHint = isFromTypedClient(request) ? `; ${hintForTypedClient(admitted, settings)}` : "";
+  const hint = isWeb ? typedClientHint : "; /openapi.json has what is";
   const detail = `nothing is served at ${request.method} ${path.slice(0, 200)}${hint}`;
   throw new MuonError("not_found", detail, { id });
 }
@@ -91,8 +103,8 @@ function unserved(visit: Visit<ApiArrival>, settings: DispatchSettings): ProxyAn
 function hintForTypedClient({ request, path }: Visit, { handlers, router }: DispatchSettings): string {
   const byName = isTagged(request) && handlers.includes(browserCalls);
   if (!byName && !router.servesTypedCalls) {
-    const forNames = isTagged(request) ? "browserCalls, or for a client that knows the routes " : "";
-    return `web needs the handler ${forNames}typedCalls`;
+    const browserCallsHint = isTagged(request) ? "browserCalls, or for a client that knows the routes " : "";
+    return `web needs the handler ${browserCallsHint}typedCalls`;
   }
   if (withoutPrefix(router.prefix, path) === undefined) {
     return `the client's url must end with ${router.prefix}, and nothing in front may remove that prefix`;
