@@ -1,5 +1,5 @@
 /**
- * Keeps the methods of the services whose registry does not know them, for tools that run for long.
+ * Fetches and caches the methods of services whose registry does not list methods, for long-running tools.
  *
  * @module
  */
@@ -9,10 +9,13 @@ import { type Clock, sleep } from "../../runtime/system/clock.ts";
 import { isUnlisted, whyUnlisted, withMethods } from "./unlisted_methods.ts";
 import { hasProtocol } from "../../runtime/model/record/foreign_nodes.ts";
 
-/** Wait before nodes that did not respond are asked again, in ms. It doubles up to {@link AGAIN}. */
-const RETRY = 1_000;
-/** Time after which nodes are asked again, in ms: a new release may run at the same addresses. */
-const AGAIN = 30_000;
+/**
+ * The first delay before nodes that did not respond are queried again, in ms. It doubles up to
+ * {@link REFRESH_INTERVAL}.
+ */
+const FIRST_RETRY_DELAY = 1_000;
+/** The interval at which nodes are queried again, in ms, because a new release may run at the same addresses. */
+const REFRESH_INTERVAL = 30_000;
 
 /** Options of {@link AskedMethods}. */
 export interface AskedMethodsOptions {
@@ -20,89 +23,94 @@ export interface AskedMethodsOptions {
   ask(record: ServiceRecord): Promise<Description | undefined>;
   /** Called when the methods of a service have changed. */
   changed(): void;
-  /** Called once for a service whose methods stay unknown. */
-  failed(why: string): void;
-  /** Clock for the repetitions. */
+  /** Called once for a service whose methods could not be fetched. */
+  failed(reason: string): void;
+  /** The clock for retries and refreshes. */
   readonly clock: Clock;
 }
 
-/** One version of a service. */
-interface Asked {
+/** The polling state of one version of a service. */
+interface PolledVersion {
   readonly record: ServiceRecord;
   readonly ending: AbortController;
-  /** Resolves after the first question. */
+  /** Resolves when the first query has finished. */
   readonly first: PromiseWithResolvers<void>;
-  /** The record with the methods that were described last. */
+  /** The record, completed with the methods from the latest description. */
   complete: ServiceRecord;
   description: Description | undefined;
   hasFailed: boolean;
 }
 
-/** Asks the nodes of such a service at once, whenever they change, and from time to time. */
+/**
+ * Queries the nodes of each service whose registry lists no methods: at once, whenever its record changes, and
+ * periodically.
+ */
 export class AskedMethods {
   readonly #options: AskedMethodsOptions;
-  #asked = new Map<string, Asked>();
+  #polledVersions = new Map<string, PolledVersion>();
 
   constructor(options: AskedMethodsOptions) {
     this.#options = options;
   }
 
-  /** Takes the current records of all services. Without any, it asks no more. */
+  /** Replaces the records of all services with the current records. An empty list stops all polling. */
   update(records: readonly ServiceRecord[]): void {
-    const before = this.#asked;
-    this.#asked = new Map(
+    const previous = this.#polledVersions;
+    this.#polledVersions = new Map(
       records.filter(isUnlisted).map((record) => {
-        const known = before.get(keyOf(record));
-        return [keyOf(record), known?.record === record ? known : this.#begin(record, known)];
+        const existing = previous.get(keyOf(record));
+        return [keyOf(record), existing?.record === record ? existing : this.#startPolling(record, existing)];
       }),
     );
-    for (const [key, known] of before) if (this.#asked.get(key) !== known) known.ending.abort();
+    for (const [key, existing] of previous) {
+      if (this.#polledVersions.get(key) !== existing) existing.ending.abort();
+    }
   }
 
-  /** Returns records with the methods that are known. */
+  /** Returns the records, completed with the methods that have been fetched. */
   complete(records: readonly ServiceRecord[]): readonly ServiceRecord[] {
-    if (this.#asked.size === 0) return records;
-    return records.map((record) => this.#asked.get(keyOf(record))?.complete ?? record);
+    if (this.#polledVersions.size === 0) return records;
+    return records.map((record) => this.#polledVersions.get(keyOf(record))?.complete ?? record);
   }
 
-  /** Resolves when each service has been asked once. */
+  /** Resolves when each service has been queried once. */
   async settled(): Promise<void> {
-    await Promise.all([...this.#asked.values()].map(({ first }) => first.promise));
+    await Promise.all([...this.#polledVersions.values()].map(({ first }) => first.promise));
   }
 
-  #begin(record: ServiceRecord, before: Asked | undefined): Asked {
-    const asked: Asked = {
+  #startPolling(record: ServiceRecord, previous: PolledVersion | undefined): PolledVersion {
+    const polled: PolledVersion = {
       record,
       ending: new AbortController(),
       first: Promise.withResolvers(),
-      complete: withMethods(record, before?.description),
-      description: before?.description,
-      hasFailed: before?.hasFailed ?? false,
+      complete: withMethods(record, previous?.description),
+      description: previous?.description,
+      hasFailed: previous?.hasFailed ?? false,
     };
-    void this.#keepAsking(asked).finally(asked.first.resolve);
-    return asked;
+    void this.#poll(polled).finally(polled.first.resolve);
+    return polled;
   }
 
-  async #keepAsking(asked: Asked): Promise<void> {
+  async #poll(polled: PolledVersion): Promise<void> {
     const { ask, changed, failed, clock } = this.#options;
-    const { record, ending: { signal } } = asked;
-    for (let wait = RETRY; !signal.aborted; wait = Math.min(2 * wait, AGAIN)) {
+    const { record, ending: { signal } } = polled;
+    for (let delay = FIRST_RETRY_DELAY; !signal.aborted; delay = Math.min(2 * delay, REFRESH_INTERVAL)) {
       const description = hasProtocol(record) ? await ask(record) : undefined;
       if (signal.aborted) return;
       if (description !== undefined) {
-        wait = AGAIN;
-        const isNew = JSON.stringify(description.endpoints) !== JSON.stringify(asked.description?.endpoints);
-        asked.description = description;
+        delay = REFRESH_INTERVAL;
+        const isNew = JSON.stringify(description.endpoints) !== JSON.stringify(polled.description?.endpoints);
+        polled.description = description;
         if (isNew) {
-          asked.complete = withMethods(record, description);
+          polled.complete = withMethods(record, description);
           changed();
         }
-      } else if (asked.description === undefined && !asked.hasFailed) {
-        asked.hasFailed = true;
+      } else if (polled.description === undefined && !polled.hasFailed) {
+        polled.hasFailed = true;
         failed(whyUnlisted(record));
       }
-      asked.first.resolve();
-      await sleep(clock, wait, { signal, background: true }).catch(() => {});
+      polled.first.resolve();
+      await sleep(clock, delay, { signal, background: true }).catch(() => {});
     }
   }
 }

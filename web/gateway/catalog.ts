@@ -1,5 +1,5 @@
 /**
- * The services of the mesh as they are now, for tools that run for long. It follows the registry by a watch.
+ * An up-to-date list of the services of the mesh, for long-running tools. It watches the registry.
  *
  * @module
  */
@@ -15,43 +15,46 @@ import { isDatabase } from "../../runtime/model/record/foreign_nodes.ts";
 import { AskedMethods } from "./asked_methods.ts";
 import { describeNodes } from "./describe_nodes.ts";
 
-/** Wait before the watch is opened again after it failed, in ms. */
-const RETRY = 1_000;
-/** How long a node has to describe itself, in ms. */
-const PATIENCE = 2_000;
+/** The delay before the watch is opened again after it failed, in ms. */
+const WATCH_RETRY_DELAY = 1_000;
+/** The timeout of a `Debug.Describe` call, in ms. */
+const DESCRIBE_TIMEOUT = 2_000;
 
 /** Options of {@link Catalog.open}. */
 export interface CatalogOptions {
-  /** The mesh whose services it has. */
+  /** The mesh whose services the catalog lists. */
   readonly mesh: Pick<Mesh, "registry" | "call">;
   /** Clock for retries. */
   readonly clock: Clock;
   /** Called after each change, and once before {@link Catalog.open} returns. */
   changed?(catalog: Catalog): void;
-  /** Called once for a service whose methods neither the registry nor its nodes tell. */
+  /** Called once for a service whose methods are available neither from the registry nor from its nodes. */
   undescribed?(why: string): void;
 }
 
-/** The services of the mesh. Disposing it ends its watch. */
+/** An up-to-date list of the services of the mesh. Disposing it ends its watch of the registry. */
 export class Catalog implements AsyncDisposable {
   readonly #options: CatalogOptions;
   readonly #closed = new AbortController();
   readonly #services = new Map<string, readonly ServiceRecord[]>();
-  /** Descriptions by service, version and schemas, with the ids of the nodes that could be asked. */
+  /**
+   * Caches the descriptions by service, version and schemas. Each entry has the ids of the nodes that were running when
+   * it was fetched.
+   */
   readonly #descriptions = new Map<
     string,
     { readonly nodes: ReadonlySet<string>; readonly found: Promise<Description | undefined> }
   >();
   readonly #ready = Promise.withResolvers<void>();
-  readonly #asked: AskedMethods;
+  readonly #methodPoller: AskedMethods;
   #watching: Promise<void> | undefined;
 
   private constructor(options: CatalogOptions) {
     this.#options = options;
-    this.#asked = new AskedMethods({
-      ask: (record) => this.#ask(record, record.nodes),
+    this.#methodPoller = new AskedMethods({
+      ask: (record) => this.#fetchDescription(record, record.nodes),
       changed: () => options.changed?.(this),
-      failed: (why) => options.undescribed?.(why),
+      failed: (reason) => options.undescribed?.(reason),
       clock: options.clock,
     });
   }
@@ -72,7 +75,7 @@ export class Catalog implements AsyncDisposable {
     catalog.#watching = catalog.#watch();
     try {
       await catalog.#ready.promise;
-      await catalog.#asked.settled();
+      await catalog.#methodPoller.settled();
     } catch (error) {
       await catalog[Symbol.asyncDispose]();
       throw error;
@@ -87,10 +90,13 @@ export class Catalog implements AsyncDisposable {
 
   /** The records of a service, one for each version. */
   recordsOf(service: string): readonly ServiceRecord[] {
-    return this.#asked.complete(this.#services.get(service) ?? []);
+    return this.#methodPoller.complete(this.#services.get(service) ?? []);
   }
 
-  /** Asks the nodes of this version for their schemas. `undefined`: they have none, as nodes of Go Micro. */
+  /**
+   * Fetches the schemas of a version from its nodes. Resolves with `undefined` if the nodes have no schemas, as with Go
+   * Micro.
+   */
   describe(record: ServiceRecord): Promise<Description | undefined> {
     const key = JSON.stringify([
       record.name,
@@ -99,32 +105,36 @@ export class Catalog implements AsyncDisposable {
         { name, metadata },
       ) => [name, metadata.schema, metadata[GUARDS], metadata[EDITION]]),
     ]);
-    const known = this.#descriptions.get(key);
-    // The record does not show a change of a method's text, so a description is valid only while one of its nodes runs.
-    if (record.nodes.some(({ id }) => known?.nodes.has(id))) return known!.found;
-    const found = describeNodes(record, (nodes) => this.#ask(record, nodes)).then(
+    const cached = this.#descriptions.get(key);
+    // Reuse a cached description only while one of its nodes still runs, because the record does not show whether a
+    // method's description has changed.
+    if (record.nodes.some(({ id }) => cached?.nodes.has(id))) return cached!.found;
+    const pending = describeNodes(record, (nodes) => this.#fetchDescription(record, nodes)).then(
       async ({ description, isComplete }) => {
         if (isComplete) return description;
-        const earlier = await known?.found;
-        // A node that did not respond may do so the next time.
+        const earlier = await cached?.found;
+        // Do not cache an incomplete description, because a node that did not respond may respond the next time.
         if (earlier === undefined) this.#descriptions.delete(key);
         return earlier ?? description;
       },
     );
-    this.#descriptions.set(key, { nodes: new Set(record.nodes.map(({ id }) => id)), found });
-    return found;
+    this.#descriptions.set(key, { nodes: new Set(record.nodes.map(({ id }) => id)), found: pending });
+    return pending;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     this.#closed.abort();
-    this.#asked.update([]);
+    this.#methodPoller.update([]);
     await this.#watching;
   }
 
-  async #ask({ name, version }: ServiceRecord, nodes: readonly Node[]): Promise<Description | undefined> {
+  async #fetchDescription(
+    { name, version }: ServiceRecord,
+    nodes: readonly Node[],
+  ): Promise<Description | undefined> {
     const ids = new Set(nodes.map(({ id }) => id));
     const keep = ({ node }: { readonly node: { readonly id: string } }) => ids.has(node.id);
-    const options = { filters: [{ name: `version=${version}`, keep }], timeout: PATIENCE };
+    const options = { filters: [{ name: `version=${version}`, keep }], timeout: DESCRIBE_TIMEOUT };
     try {
       const description = await this.#options.mesh.call<Description>(
         name,
@@ -149,14 +159,15 @@ export class Catalog implements AsyncDisposable {
             for (const record of event.services) this.#apply({ type: "create", service: record });
             this.#ready.resolve();
           } else this.#apply(event);
-          if (!signal.aborted) this.#asked.update([...this.#services.values()].flat());
+          if (!signal.aborted) this.#methodPoller.update([...this.#services.values()].flat());
           this.#options.changed?.(this);
         }
       } catch (error) {
-        // This only fails the start. Later, the known services stay while the registry is away.
+        // The rejection has an effect only during the start. Later, the known services are kept while the registry is
+        // unreachable.
         this.#ready.reject(error);
       }
-      await sleep(clock, RETRY, { signal }).catch(() => {});
+      await sleep(clock, WATCH_RETRY_DELAY, { signal }).catch(() => {});
     }
   }
 

@@ -1,5 +1,5 @@
 /**
- * Passes calls from outside on to the mesh.
+ * Forwards calls from outside to the services of the mesh.
  *
  * @module
  */
@@ -31,32 +31,38 @@ import { ENDED_BY_STOP } from "../../runtime/model/http_response.ts";
 export interface ForwardOptions {
   /** Makes the calls. */
   readonly mesh: Pick<Mesh, "call">;
-  /** Log for the errors whose text callers do not get. */
+  /** Logs the errors whose text is hidden from callers. */
   readonly log: Logger;
   /** Whether callers get the whole text of every error. */
   readonly details: boolean;
   /** Limits of this process. @default {LIMITS} */
   readonly limits?: Required<Limits>;
-  /** Timeout in ms for a method that has none, and sends no stream. @default {that of the mesh} */
+  /** The timeout in ms for a method that has no timeout of its own and returns no stream. @default {that of the mesh} */
   readonly timeout?: number | undefined;
-  /** Clock for {@link FIRST_EVENT}, and for the `recheck` of a method. @default {neither applies} */
+  /** The clock for {@link FIRST_EVENT}, and for the `recheck` of a method. @default {neither applies} */
   readonly clock?: Clock;
-  /** Learns of the streams, for the stop. @default {the mesh reopens an endless stream, and its reader does not notice} */
+  /**
+   * Tracks the running streams, so that they can be ended when the gateway stops.
+   * @default {the mesh reopens an endless stream, and its reader does not notice}
+   */
   readonly streams?: RunningStreams;
 }
 
 /** Longest timeout that a caller from outside can ask for, in ms, unless the method's own timeout is longer. */
 const MAX_TIMEOUT = 60_000;
 /**
- * How long server-sent events wait for their first item before they begin, in ms. A service sends its headers with that
- * item, and an error that comes earlier can still have its HTTP status.
+ * How long a stream of server-sent events waits for its first item before the response begins, in ms. The wait lets the
+ * response have the headers that a service sends with that item, or the HTTP status of an earlier error.
  */
 export const FIRST_EVENT = 500;
-/** The headers of a response for a service that is away. */
-const RETRY_SOON = Metadata.from({ "retry-after": String(RETRY_AFTER) });
+/** The headers of the error response for a service that is unreachable. */
+const RETRY_AFTER_HEADERS = Metadata.from({ "retry-after": String(RETRY_AFTER) });
 
-/** The reader connects again itself, so that its new call passes the middleware, and is admitted anew. */
-const READER_REOPENS = { [ONE_STREAM]: true } as CallOptions;
+/**
+ * The call option that stops the mesh from reopening a stream. The client reconnects itself, so that its new call
+ * passes through the middleware and is admitted again.
+ */
+const NO_REOPEN_OPTION = { [ONE_STREAM]: true } as CallOptions;
 
 /** Creates the function that handles the gateway's calls. */
 export function forwarder(options: ForwardOptions): Forward {
@@ -66,37 +72,49 @@ export function forwarder(options: ForwardOptions): Forward {
   const tagged = taggedJson(limits);
   return (call, target, responded) => {
     const { metadata, timeout } = call.head;
-    const usual = target.streams ? Infinity : options.timeout;
-    const longest = Math.max(MAX_TIMEOUT, options.timeout ?? 0, Number(target.method.metadata.timeout) || 0);
-    const how: CallOptions = {
+    const defaultTimeout = target.streams ? Infinity : options.timeout;
+    const maxTimeout = Math.max(
+      MAX_TIMEOUT,
+      options.timeout ?? 0,
+      Number(target.method.metadata.timeout) || 0,
+    );
+    const callOptions: CallOptions = {
       metadata,
       ...(timeout > 0
-        ? { timeout: Math.min(timeout, longest) }
-        : usual !== undefined && patienceFor(target, usual)),
+        ? { timeout: Math.min(timeout, maxTimeout) }
+        : defaultTimeout !== undefined && timeoutOptionFor(target, defaultTimeout)),
       ...(target.node && toNode(target.node)),
       ...(target.weights && { weights: target.weights }),
-      // The mesh reads the id of each item, for the case that it opens the stream again.
+      // Request ready-made JSON only without `resumeBy`, because the mesh must read the id of each item in case it
+      // reopens the stream.
       ...(!target.tagged && target.resumeBy === undefined && askingForJson(mesh)),
-      ...(streams && target.endless && READER_REOPENS),
+      ...(streams && target.endless && NO_REOPEN_OPTION),
     };
     const value = target.tagged
       ? tagged.decode(call.body!)
       : withNativeTypes(Shape.of(target.input), json.decode(call.body!));
     const encode = (output: unknown) => jsonOfOutput(output, target.tagged ? tagged : outputs);
-    const sent = mesh.call(target.service, target.endpoint, takesStream(target) ? single(value) : value, how);
-    call.forwarded = sent as typeof call.forwarded;
-    const cancel = () => sent.cancel(isEndOfEndless(call.signal.reason) ? leftEndless() : call.signal.reason);
+    const meshCall = mesh.call(
+      target.service,
+      target.endpoint,
+      takesStream(target) ? single(value) : value,
+      callOptions,
+    );
+    call.forwarded = meshCall as typeof call.forwarded;
+    const cancel = () =>
+      meshCall.cancel(isEndOfEndless(call.signal.reason) ? leftEndless() : call.signal.reason);
     call.signal.addEventListener("abort", cancel, { once: true });
-    // The client may have left while the call waited. A stream would then stay open for nobody.
+    // The client may have disconnected while the call was queued. Cancel the stream then, or it would stay open without
+    // a reader.
     if (target.streams && call.signal.aborted) cancel();
-    const waiting = target.streams
+    const firstEventTimer = target.streams
       ? clock?.after(FIRST_EVENT, () => call.begin()) ?? void call.begin()
       : undefined;
     const passHeader = (header: Metadata | undefined) => {
-      waiting?.cancel();
-      const outside = header?.size ? headersForRoute(header) : undefined;
-      if (!outside?.size) return;
-      if (!call.begun) return call.header(outside);
+      firstEventTimer?.cancel();
+      const visibleHeader = header?.size ? headersForRoute(header) : undefined;
+      if (!visibleHeader?.size) return;
+      if (!call.begun) return call.header(visibleHeader);
       const { service, member: method } = target;
       log.warn("the headers of a stream came after it had begun: send a first item at once", {
         service,
@@ -109,8 +127,8 @@ export function forwarder(options: ForwardOptions): Forward {
     let checks = target.streams ? beginChecks() : undefined;
     if (target.streams || target.endless) streams?.add(call, streamOf(target, stop));
     const respond = async (output: unknown) => {
-      passHeader(await sent.header);
-      if (!isStream(output)) return call.reply(encode(output), withoutInternal(await sent.trailer));
+      passHeader(await meshCall.header);
+      if (!isStream(output)) return call.reply(encode(output), withoutInternal(await meshCall.trailer));
       checks ??= beginChecks();
       streams?.add(call, streamOf(target, stop));
       call.begin();
@@ -118,37 +136,40 @@ export function forwarder(options: ForwardOptions): Forward {
         if (call.over) return;
         await call.send(encode(item));
       }
-      const trailer = await sent.trailer;
+      const trailer = await meshCall.trailer;
       call.end(withoutInternal(trailer).with([...trailer].filter(([key]) => key === ENDED_BY_STOP)));
     };
-    const ended = () => {
+    const cleanUp = () => {
       checks?.cancel();
       streams?.delete(call);
     };
-    sent.then(respond).then(ended, (thrown) => {
-      ended();
+    meshCall.then(respond).then(cleanUp, (thrown) => {
+      cleanUp();
       const { header, trailer } = MuonError.from(thrown);
-      const visible = loggedForOutside(thrown, { ...options, target });
+      const visible = logAndHideError(thrown, { ...options, target });
       const error = target.tagged
         ? withProgress(visible, { target, metadata }, MuonError.from(thrown))
         : visible;
-      if (!call.begun) passHeader(isAway(thrown) ? RETRY_SOON : header);
+      if (!call.begun) passHeader(isServiceUnreachable(thrown) ? RETRY_AFTER_HEADERS : header);
       const outside = trailer && withoutInternal(trailer);
       if (call.begun) call.fail(error, outside);
       else call.refuse(error, statusOf(error), outside);
     });
-    if (responded !== undefined) sent.then(responded, responded);
+    if (responded !== undefined) meshCall.then(responded, responded);
   };
 }
 
-/** A call may reach any version of its method, so the gateway's stop ends it only if all are endless. */
+/**
+ * Describes a stream for the gateway's shutdown. The shutdown ends it only if all versions of its method are endless,
+ * because a call may reach any version.
+ */
 function streamOf(target: ExposedMethod, end: (error: MuonError) => void): RunningStream {
   const { service, endpoint, versions = [target] } = target;
   return { service, endpoint, end: versions.every(({ endless }) => endless) ? end : undefined };
 }
 
-/** Whether a call has found no node that serves, as while the registry still lists a node that has crashed. */
-function isAway(thrown: unknown): boolean {
+/** Whether a call has found no working node, for example while the registry still lists a node that has crashed. */
+function isServiceUnreachable(thrown: unknown): boolean {
   const { status, answered, notProcessed, header } = MuonError.from(thrown);
   return status === "unavailable" && (!answered || notProcessed) && !header?.size;
 }
@@ -164,23 +185,23 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
     const stopped = new AbortController();
     const call = {};
     streams?.add(call, streamOf(target, () => stopped.abort(leftEndless())));
-    const how = {
+    const callOptions = {
       metadata,
       signal: target.endless ? AbortSignal.any([signal, stopped.signal]) : signal,
-      ...streams && target.endless && READER_REOPENS,
-      ...patienceFor(target),
+      ...streams && target.endless && NO_REOPEN_OPTION,
+      ...timeoutOptionFor(target),
       ...target.weights && { weights: target.weights },
       ...!target.tagged && askingForJson(mesh),
     };
     try {
       const value = input instanceof Uint8Array ? decode(input) : new MappedStream(input, decode);
-      for await (const item of mesh.call(target.service, target.endpoint, value, how)) {
+      for await (const item of mesh.call(target.service, target.endpoint, value, callOptions)) {
         if (target.tagged) await send(jsonOfOutput(item, tagged));
         else if (item !== undefined) await send(jsonOfOutput(item, outputs));
       }
     } catch (error) {
       const thrown = stopped.signal.reason ?? error;
-      const visible = loggedForOutside(thrown, { ...options, target });
+      const visible = logAndHideError(thrown, { ...options, target });
       throw target.tagged
         ? withSocketProgress(visible, { target, metadata }, MuonError.from(thrown))
         : visible;
@@ -190,20 +211,23 @@ export function socketForwarder(options: ForwardOptions): (call: SocketCall) => 
   };
 }
 
-/** A stream may wait for something to happen for as long as its client stays, unless its method has a timeout. */
-function patienceFor({ method }: ExposedMethod, timeout: number = Infinity): CallOptions {
+/**
+ * Returns the call option with a default timeout, unless the method declares its own. By default there is no limit,
+ * because a stream may wait for events as long as its client stays connected.
+ */
+function timeoutOptionFor({ method }: ExposedMethod, timeout: number = Infinity): CallOptions {
   return method.metadata.timeout === undefined ? { timeout } : {};
 }
 
-/** Returns the error that a client may see, and logs the original if that says more. */
-function loggedForOutside(
+/** Returns the error that a client may see, and logs the original error if it has more information. */
+function logAndHideError(
   thrown: unknown,
   { log, details, target: { service, member } }: ForwardOptions & { readonly target: ExposedMethod },
 ): MuonError {
   if (isEndOfEndless(thrown)) return endOfEndless();
   const error = MuonError.from(thrown);
   const outside = errorForOutside(error, service, { details });
-  // A deadline may be the caller's own, and so is an input that was refused here.
+  // Do not log an exceeded deadline, which the caller may have set itself, or an input that this process has refused.
   if (outside !== error && error.status !== "deadline_exceeded" && outside.id !== "muon.rest") {
     log.warn("a call from outside failed", { service, method: member, error });
     LOGGED.add(outside);

@@ -1,5 +1,5 @@
 /**
- * The gateway: calls into the mesh for those who are no part of it, such as browsers, phones and partners.
+ * The gateway, through which clients outside of the mesh call its services: browsers, phones and partners.
  *
  * @module
  */
@@ -57,34 +57,43 @@ export interface GatewayOptions extends AdmissionOptions {
    * @default {none}
    */
   readonly web?: Web | undefined;
-  /** Whether an `EventSource` connects again after muon has ended its stream. @default {only with `web`} */
+  /** Whether an `EventSource` reconnects after muon has ended its stream. @default {only with `web`} */
   readonly reconnectStreams?: boolean | undefined;
   /** Methods that may be called, such as `shop.*,!shop.payments`. @default {only those that declare `http`} */
   readonly expose?: string | Exposure;
   /**
-   * Services that will run. Until each has registered, a request without a route gets 503, not 404. If the site has a
-   * `prefix`, this holds only for the paths below it.
+   * The names of services that are expected to start. Until all of them have registered, a request without a route gets
+   * 503 instead of 404. If the site has a `prefix`, this holds only for the paths below it.
    *
    * @default {[]}
    */
   readonly expect?: readonly string[];
-  /** Origins whose pages may call, such as `https://shop.example`; `*`: all, without cookies. @default {[]} */
+  /**
+   * The origins whose pages may call, such as `https://shop.example`. `*` allows all origins, but without cookies.
+   * @default {[]}
+   */
   readonly cors?: readonly string[];
-  /** The flag that sets `cors`, for errors. @default {"--api_cors (or the option cors)"} */
+  /** The name of the flag that sets `cors`, for error messages. @default {"--api_cors (or the option cors)"} */
   readonly corsFlag?: string;
   /** Whether callers get the whole text of every error. @default {false} */
   readonly details?: boolean;
-  /** Limits for requests. The mesh needs a `maxMessage` that is as large. @default {LIMITS} */
+  /** The limits for requests. The mesh's own `maxMessage` must be at least as large. @default {LIMITS} */
   readonly limits?: Partial<Limits> | undefined;
-  /** The `policy.timeout` of the mesh, in ms. It tells browsers when a response is overdue. @default {not known} */
+  /**
+   * The `policy.timeout` of the mesh, in ms. The browser client fetches it to decide when a response is overdue.
+   * @default {not known}
+   */
   readonly defaultTimeout?: number | undefined;
   /** Whether requests wait in a queue while the thread is busy, and are refused if they would be late. @default {true} */
   readonly overloadQueue?: boolean | undefined;
-  /** Log. @default {none} */
+  /** The logger. @default {none} */
   readonly log?: Logger;
-  /** Clock. @default {that of the runtime} */
+  /** The clock for timeouts and rate limits. @default {the runtime's clock} */
   readonly clock?: Clock;
-  /** Serve requests that no route matches, tried in order. @default {[exposedMethods, openApiDocument, typedCalls]} */
+  /**
+   * The handlers for requests that match no route. They are tried in order.
+   * @default {[exposedMethods, openApiDocument, typedCalls]}
+   */
   readonly handlers?: readonly GatewayHandler[];
   /** Called when the exposed methods have changed, and once at the start. */
   readonly changed?: ((routes: Routes) => void) | undefined;
@@ -92,15 +101,15 @@ export interface GatewayOptions extends AdmissionOptions {
 
 /** A running gateway. Disposing it ends its watch of the registry. */
 export interface Gateway extends AsyncDisposable {
-  /** What is exposed now. */
+  /** The methods and routes that are currently exposed. */
   readonly routes: Routes;
   /** The services of the mesh. */
   readonly catalog: GatewayCatalog;
   /** Responds to a request, for `Deno.serve`, `Bun.serve` and `service.app`. */
   fetch(request: Request, env?: { readonly peer?: Peer }): Promise<Response>;
-  /** The same without a web `Request`, which costs less on Node. */
+  /** Like `fetch`, but without a web `Request`, which is faster on Node. */
   answer(request: BareRequest, peer: Peer): Promise<BareAnswer> | BareAnswer;
-  /** The same for an upgrade request, which `proxy` passes on to a service. */
+  /** Like `answer`, for an upgrade request, which `proxy` passes on to a service. */
   upgrade(request: BareRequest, peer: Peer): Promise<ProxyAnswer> | ProxyAnswer;
   /** Whether a WebSocket can be opened at a path. */
   takesSocket(path: string): boolean;
@@ -110,17 +119,17 @@ export interface Gateway extends AsyncDisposable {
   drain(signal: AbortSignal): Promise<void>;
 }
 
-/** A gateway that tells what it serves. */
+/** A gateway that can list the routes it serves. */
 export interface ListedGateway extends Gateway {
-  /** All that it serves now, as `GET /orders/:id`. */
+  /** All routes that the gateway currently serves, in the format `GET /orders/:id`. */
   readonly paths: readonly string[];
 }
 
 /**
- * Creates a gateway. It follows the registry: a service that starts is reachable at once, without a configuration.
+ * Creates a gateway. It watches the registry, so a service that starts is reachable at once, without configuration.
  *
- * @throws {CommandError} If `expose` or `rate` is wrong.
- * @throws {TypeError | RangeError} If an origin in `cors`, a name in `expect` or a limit is wrong.
+ * @throws {CommandError} If `expose` or `rate` is invalid.
+ * @throws {TypeError | RangeError} If an origin in `cors`, a name in `expect` or a limit is invalid.
  *
  * @example
  * ```ts
@@ -156,13 +165,13 @@ export async function createGateway(options: GatewayOptions): Promise<ListedGate
   return await openGateway(options, {});
 }
 
-/** The rules that a command adds for the port that it opens itself. */
+/** The additional options that a `muon` command sets for a gateway whose port it opens itself. */
 export interface CommandRules {
-  /** Names of the server. @default {[]} */
+  /** The host names of the server. @default {[]} */
   readonly hosts?: readonly string[];
-  /** Whether foreign pages may not embed a response, unless `web` is set. @default {false} */
+  /** Whether foreign pages are forbidden to embed a response. It applies only without `web`. @default {false} */
   readonly refusesEmbedding?: boolean;
-  /** Replaces the `timeout` of `web`, in ms. @default {that option applies} */
+  /** Replaces the `timeout` of `web`, in ms. @default {the `timeout` of `web` applies} */
   readonly webTimeout?: number | undefined;
   /** Records the requests, under `muon dev`. @default {nothing is recorded} */
   readonly requests?: RequestRecorder | undefined;
@@ -172,15 +181,15 @@ export interface CommandRules {
   readonly hasProbe?: boolean;
 }
 
-/** A gateway as a command serves it. */
+/** A gateway with the additional members that a `muon` command needs to serve it. */
 export interface CommandGateway extends ListedGateway {
-  /** As {@link Gateway.fetch}, also for the runtime's own server. */
+  /** Like {@link Gateway.fetch}, but it also accepts the connection from the runtime's own server. */
   respond(request: Request, peer: Peer, connection?: NativeConnection): Promise<Response>;
-  /** Whether the gateway has seen the services that it expects, and does not stop. */
+  /** Whether the gateway has seen all expected services, and is not stopping. */
   isReady(): boolean;
 }
 
-/** As {@link createGateway}, for a command. */
+/** Like {@link createGateway}, with the additional options of a `muon` command. */
 export async function openGateway(
   options: GatewayOptions,
   { hosts, refusesEmbedding, webTimeout, auth, requests, hasProbe }: CommandRules,
@@ -206,14 +215,14 @@ export async function openGateway(
     options.changed?.(routes);
   };
   const queue = options.overloadQueue === false ? undefined : await queueFor(clock);
-  // A request waits only once: before the middleware if there is some, and otherwise before it is passed on.
-  const inTurn = queue && web?.app && queuedRequests(queue, clock);
+  // Queue a request only once: before the middleware if the site has any, and otherwise before the call is forwarded.
+  const runQueued = queue && web?.app && queuedRequests(queue, clock);
   const streams = new RunningStreams({ clock, log });
   const backend = new MeshBackend({
     mesh,
     streams,
     clock,
-    queue: inTurn === undefined ? queue : undefined,
+    queue: runQueued === undefined ? queue : undefined,
     log,
     limits,
     details,
@@ -223,48 +232,48 @@ export async function openGateway(
     changed,
   });
   const admission = new Admission({ authorize, rate, trustedProxies }, clock, log);
-  const shared = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
+  const sharedOptions = { backend, admission, clock, limits, reconnectStreams, apiAuth: auth, requests };
   const stopping = new AbortController();
   const background = new BackgroundWork(log);
   const isReady = (): boolean => !stopping.signal.aborted && backend.absences.awaited.size === 0;
-  const probe = hasProbe ? isReady : undefined;
+  const readinessCheck = hasProbe ? isReady : undefined;
   const site = web &&
     new Site(web, {
-      ...shared,
+      ...sharedOptions,
       handlers,
       origins,
       hosts,
       log,
-      inTurn,
+      inTurn: runQueued,
       trustedProxies,
       stopping: stopping.signal,
-      isReady: probe,
+      isReady: readinessCheck,
       waitUntil: (work) => background.add(work),
       process: () => mesh.use(routeProcess),
     });
   const setting = options.corsFlag ?? "--api_cors (or the option cors)";
   const cors = new Cors({ origins, hosts, setting, methods: HTTP_METHODS.join(", ") });
   const dispatcher = site?.dispatcher ?? new Dispatcher({
-    ...shared,
+    ...sharedOptions,
     cors,
     refusesEmbedding,
     checkDownload: warningOfPages(log),
     readsQueryToken: authorize !== undefined,
     handlers: [methodTimeouts(options.defaultTimeout), ...handlers],
   });
-  const answerProbe = async (request: BareRequest, arrival: ApiArrival): Promise<Awaited<Answer>> =>
+  const respondToProbe = async (request: BareRequest, context: ApiArrival): Promise<Awaited<Answer>> =>
     await ownResponseToProbe(
-      (unserved) => dispatcher.answer(request, { ...arrival, unserved }),
-      (own) => own,
+      (unserved) => dispatcher.answer(request, { ...context, unserved }),
+      (response) => response,
     ) ??
       readinessAnswer(request.method, isReady());
-  const front = site ?? {
+  const responder = site ?? {
     answer: recording(
       requests,
-      (request: BareRequest, arrival: SiteArrival): Answer =>
-        arrival.isReady && asksForReadiness({ method: request.method, path: pathOf(request) })
-          ? answerProbe(request, arrival)
-          : dispatcher.answer(request, arrival),
+      (request: BareRequest, context: SiteArrival): Answer =>
+        context.isReady && asksForReadiness({ method: request.method, path: pathOf(request) })
+          ? respondToProbe(request, context)
+          : dispatcher.answer(request, context),
       ({ status }) => status,
     ),
   };
@@ -273,7 +282,7 @@ export async function openGateway(
     site === undefined ? dispatcher.settings.router.streamAt(path.split("?", 1)[0]!) : undefined;
   const respond: CommandGateway["respond"] = async (request, peer, connection) =>
     await site?.fetch(request, peer, connection) ??
-      responseOf(await front.answer(request, { peer, isReady: probe }));
+      responseOf(await responder.answer(request, { peer, isReady: readinessCheck }));
   await backend.open();
   return {
     get routes(): Routes {
@@ -286,8 +295,9 @@ export async function openGateway(
     respond,
     isReady,
     fetch: (request, { peer = { address: "" } } = {}) => respond(request, peer),
-    answer: (request, peer) => front.answer(request, { peer, isReady: probe }),
-    upgrade: (request, peer) => refuseUpgrade(request) ?? front.answer(request, { peer, isUpgrade: true }),
+    answer: (request, peer) => responder.answer(request, { peer, isReady: readinessCheck }),
+    upgrade: (request, peer) =>
+      refuseUpgrade(request) ?? responder.answer(request, { peer, isUpgrade: true }),
     takesSocket: (path) => streamAt(path) !== undefined,
     socket(socket, peer, head) {
       const page = cors.pageOf(head.method, { get: (name) => head.header(name) });
@@ -296,8 +306,9 @@ export async function openGateway(
     async drain(signal) {
       stopping.abort();
       streams.stop(signal);
-      // The dispatcher does not know the requests that still wait before the middleware.
-      if (inTurn !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
+      // Wait for the queue first, because the dispatcher does not know the requests that are still queued before the
+      // middleware.
+      if (runQueued !== undefined) await untilAborted(queue!.caughtUp(), signal).catch(() => {});
       await dispatcher.drain(signal);
       await background.ended(signal);
     },

@@ -9,18 +9,24 @@ import { type Marshal, TAKES_JSON } from "../../runtime/codec/codec.ts";
 import { JsonOutput } from "../../runtime/codec/packed/json_output.ts";
 import { MeshCore } from "../../runtime/mesh/mesh_core.ts";
 
-const ASKING = { [TAKES_JSON]: true } as CallOptions;
+const JSON_OUTPUT_OPTION = { [TAKES_JSON]: true } as CallOptions;
 const { toJSON, toISOString } = Date.prototype;
-const WRITES_USUAL_DATES = JSON.stringify(new Date(0)) === '"1970-01-01T00:00:00.000Z"';
+const HAS_STANDARD_DATE_JSON = JSON.stringify(new Date(0)) === '"1970-01-01T00:00:00.000Z"';
 
-/** Returns the call option that asks for JSON, unless code of this program may see the outputs or change their JSON. */
+/**
+ * Returns the call option that requests outputs as ready-made JSON. Returns `undefined` if this program has replaced
+ * `mesh.call` or changed `toJSON` of dates or arrays, because its code must then see the outputs.
+ */
 export function askingForJson(mesh: Pick<Mesh, "call">): CallOptions | undefined {
-  const writesUsualJson = WRITES_USUAL_DATES && Date.prototype.toJSON === toJSON &&
+  const hasStandardJson = HAS_STANDARD_DATE_JSON && Date.prototype.toJSON === toJSON &&
     Date.prototype.toISOString === toISOString && !("toJSON" in Array.prototype);
-  return writesUsualJson && mesh.call === MeshCore.prototype.call ? ASKING : undefined;
+  return hasStandardJson && mesh.call === MeshCore.prototype.call ? JSON_OUTPUT_OPTION : undefined;
 }
 
-/** Returns the JSON of an output of such a call. Its service may have sent JSON, or a value. */
+/**
+ * Returns the JSON of an output. Even if JSON was requested, the service may have sent a value, which is then encoded
+ * here.
+ */
 export function jsonOfOutput(output: unknown, json: Marshal): Uint8Array {
   return output instanceof JsonOutput ? output.bytes : json.encode(output);
 }

@@ -1,5 +1,5 @@
 /**
- * The services of a mesh, as a gateway follows and calls them.
+ * The backend of a gateway: it watches the services of a mesh, and calls them.
  *
  * @module
  */
@@ -22,17 +22,17 @@ import { Schemas } from "./schemas.ts";
 export interface MeshBackendOptions extends ForwardOptions {
   readonly mesh: Mesh;
   readonly clock: Clock;
-  /** Holds calls while the thread is busy. @default {calls start when they arrive} */
+  /** Queues calls while the thread is busy. @default {calls start when they arrive} */
   readonly queue?: CallQueue | undefined;
   /** Which methods may be called. */
   readonly exposure: Exposure;
-  /** Names of services that will run. */
+  /** The names of services that are expected to start. */
   readonly expect: readonly string[];
   /** Called when the exposed methods have changed, and once at the start. */
   readonly changed: ((routes: Routes) => void) | undefined;
 }
 
-/** Follows the registry from {@link MeshBackend.open} until it is disposed. */
+/** The backend of a gateway. It watches the registry from {@link MeshBackend.open} until it is disposed. */
 export class MeshBackend implements Backend, AsyncDisposable {
   readonly absences: Absences;
   readonly accept: Backend["accept"];
@@ -41,9 +41,9 @@ export class MeshBackend implements Backend, AsyncDisposable {
   #schemas: Schemas | undefined;
   #catalog: Catalog | undefined;
   #routes: Routes | undefined;
-  #reported: Disposable | undefined;
+  #gatewayReport: Disposable | undefined;
 
-  /** @throws {TypeError} If `expect` is no list of names. */
+  /** @throws {TypeError} If `expect` is not a list of service names. */
   constructor(options: MeshBackendOptions) {
     const { expect } = this.#options = options;
     if (!Array.isArray(expect)) {
@@ -62,10 +62,10 @@ export class MeshBackend implements Backend, AsyncDisposable {
     this.#catalog = await Catalog.open({
       mesh,
       clock,
-      changed: (catalog) => this.#follow(catalog),
-      undescribed: (why) => log.warn("a service has no routes", { why }),
+      changed: (catalog) => this.#rebuildRoutes(catalog),
+      undescribed: (reason) => log.warn("a service has no routes", { why: reason }),
     });
-    this.#reported = reportGateway(mesh);
+    this.#gatewayReport = reportGateway(mesh);
   }
 
   get routes(): Routes {
@@ -81,19 +81,23 @@ export class MeshBackend implements Backend, AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#reported?.[Symbol.dispose]();
+    this.#gatewayReport?.[Symbol.dispose]();
     await this.#catalog?.[Symbol.asyncDispose]();
   }
 
   /** Computes the routes after a change of the registry. Running calls are not affected. */
-  #follow(catalog: Catalog): void {
+  #rebuildRoutes(catalog: Catalog): void {
     const before = this.#routes;
     this.absences.update(catalog.records);
-    const away = this.absences.records;
-    const routes = this.#routes = new Routes(catalog, { exposure: this.#options.exposure, before, away });
-    const known = new Set(before?.conflicts.map(({ http, second }) => `${http} ${second.service}`));
+    const missingRecords = this.absences.records;
+    const routes = this.#routes = new Routes(catalog, {
+      exposure: this.#options.exposure,
+      before,
+      away: missingRecords,
+    });
+    const knownConflicts = new Set(before?.conflicts.map(({ http, second }) => `${http} ${second.service}`));
     for (const { http, first, second } of routes.conflicts) {
-      if (known.has(`${http} ${second.service}`)) continue;
+      if (knownConflicts.has(`${http} ${second.service}`)) continue;
       this.#options.log.warn("two methods have the same route", {
         http,
         served: first.service,

@@ -1,5 +1,6 @@
 /**
- * A gateway in a program of your own: calls into the mesh for browsers, phones and partners. `muon api` is made of the same.
+ * Runs a gateway in your own program, through which browsers, phones and partners call the services of the mesh. `muon
+ * api` is built from the same code.
  *
  * ```ts
  * import { connect } from "@muon/muon";
@@ -29,5 +30,5 @@ export { seedPaths } from "../handlers/seed_paths.ts";
 export { staticFiles, type StaticFilesOptions } from "../static/static_files.ts";
 export type { Exposure } from "../routing/exposure.ts";
 
-// Loads the names that declaration files need for inferred types.
+// This empty export makes the compiler load the types that users' declaration files need for inferred types.
 export type {} from "../inferred.ts";

@@ -1,5 +1,5 @@
 /**
- * The errors that the command's servers send.
+ * The errors that the servers of the `muon` command send to outside callers.
  *
  * @module
  */
@@ -8,5 +8,8 @@ import type { MuonError } from "../../runtime/model/errors.ts";
 
 export { errorForOutside, redactedError } from "../../runtime/rest/outside_error.ts";
 
-/** Errors for callers whose cause is in the log. A host reports one again if it cuts a response off. */
+/**
+ * The errors for callers whose cause has already been logged. A host reports such an error a second time if it cuts off
+ * a response.
+ */
 export const LOGGED: WeakSet<MuonError> = new WeakSet();

@@ -1,6 +1,6 @@
 /**
- * Keeps the gateway useful when more requests arrive than its own thread can handle. They wait in the same queue as the
- * calls of a node.
+ * Keeps the gateway responsive when more requests arrive than its own thread can handle. The requests wait in the same
+ * kind of queue as the calls of a node.
  *
  * @module
  */
@@ -14,17 +14,20 @@ import type { HttpCall } from "../../runtime/transport/http/inbound.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import type { InTurn } from "../site/site.ts";
 
-/** Passes a call on. It calls `responded` once, when the service has responded or begun a stream, unless it throws. */
+/** Forwards a call. Unless it throws, it calls `responded` once, when the service has responded or begun a stream. */
 export type Forward = (call: HttpCall, target: ExposedMethod, responded?: () => void) => void;
 
-/** Returns a queue, unless the clock is not that of the runtime. Another clock cannot tell how busy the thread is. */
+/**
+ * Returns a queue, or `undefined` if the clock is not the runtime's own. Another clock cannot measure how busy the
+ * thread is.
+ */
 export async function queueFor(clock: Clock): Promise<CallQueue | undefined> {
-  // A program that brings its own clock may run where muon has no system.
+  // Ignore a failure, because a program with its own clock may run on a platform for which muon has no system.
   const system = await systemOfRuntime().catch(() => undefined);
   return system?.clock === clock ? new CallQueue(system) : undefined;
 }
 
-/** Returns a function that passes calls on when the queue lets them start. */
+/** Returns a function that forwards each call when the queue lets it start. */
 export function queued(forward: Forward, queue: CallQueue): (call: HttpCall, target: ExposedMethod) => void {
   const submit = submitterFor(queue);
   return (call, target) =>
@@ -41,7 +44,10 @@ export function queued(forward: Forward, queue: CallQueue): (call: HttpCall, tar
     });
 }
 
-/** Returns a function that lets requests wait before the middleware of a site, which may be the costly part. */
+/**
+ * Returns a function that queues requests before the middleware of a site, because the middleware may be the costly
+ * part.
+ */
 export function queuedRequests(queue: CallQueue, clock: Clock): InTurn {
   const submit = submitterFor(queue);
   return (request, target, respond) =>
@@ -53,17 +59,23 @@ export function queuedRequests(queue: CallQueue, clock: Clock): InTurn {
     );
 }
 
-/** What becomes of a call that has waited. `start` must call `responded` once, and must not throw. */
-interface Outcomes {
+/**
+ * The callbacks for a queued call, of which the queue calls one. `start` must call `responded` once, and must not
+ * throw.
+ */
+interface QueueCallbacks {
   start(responded: () => void): void;
   refuse(error: MuonError): void;
 }
 
-/** Returns a function that adds calls to the queue. Requests that are for no method count as one method. */
+/**
+ * Returns a function that adds calls to the queue. All requests that target no method are counted together as one
+ * method.
+ */
 function submitterFor(
   queue: CallQueue,
-): (call: QueuedCall, target: ExposedMethod | undefined, then: Outcomes) => void {
-  // By name, because the targets are created anew whenever the registry changes.
+): (call: QueuedCall, target: ExposedMethod | undefined, callbacks: QueueCallbacks) => void {
+  // Key the counters by name, because the target objects are recreated whenever the registry changes.
   const methods = new Map<string, { inflight: number }>();
   return (call, target, { start, refuse }) => {
     const name = target === undefined ? "" : `${target.service} ${target.endpoint}`;
@@ -80,7 +92,10 @@ function submitterFor(
   };
 }
 
-/** Returns a request as the queue sees it. Its body is not read yet, and the door refuses a malformed timeout later. */
+/**
+ * Describes a request as a call for the queue. Its body has not been read yet. A malformed timeout is ignored here,
+ * because the entry point refuses it later.
+ */
 function callOf(request: BareRequest, arrived: number): QueuedCall {
   const timeout = Math.max(0, Number(request.headers.get("connect-timeout-ms")) || 0);
   return {
@@ -89,7 +104,7 @@ function callOf(request: BareRequest, arrived: number): QueuedCall {
     deadline: timeout > 0 && timeout < Infinity ? arrived + timeout : undefined,
     body: undefined,
     over: false,
-    // Some runtimes create the signal when it is first read, which is costly.
+    // Use a getter, because some runtimes create the signal when it is first read, which is costly.
     get signal(): QueuedCall["signal"] {
       return request.signal;
     },

@@ -12,10 +12,11 @@ import { withoutPrefix, withPrefix } from "../routing/prefix.ts";
 import type { HonoApp } from "../site/options.ts";
 
 /**
- * Returns a function that names only what is registered, so that callers cannot create names without limit.
+ * Returns a function that names the route of a request. It names only registered routes and services, so that callers
+ * cannot create an unlimited number of names.
  *
- * @param handler `proxies`: whether any path of a service is passed on. `namespace`: as `--api_namespace`.
- * `app` and `prefix`: those of `web`.
+ * @param handler `proxies` says whether all paths of a service are proxied. `namespace` is the value of
+ *   `--api_namespace`. `app` and `prefix` are those of the option `web`.
  */
 export function routeNames(
   gateway: Pick<Gateway, "routes" | "catalog">,
@@ -26,19 +27,21 @@ export function routeNames(
     readonly prefix?: string | undefined;
   },
 ): RouteOf {
-  const own = new Set(pathsOf(app?.routes ?? []));
+  const appRoutes = new Set(pathsOf(app?.routes ?? []));
   return (method, path) => {
-    if (own.has(`${method} ${path}`)) return `${method} ${path}`;
+    if (appRoutes.has(`${method} ${path}`)) return `${method} ${path}`;
     const { routes, catalog } = gateway;
-    const below = withoutPrefix(prefix, path);
-    const route = below && routes.match(method === "HEAD" ? "GET" : method, below)?.target.route;
+    const relativePath = withoutPrefix(prefix, path);
+    const route = relativePath &&
+      routes.match(method === "HEAD" ? "GET" : method, relativePath)?.target.route;
     if (route) return `${route.method} ${withPrefix(prefix, route.path)}`;
-    const [, service = "", member = ""] = below?.split("/") ?? [];
-    const seed = namespace === undefined ? undefined : seedTarget(path, namespace);
-    const named = routes.find(service, member) ?? (seed && routes.find(seed.service, seed.endpoint));
-    if (named !== undefined) return `${prefix}/${named.service}/${named.member}`;
+    const [, service = "", member = ""] = relativePath?.split("/") ?? [];
+    const goMicroTarget = namespace === undefined ? undefined : seedTarget(path, namespace);
+    const namedMethod = routes.find(service, member) ??
+      (goMicroTarget && routes.find(goMicroTarget.service, goMicroTarget.endpoint));
+    if (namedMethod !== undefined) return `${prefix}/${namedMethod.service}/${namedMethod.member}`;
     if (!proxies) return undefined;
-    const proxied = seedService(path, namespace ?? "");
-    return catalog.records.some(({ name }) => name === proxied) ? `/${proxied}/*` : undefined;
+    const proxiedService = seedService(path, namespace ?? "");
+    return catalog.records.some(({ name }) => name === proxiedService) ? `/${proxiedService}/*` : undefined;
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Gives exposed methods their whole schemas. A record has only a short form, with which a query or an upload would be
- * read wrongly.
+ * Loads the complete schemas of exposed methods. A registry record has only an abbreviated schema, with which a query
+ * or an upload would be read wrongly.
  *
  * @module
  */
@@ -11,45 +11,49 @@ import { notAvailable } from "../routing/absences.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { versionFor } from "./versions.ts";
 
-/** Wait until a service that did not describe itself is asked again, in ms. */
-const ASK_AGAIN = 1_000;
-/** Its multiples spread evenly from 0 to 1. */
+/** The delay before a service that did not describe itself is queried again, in ms. */
+const REFETCH_DELAY = 1_000;
+/** The step for choosing a version. The fractional parts of its multiples spread evenly between 0 and 1. */
 const GOLDEN_RATIO = 0.618_033_988_75;
 
-/** Asks the nodes for schemas. */
+/** Fetches the complete schemas of methods from their nodes. */
 export class Schemas {
   readonly #catalog: Pick<Catalog, "describe">;
   readonly #clock: Clock;
-  /** For a method without its schemas: the first request for them while that runs, later when to ask again. */
+  /**
+   * The methods whose schemas are missing. The value is the promise of the first fetch while it runs, and afterwards
+   * the time of the next attempt.
+   */
   readonly #missing = new WeakMap<ExposedMethod, Promise<void> | number>();
-  #turn = 0;
+  #versionPosition = 0;
 
   constructor(catalog: Pick<Catalog, "describe">, clock: Clock) {
     this.#catalog = catalog;
     this.#clock = clock;
   }
 
-  /** Asks for the schemas of methods that have just been exposed. */
+  /** Starts to fetch the schemas of methods that have just been exposed. */
   load(methods: readonly ExposedMethod[]): void {
     for (
-      const [record, some] of Map.groupBy(
-        methods.flatMap((one) => one.versions ?? one),
+      const [record, recordMethods] of Map.groupBy(
+        methods.flatMap((method) => method.versions ?? method),
         (method) => method.record,
       )
     ) {
-      const asked = this.#ask(record, some);
-      // Only muon's nodes have schemas.
-      for (const method of some) {
-        if (method.method.metadata.schema !== undefined) this.#missing.set(method, asked);
+      const fetching = this.#fetchSchemas(record, recordMethods);
+      // Wait only for methods of muon's nodes, because other nodes have no schemas.
+      for (const method of recordMethods) {
+        if (method.method.metadata.schema !== undefined) this.#missing.set(method, fetching);
       }
     }
   }
 
   /**
-   * Returns the version of a method by which to read a request, as a promise if that has to wait for schemas. If there
-   * are none, it goes on with their short form.
+   * Chooses the version of a method with which a request is read. Returns a promise if it has to wait for the schemas.
+   * If they cannot be fetched, the abbreviated schema is used.
    *
-   * @throws {MuonError} `unavailable` if the method cannot be called without them, or if its service is away.
+   * @throws {MuonError} `unavailable` if the method cannot be called without its complete schemas, or if its service
+   *   has left the registry.
    */
   choose(
     method: ExposedMethod,
@@ -57,34 +61,41 @@ export class Schemas {
   ): ExposedMethod | Promise<ExposedMethod> {
     if (method.away) throw notAvailable(method.service);
     const { versions = [] } = method;
-    if (versions.length <= 1 || node !== undefined) return this.#ready(method)?.then(() => method) ?? method;
-    // Not `#ready` for each: a version that does not respond would hold up the calls of the others.
-    const chosen = versionFor(method, this.#turn = (this.#turn + GOLDEN_RATIO) % 1);
-    const known = versions.find(({ record }) => record === chosen.record)!;
-    return this.#ready(known)?.then(() => ({ ...chosen, input: known.input, download: known.download })) ??
+    if (versions.length <= 1 || node !== undefined) {
+      return this.#awaitSchemas(method)?.then(() => method) ?? method;
+    }
+    // Wait only for the schemas of the chosen version. Otherwise a version that does not respond would delay the calls
+    // of the others.
+    const chosen = versionFor(method, this.#versionPosition = (this.#versionPosition + GOLDEN_RATIO) % 1);
+    const chosenVersion = versions.find(({ record }) => record === chosen.record)!;
+    return this.#awaitSchemas(chosenVersion)?.then(() => ({
+      ...chosen,
+      input: chosenVersion.input,
+      download: chosenVersion.download,
+    })) ??
       chosen;
   }
 
-  #ready(method: ExposedMethod): Promise<void> | undefined {
+  #awaitSchemas(method: ExposedMethod): Promise<void> | undefined {
     const state = this.#missing.get(method);
     if (state === undefined) return undefined;
-    let asked = typeof state === "number" ? undefined : state;
+    let fetching = typeof state === "number" ? undefined : state;
     if (typeof state === "number" && this.#clock.now() >= state) {
-      this.#missing.set(method, this.#clock.now() + ASK_AGAIN);
-      asked = this.#ask(method.record, [method]);
+      this.#missing.set(method, this.#clock.now() + REFETCH_DELAY);
+      fetching = this.#fetchSchemas(method.record, [method]);
     }
-    if (method.body === undefined && method.download === undefined) return asked;
-    return Promise.resolve(asked).then(() => {
+    if (method.body === undefined && method.download === undefined) return fetching;
+    return Promise.resolve(fetching).then(() => {
       if (!this.#missing.has(method)) return;
       throw notAvailable(method.service);
     });
   }
 
-  async #ask(record: ExposedMethod["record"], methods: readonly ExposedMethod[]): Promise<void> {
+  async #fetchSchemas(record: ExposedMethod["record"], methods: readonly ExposedMethod[]): Promise<void> {
     const description = await this.#catalog.describe(record);
     for (const method of methods) {
       if (description === undefined) {
-        if (this.#missing.has(method)) this.#missing.set(method, this.#clock.now() + ASK_AGAIN);
+        if (this.#missing.has(method)) this.#missing.set(method, this.#clock.now() + REFETCH_DELAY);
         continue;
       }
       const { input, output } = description.endpoints.find(({ name }) => name === method.endpoint) ?? {};

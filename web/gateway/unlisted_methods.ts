@@ -1,5 +1,6 @@
 /**
- * The methods of services whose registry does not know them, as DNS. Their nodes are asked for `Debug.Describe`.
+ * Builds the method records of services whose registry, such as DNS, does not list methods. The methods come from
+ * `Debug.Describe` of their nodes.
  *
  * @module
  */
@@ -24,7 +25,7 @@ import { IGNORES_TOKEN } from "../../runtime/model/authorization.ts";
 
 export { isUnlisted };
 
-/** Says why the methods of such a record stay unknown. */
+/** Explains why the methods of a service are unknown, for a record that lists no methods. */
 export function whyUnlisted(record: ServiceRecord): string {
   return `the registry lists no methods of ${record.name}, and ${
     hasProtocol(record)
@@ -33,32 +34,37 @@ export function whyUnlisted(record: ServiceRecord): string {
   }`;
 }
 
-/** Returns such a record with the methods that its nodes have described, and any other as it is. */
+/**
+ * Adds the methods that the nodes have described to a record that lists no methods. Any other record is returned
+ * unchanged.
+ */
 export function withMethods<T extends ServiceRecord>(
   record: T,
   description: Description | null | undefined,
 ): T {
   if (!description || !isUnlisted(record)) return record;
   const edition = typeof description.edition === "number" && { [EDITION]: String(description.edition) };
-  const endpoints = description.endpoints.filter((one) => typeof one?.name === "string").map((one) => {
-    const method = one.name.slice(one.name.indexOf(".") + 1);
-    return {
-      name: one.name,
-      request: valueRecordOf(`${method}Request`, one.input ?? {}, VALUE_LEVELS),
-      response: valueRecordOf(`${method}Response`, one.output ?? {}, VALUE_LEVELS),
-      metadata: {
-        ...metadataOf(one),
-        ...edition,
-        idempotent: String(one.idempotent),
-        ...one.guards && { [GUARDS]: jsonHash(one.guards) },
-        schema: schemaHash(one),
-      },
-    };
-  });
+  const endpoints = description.endpoints.filter((endpoint) => typeof endpoint?.name === "string").map(
+    (endpoint) => {
+      const method = endpoint.name.slice(endpoint.name.indexOf(".") + 1);
+      return {
+        name: endpoint.name,
+        request: valueRecordOf(`${method}Request`, endpoint.input ?? {}, VALUE_LEVELS),
+        response: valueRecordOf(`${method}Response`, endpoint.output ?? {}, VALUE_LEVELS),
+        metadata: {
+          ...metadataOf(endpoint),
+          ...edition,
+          idempotent: String(endpoint.idempotent),
+          ...endpoint.guards && { [GUARDS]: jsonHash(endpoint.guards) },
+          schema: schemaHash(endpoint),
+        },
+      };
+    },
+  );
   return { ...record, endpoints };
 }
 
-/** Returns what the record of an endpoint says about how it is called. */
+/** Returns the registry metadata of an endpoint, which says how the endpoint is called. */
 export function metadataOf(
   {
     member,

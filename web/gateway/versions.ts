@@ -1,5 +1,6 @@
 /**
- * While several versions of a service run, a request must be read by the schema of the version that gets it.
+ * Chooses a version while several versions of a service run. A request must be read with the schema of the version that
+ * will receive it.
  *
  * @module
  */
@@ -9,51 +10,59 @@ import { preferReady } from "../../runtime/model/record/readiness.ts";
 import { Shape } from "../../runtime/model/schema/json_shape.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 
-/** Weight of the other versions. Not 0: where a route gives the chosen version 0, that must still decide. */
-const LAST_RESORT = 1e-9;
+/**
+ * The weight of the versions that were not chosen. It is not 0, so that they still get the call if a routing rule gives
+ * the chosen version the weight 0.
+ */
+const FALLBACK_WEIGHT = 1e-9;
 
 /**
- * Returns the method by whose schema to read a request. If only some versions can take that reading, its `weights` lead to
- * them. Each reading then gets the share of its ready nodes.
+ * Returns the version of a method with whose schema a request is read. If only some versions accept an input that is
+ * read this way, the result's `weights` direct the call to them. Each schema is chosen in proportion to its ready
+ * nodes.
  *
- * @param turn From 0 to 1: picks among the nodes.
+ * @param position A number from 0 to 1 that picks one of the nodes.
  */
-export function versionFor(latest: ExposedMethod, turn: number): ExposedMethod {
+export function versionFor(latest: ExposedMethod, position: number): ExposedMethod {
   const { versions = [latest], route } = latest;
   const serving = versions.filter(({ method }) =>
     route === undefined || method.metadata.http === latest.method.metadata.http
   );
-  const alike = serving.filter((one) => readsAlike(latest, one));
-  if (alike.length === versions.length) return latest;
+  const compatible = serving.filter((version) => isInputCompatible(latest, version));
+  if (compatible.length === versions.length) return latest;
   const nodes = preferReady(serving.flatMap(({ record }) => record.nodes));
-  const node = nodes[Math.floor(turn * nodes.length)]!;
+  const node = nodes[Math.floor(position * nodes.length)]!;
   const picked = serving.find(({ record }) => record.nodes.includes(node)) ?? latest;
-  const [reading, takers] = alike.includes(picked) ? [latest, alike] : [picked, [picked]];
-  const names = takers.map(({ record }) => record.version);
+  const [readingVersion, acceptingVersions] = compatible.includes(picked)
+    ? [latest, compatible]
+    : [picked, [picked]];
+  const names = acceptingVersions.map(({ record }) => record.version);
   const weight: Weight = {
     name: `version=${names.join()}`,
-    of: ({ service }) => names.includes(service.version) ? 1 : LAST_RESORT,
+    of: ({ service }) => names.includes(service.version) ? 1 : FALLBACK_WEIGHT,
   };
-  return { ...reading, weights: [weight] };
+  return { ...readingVersion, weights: [weight] };
 }
 
-/** Whether a request that was read for one method has the types that the other needs. */
-function readsAlike(read: ExposedMethod, taken: ExposedMethod): boolean {
+/** Whether a request that was read with the schema of one version has the types that another version needs. */
+function isInputCompatible(reader: ExposedMethod, receiver: ExposedMethod): boolean {
   const seen = new Set<Shape>();
-  const fits = (ours: Shape | undefined, theirs: Shape | undefined): boolean => {
-    if (theirs === undefined || theirs.isAny || seen.has(theirs)) return true;
-    // A name that is no field arrives as a text.
-    if (typesOf(theirs) !== (ours === undefined ? "string" : typesOf(ours))) return false;
-    seen.add(theirs);
-    const inner = [...theirs.fields].every(([name, field]) => fits(ours?.field(name), field)) &&
-      fits(ours?.items, theirs.items) && fits(ours?.others, theirs.others);
-    seen.delete(theirs);
-    return inner;
+  const fits = (readShape: Shape | undefined, neededShape: Shape | undefined): boolean => {
+    if (neededShape === undefined || neededShape.isAny || seen.has(neededShape)) return true;
+    // A field that the reading schema does not declare arrives as a string.
+    if (typesOf(neededShape) !== (readShape === undefined ? "string" : typesOf(readShape))) return false;
+    seen.add(neededShape);
+    const doChildrenFit =
+      [...neededShape.fields].every(([name, field]) => fits(readShape?.field(name), field)) &&
+      fits(readShape?.items, neededShape.items) && fits(readShape?.others, neededShape.others);
+    seen.delete(neededShape);
+    return doChildrenFit;
   };
-  return read.body === taken.body && (read.download === undefined) === (taken.download === undefined) &&
-    read.statuses?.[0] === taken.statuses?.[0] &&
-    (read.method.metadata.schema === taken.method.metadata.schema ||
-      fits(Shape.of(read.input), Shape.of(taken.input)));
+  return reader.body === receiver.body &&
+    (reader.download === undefined) === (receiver.download === undefined) &&
+    reader.statuses?.[0] === receiver.statuses?.[0] &&
+    (reader.method.metadata.schema === receiver.method.metadata.schema ||
+      fits(Shape.of(reader.input), Shape.of(receiver.input)));
 }
 
 function typesOf({ types }: Shape): string {
