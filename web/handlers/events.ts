@@ -1,6 +1,6 @@
 /**
- * Go Micro's handler `event`: a request becomes an event. So a webhook is kept and retried, whatever restarts meanwhile.
- * Source: go-micro 1.18, `api/handler/event/event.go`.
+ * Go Micro's handler `event`, which publishes a request as an event. A webhook is thus stored and retried, even if
+ * services restart meanwhile. Source: go-micro 1.18, `api/handler/event/event.go`.
  *
  * @module
  */
@@ -20,11 +20,11 @@ import { bodyText, headersOf, pairsOf } from "./seed_request.ts";
 export interface EventsOptions {
   /** Publishes the events. */
   readonly mesh: Pick<Mesh, "publish"> & Partial<Pick<Mesh, "use">>;
-  /** Clock for the events' time. */
+  /** The clock for the events' timestamps. */
   readonly clock: Clock;
   /** Topics that requests may publish to, such as `user` or `webhooks.*`. */
   readonly topics: readonly string[];
-  /** Begins the topics' names. @default {""} */
+  /** A prefix for the names of the topics. @default {""} */
   readonly namespace?: string | undefined;
 }
 
@@ -35,24 +35,26 @@ export function events(options: EventsOptions): GatewayHandler {
   warnOfNames(options, { names: ["mesh", "clock", "topics", "namespace"], of: "events" });
   const { mesh, clock, topics, namespace = "" } = options;
   const mayPublish = (topic: string) =>
-    topics.some((one) => one === topic || one.endsWith("*") && topic.startsWith(one.slice(0, -1)));
+    topics.some((pattern) =>
+      pattern === topic || pattern.endsWith("*") && topic.startsWith(pattern.slice(0, -1))
+    );
   return async ({ request, path, query, body, admit }) => {
     const topic = seedService(path, namespace);
     if (request.method !== "POST" || !mayPublish(topic)) return undefined;
     const { without, added, account } = await admit(topic);
     checkTopic(topic, account);
-    const keep = mesh.use?.(eventCredentials).keep === true;
-    const isKept = ([name]: readonly [string, string]) => keep || !isCredential(name);
-    const headers = headersOf(request, [...without, "content-encoding"]).filter(isKept);
-    const own = Object.entries(added).filter(([name]) => name.startsWith("muon-"));
-    const get = query().filter(isKept);
+    const keepsCredentials = mesh.use?.(eventCredentials).keep === true;
+    const isForwarded = ([name]: readonly [string, string]) => keepsCredentials || !isCredential(name);
+    const headers = headersOf(request, [...without, "content-encoding"]).filter(isForwarded);
+    const muonHeaders = Object.entries(added).filter(([name]) => name.startsWith("muon-"));
+    const queryPairs = query().filter(isForwarded);
     const event = {
       name: path.split("/").slice(/^\/v\d+\//.test(path) ? 3 : 2).join("."),
       id: randomUUID(),
       timestamp: Math.floor(clock.wall() / 1_000),
-      header: pairsOf([...headers, ...own]),
+      header: pairsOf([...headers, ...muonHeaders]),
       data: bodyText(await body()),
-      ...(get.length > 0 && { get: pairsOf(get) }),
+      ...(queryPairs.length > 0 && { get: pairsOf(queryPairs) }),
     };
     const options: object = { [VOUCHED]: { account: carriedAccount(account) } };
     const { id } = await mesh.publish(topic, event, options).catch((cause) => {

@@ -23,7 +23,10 @@ export const exposedMethods: GatewayHandler = belowPrefix(withPaths(
   },
 ));
 
-/** With `web`, serves the exposed methods that have no route. Each has one path, so that a guard on that path holds. */
+/**
+ * With `web`, serves the exposed methods that have no route. Each method has exactly one path, so that a guard on that
+ * path cannot be bypassed.
+ */
 export const methodsWithoutRoutes: GatewayHandler = belowPrefix(withPaths(
   ({ methods }) => methods.filter(({ route }) => route === undefined).flatMap(pathsOf),
   (unrouted) => {

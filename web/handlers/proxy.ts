@@ -1,5 +1,6 @@
 /**
- * Go Micro's handlers `http`, `proxy` and `web`: requests go on to the routes of a service's own, as pages and uploads need.
+ * Go Micro's handlers `http`, `proxy` and `web`. They forward requests to a service's own HTTP routes, which pages and
+ * uploads need.
  *
  * @module
  */
@@ -24,20 +25,20 @@ import { headersOf } from "./seed_request.ts";
 export interface ProxyOptions {
   /** Which services get requests. */
   readonly exposure: Exposure;
-  /** Begins the services' names. @default {""} */
+  /** A prefix for the names of the services. @default {""} */
   readonly namespace?: string | undefined;
-  /** Whether the service gets the path without its own name, as with `web`. @default {false} */
+  /** Whether the service's name is removed from the path, as Go Micro's handler `web` does. @default {false} */
   readonly strip?: boolean;
-  /** Authorities that sign the services' certificates, in PEM. @default {the system's} */
+  /** The certificate authorities that sign the services' certificates, in PEM. @default {the system's} */
   readonly ca?: string | undefined;
   /** Log for the reason why a service cannot be reached. @default {none} */
   readonly log?: Logger;
 }
 
-/** What is asked about a service as a whole. */
-const WHOLE = { name: "", request: null, response: null, metadata: {} };
-/** Nodes that a request without a body tries, if they cannot be reached. */
-const ATTEMPTS = 3;
+/** A placeholder method, for checking whether a service as a whole is exposed. */
+const WHOLE_SERVICE = { name: "", request: null, response: null, metadata: {} };
+/** The maximum number of nodes that a `GET` or `HEAD` tries if nodes cannot be reached. */
+const MAX_ATTEMPTS = 3;
 
 /**
  * Passes `/shop/cart` on to the service `shop`: to its public port (the option `publicAddress`), or to a plain web server
@@ -48,41 +49,45 @@ export function proxy(
 ): GatewayHandler {
   warnOfNames(options, { names: ["exposure", "namespace", "strip", "ca", "log"], of: "proxy" });
   const { exposure, namespace = "", strip = false, ca, log } = options;
-  let turn = 0;
+  let rotation = 0;
   const handler: GatewayHandler = async ({ request, path, upgrade, catalog, absences, admit, clock }) => {
     const service = seedService(path, namespace);
     const nodes = webNodesOf(catalog.recordsOf(service));
-    const isAway = nodes.length === 0 && webNodesOf(absences?.recordsOf(service) ?? []).length > 0;
-    if ((nodes.length === 0 && !isAway) || !exposure.allows({ name: service }, WHOLE)) return undefined;
+    const hasLeftRegistry = nodes.length === 0 && webNodesOf(absences?.recordsOf(service) ?? []).length > 0;
+    if ((nodes.length === 0 && !hasLeftRegistry) || !exposure.allows({ name: service }, WHOLE_SERVICE)) {
+      return undefined;
+    }
     const passed = await admit(service);
     const headers = headersFor({ request, upgrade }, passed);
-    if (isAway) throw notAvailable(service);
+    if (hasLeftRegistry) throw notAvailable(service);
     refuseBodyOfGet(request);
     const base = strip ? /^(?:\/+v\d+)?\/+[^/]+/.exec(path)![0] : "";
     if (strip) headers.set("x-micro-web-base-path", base.replace(/\/+/g, "/"));
-    // A URL reads `\` as `/`, so `..\` would leave the service's path.
-    const rest = (request.path ?? pathOfUrl(request.url)).slice(base.length).replaceAll("\\", "%5C");
-    const left = new AbortController();
-    if (request.signal.aborted) left.abort();
-    request.signal.addEventListener("abort", () => left.abort(), { once: true });
+    // Escape backslashes. A URL reads `\` as `/`, so `..\` would leave the service's path.
+    const upstreamPath = (request.path ?? pathOfUrl(request.url)).slice(base.length).replaceAll("\\", "%5C");
+    const upstreamAbort = new AbortController();
+    if (request.signal.aborted) upstreamAbort.abort();
+    request.signal.addEventListener("abort", () => upstreamAbort.abort(), { once: true });
     const { method } = request;
-    const onlyReads = method === "GET" || method === "HEAD";
-    const body = onlyReads ? null : request.body;
+    const isGetOrHead = method === "GET" || method === "HEAD";
+    const body = isGetOrHead ? null : request.body;
     if (body === null) headers.delete("content-length");
     const { sendUpstream } = await importApart(() => import("./upstream.ts"));
-    const urls = inOrder(nodes, turn++).map(urlOf);
-    // The gateway does not know the format of what it passes on, so it can only close the connection.
-    const checks = passed.recheck && repeatCheck(clock, passed.recheck, (error) => left.abort(error));
+    const urls = nodesInAttemptOrder(nodes, rotation++).map(urlOf);
+    // If a repeated check fails, close the connection. The gateway cannot send an error, because it does not know the
+    // format of the proxied data.
+    const checks = passed.recheck &&
+      repeatCheck(clock, passed.recheck, (error) => upstreamAbort.abort(error));
     let cause: unknown;
-    for (let attempt = 0; attempt < Math.min(urls.length, onlyReads ? ATTEMPTS : 1); attempt++) {
-      const url = `${urls[attempt]}${rest.startsWith("/") ? rest : `/${rest}`}`;
+    for (let attempt = 0; attempt < Math.min(urls.length, isGetOrHead ? MAX_ATTEMPTS : 1); attempt++) {
+      const url = `${urls[attempt]}${upstreamPath.startsWith("/") ? upstreamPath : `/${upstreamPath}`}`;
       try {
         return await sendUpstream(new URL(url), {
           method,
           headers,
           body,
           ca,
-          signal: left.signal,
+          signal: upstreamAbort.signal,
           ended: checks?.cancel,
         });
       } catch (error) {
@@ -90,21 +95,21 @@ export function proxy(
       }
     }
     checks?.cancel();
-    if (left.signal.reason instanceof MuonError) throw left.signal.reason;
-    if (!left.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
+    if (upstreamAbort.signal.reason instanceof MuonError) throw upstreamAbort.signal.reason;
+    if (!upstreamAbort.signal.aborted) log?.warn("a request from outside failed", { service, error: cause });
     throw notAvailable(service, cause);
   };
   TUNNELING.add(handler);
   return handler;
 }
 
-/** The headers for the service. `Host` stays, as in Go Micro: servers compare it with `Origin`. */
+/** Returns the headers to send to the service. `Host` is kept, as in Go Micro, because servers compare it with `Origin`. */
 function headersFor(
   { request, upgrade }: Pick<Unrouted, "request" | "upgrade">,
   { without, added, address }: Passed,
 ): Headers {
   const trustsProxy = !without.includes("x-forwarded-for");
-  // CGI and WSGI read `muon_account` as `muon-account`.
+  // Drop names with an underscore, because CGI and WSGI read `muon_account` as `muon-account`.
   const isSafe = (name: string) => !name.includes("_") && (trustsProxy || !name.startsWith("x-forwarded-"));
   const headers = new Headers(headersOf(request, ["expect", ...without]).filter(([name]) => isSafe(name)));
   for (const [name, value] of Object.entries(added)) headers.set(name, value);
@@ -125,11 +130,11 @@ function webNodesOf(records: readonly ServiceRecord[]): readonly Node[] {
   return records.flatMap(({ nodes }) => nodes.filter((node) => urlOf(node) !== undefined));
 }
 
-/** Returns the nodes in the order in which a request tries them. Ready nodes take turns at being the first. */
-function inOrder(nodes: readonly Node[], turn: number): readonly Node[] {
+/** Returns the nodes in the order in which a request tries them. The first position rotates among the ready nodes. */
+function nodesInAttemptOrder(nodes: readonly Node[], rotation: number): readonly Node[] {
   const preferred = preferReady(nodes);
   const others = preferred.length < nodes.length ? nodes.filter((node) => !isReady(node)) : [];
-  const first = turn % preferred.length;
+  const first = rotation % preferred.length;
   return [...preferred.slice(first), ...preferred.slice(0, first), ...others];
 }
 

@@ -21,18 +21,18 @@ export const rpc: GatewayHandler = withPaths(["POST /rpc"], async (unrouted) => 
   const { request, path, routes, absences, limits, query, body, call } = unrouted;
   if (path !== "/rpc" || request.method !== "POST") return undefined;
   const { service, endpoint, input, address } = rpcOf(await body(), { query: query(), limits });
-  if (address !== undefined) throw wrong("address is not taken here: the gateway picks the node");
-  const found = routes.find(service, endpoint);
-  if (found === undefined) {
+  if (address !== undefined) throw invalidArgument("address is not taken here: the gateway picks the node");
+  const exposedMethod = routes.find(service, endpoint);
+  if (exposedMethod === undefined) {
     if (absences?.awaited.has(service)) throw notAvailable(service);
     throw new MuonError("not_found", `${service} ${endpoint} is not exposed, or is not there`, {
       id: "muon.api",
     });
   }
-  return await call(found, input);
+  return await call(exposedMethod, input);
 });
 
-/** A call that a request names. */
+/** The call that a request to `/rpc` describes. */
 export interface RpcRequest {
   /** Name of the service. */
   readonly service: string;
@@ -47,7 +47,7 @@ export interface RpcRequest {
 /**
  * Reads the body of `POST /rpc`.
  *
- * @throws {MuonError} `invalid_argument`, if a field is wrong or missing.
+ * @throws {MuonError} `invalid_argument` if a field is invalid or missing.
  */
 export async function readRpc(request: BareRequest): Promise<RpcRequest> {
   const bytes = await readBody(request, { limit: LIMITS.maxMessage, what: "input", id: "muon.api" });
@@ -59,11 +59,15 @@ function rpcOf(
   { query, limits }: { readonly query: ReturnType<Unrouted["query"]>; readonly limits: Required<Limits> },
 ): RpcRequest {
   const fields = { ...Object.fromEntries(query), ...fieldsOf(body, limits) };
-  const { service, method, endpoint = method, address = "", request: given } = fields;
-  if (typeof service !== "string" || service === "") throw wrong("invalid service: name it as service");
-  if (typeof endpoint !== "string" || endpoint === "") throw wrong("invalid method: name it as method");
-  if (typeof address !== "string") throw wrong("invalid address: write host:port");
-  const input = (typeof given === "string" ? parsed(given) : given) ?? {};
+  const { service, method, endpoint = method, address = "", request: requestField } = fields;
+  if (typeof service !== "string" || service === "") {
+    throw invalidArgument("invalid service: name it as service");
+  }
+  if (typeof endpoint !== "string" || endpoint === "") {
+    throw invalidArgument("invalid method: name it as method");
+  }
+  if (typeof address !== "string") throw invalidArgument("invalid address: write host:port");
+  const input = (typeof requestField === "string" ? parseJson(requestField) : requestField) ?? {};
   return { service, endpoint, input, address: address || undefined };
 }
 
@@ -73,19 +77,19 @@ function fieldsOf(body: RequestBody, limits: Required<Limits>): Readonly<Record<
   const form = formFields(body, limits) ??
     (isText || bytes.length === 0 ? readFields(bytes, limits) : undefined);
   if (form !== undefined) return Object.fromEntries(form.map(([name, value]) => [name, textOf(value, name)]));
-  const value = parsed(bytes);
-  if (typeof value !== "object" || value === null) throw wrong("the body must be a JSON object");
+  const value = parseJson(bytes);
+  if (typeof value !== "object" || value === null) throw invalidArgument("the body must be a JSON object");
   return value as Readonly<Record<string, unknown>>;
 }
 
-function parsed(text: string | Uint8Array): unknown {
+function parseJson(text: string | Uint8Array): unknown {
   try {
     return JSON_CODEC.decode(typeof text === "string" ? new TextEncoder().encode(text) : text);
   } catch {
-    throw wrong("the request is not JSON");
+    throw invalidArgument("the request is not JSON");
   }
 }
 
-function wrong(detail: string): MuonError {
+function invalidArgument(detail: string): MuonError {
   return new MuonError("invalid_argument", detail, { id: "muon.api" });
 }

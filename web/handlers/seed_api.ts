@@ -15,33 +15,36 @@ import type { GatewayHandler } from "../routing/handler.ts";
 import { seedTarget } from "./seed_paths.ts";
 import { bodyText, headersOf, type Pairs, pairsOf } from "./seed_request.ts";
 
-/** What the service returns. */
+/** Go Micro's `api.Response`, which the service returns. */
 interface ApiResponse {
   readonly statusCode?: number;
   readonly header?: Pairs;
   readonly body?: string;
 }
 
-/** Passes requests to exposed methods at Go Micro's paths. */
+/** Passes each request as a Go Micro `api.Request` to the exposed method that its path names. */
 export function seedApi(namespace: string): GatewayHandler {
   return async ({ request, path, routes, limits, query, body, call }) => {
     const { service, endpoint } = seedTarget(path, namespace);
     const method = routes.find(service, endpoint);
     if (method === undefined) return undefined;
-    const sent = await body();
-    const isForm = /^application\/x-www-form-urlencoded/i.test(sent.contentType ?? "");
-    const form = isForm ? readFields(sent.bytes, { ...limits, charset: charsetOf(sent.contentType) }) : [];
-    const answer = await call(method, {
+    const requestBody = await body();
+    const isForm = /^application\/x-www-form-urlencoded/i.test(requestBody.contentType ?? "");
+    const form = isForm
+      ? readFields(requestBody.bytes, { ...limits, charset: charsetOf(requestBody.contentType) })
+      : [];
+    const response = await call(method, {
       method: request.method,
       path,
       header: pairsOf(headersOf(request, ["authorization", "x-api-key", "content-encoding"])),
       get: pairsOf(query()),
       post: pairsOf(form.map(([name, value]) => [name, textOf(value, name)])),
-      body: isForm ? "" : bodyText(sent),
+      body: isForm ? "" : bodyText(requestBody),
       url: request.path ?? pathOfUrl(request.url),
     });
-    const isValue = answer.status === 200 && answer.body !== null && !(answer.body instanceof ReadableStream);
-    return isValue ? responseOf(answer) : answer;
+    const isValue = response.status === 200 && response.body !== null &&
+      !(response.body instanceof ReadableStream);
+    return isValue ? responseOf(response) : response;
   };
 }
 
@@ -51,13 +54,13 @@ function responseOf({ body, headers, cookies = [] }: BareAnswer): BareAnswer {
   const pairs = Object.entries(header).map(([name, { key = name, values = [] }]) =>
     [key.toLowerCase(), values] as const
   );
-  const own = pairs.filter(([name]) => name !== "set-cookie").map((
+  const serviceHeaders = pairs.filter(([name]) => name !== "set-cookie").map((
     [name, values],
   ) => [name, values.join(", ")]);
   const status = statusCode === undefined || statusCode === 0 ? 200 : statusCode;
   return {
     status,
-    headers: { ...headers, ...Object.fromEntries(own) },
+    headers: { ...headers, ...Object.fromEntries(serviceHeaders) },
     cookies: [...cookies, ...pairs.flatMap(([name, values]) => name === "set-cookie" ? values : [])],
     body: status === 204 || status === 304 ? null : utf8(text),
   };

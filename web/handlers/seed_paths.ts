@@ -16,7 +16,7 @@ const VERSION = /^v\d+$/;
  * Returns the service and the endpoint that a path names.
  *
  * @param path The path without the query.
- * @param namespace Begins the service's name. After a name that ends with `-`, dots become dashes, too.
+ * @param namespace A prefix for the service's name. If it ends with `-`, the dots in the name become dashes.
  *
  * @example
  * ```ts
@@ -34,23 +34,26 @@ export function seedTarget(
     : parts.length === 3 && VERSION.test(first)
     ? [parts.slice(0, 2), parts.slice(1)]
     : [parts.slice(0, -2), parts.slice(-2)];
-  return { service: joined(namespace, names.join(".")), endpoint: method.map(capitalized).join(".") };
+  return { service: withNamespace(namespace, names.join(".")), endpoint: method.map(toPascalCase).join(".") };
 }
 
-/** Returns the service that a path names if the path itself is passed on: by its first part, and a version before it. */
+/**
+ * Returns the service that a path names when the path itself is forwarded. The name is the first segment, or the first
+ * two if the first is a version such as `v1`.
+ */
 export function seedService(path: string, namespace: string): string {
   const [first = "", second] = path.split("/").filter((part) => part !== "");
-  return joined(namespace, VERSION.test(first) && second !== undefined ? `${first}.${second}` : first);
+  return withNamespace(namespace, VERSION.test(first) && second !== undefined ? `${first}.${second}` : first);
 }
 
-function joined(namespace: string, name: string): string {
+function withNamespace(namespace: string, name: string): string {
   if (namespace === "") return name;
   if (namespace.endsWith("-")) return `${namespace}${name}`.replaceAll(".", "-");
   return namespace.endsWith(".") ? `${namespace}${name}` : `${namespace}.${name}`;
 }
 
-/** `baz-xyz` becomes `BazXyz`. */
-function capitalized(part: string): string {
+/** Converts a path segment to PascalCase: `baz-xyz` becomes `BazXyz`. */
+function toPascalCase(part: string): string {
   return part.split("-").map((word) => word.charAt(0).toUpperCase() + word.slice(1)).join("");
 }
 

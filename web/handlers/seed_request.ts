@@ -10,7 +10,7 @@ import { unsupported } from "../../runtime/rest/errors.ts";
 import { textReader } from "../../runtime/rest/fields.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
 
-/** Several values of a header or a field. */
+/** A header or a field with all its values, as Go Micro's `api.Pair`. */
 export interface Pair {
   /** Its name. */
   readonly key: string;
@@ -18,28 +18,31 @@ export interface Pair {
   readonly values: readonly string[];
 }
 
-/** Values by name. */
+/** Headers or fields, by name. */
 export type Pairs = Readonly<Record<string, Pair>>;
 
-const HOP =
+const UNFORWARDED_HEADER =
   /^(?:connection|keep-alive|te|trailer|transfer-encoding|upgrade|proxy-.*|(?:x-)?(?:micro|muon)-.*)$/;
 
-/** Returns the headers of a request that may be passed on, without those of the connection and those of muon. */
+/**
+ * Returns the headers of a request that may be forwarded. It drops hop-by-hop headers, muon's own headers, and those in
+ * `without`.
+ */
 export function headersOf(
   { headers }: Pick<BareRequest, "headers">,
   without: readonly string[],
 ): [string, string][] {
-  const kept: [string, string][] = [];
+  const forwarded: [string, string][] = [];
   headers.forEach((value, name) => {
-    if (!HOP.test(name) && !without.includes(name)) kept.push([name, value]);
+    if (!UNFORWARDED_HEADER.test(name) && !without.includes(name)) forwarded.push([name, value]);
   });
-  return kept;
+  return forwarded;
 }
 
 /**
- * Returns a body as the text that Go Micro's messages have for it.
+ * Returns a body as a string, which is how Go Micro's messages carry it.
  *
- * @throws {MuonError} If it is no text.
+ * @throws {MuonError} If the body is not valid text.
  */
 export function bodyText({ bytes, contentType }: RequestBody): string {
   const text = textReader(contentType)(bytes);
@@ -49,7 +52,7 @@ export function bodyText({ bytes, contentType }: RequestBody): string {
   return text;
 }
 
-/** Returns names and values in Go Micro's form. */
+/** Groups names and values into Go Micro's format. */
 export function pairsOf(entries: Iterable<readonly [string, string]>): Pairs {
   const pairs = new Map<string, { key: string; values: string[] }>();
   for (const [key, value] of entries) {

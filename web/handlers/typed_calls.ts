@@ -34,18 +34,21 @@ export const typedCalls: GatewayHandler = belowPrefix(withPaths(
   },
 ));
 
-/** The client calls a method that is not listed by its name, so the list does not tell the names of those. */
+/**
+ * Lists the routes of a service's methods. Methods without a route or a body field are left out: the client calls them
+ * by name anyway, so the list need not reveal their names.
+ */
 function routesOf(
   { methods }: Routes,
   name: string | undefined,
   prefix: string = "",
 ): Readonly<Record<string, MethodRoute>> {
-  const listed = (method: ExposedMethod): MethodRoute => ({
+  const routeOf = (method: ExposedMethod): MethodRoute => ({
     http: prefix === "" ? httpOf(method) : httpOf(method)?.replace(/ \/$/, " "),
     body: method.body,
   });
   return Object.fromEntries(
     methods.filter(({ service, route, body }) => service === name && (route ?? body) !== undefined)
-      .map((method) => [method.member, listed(method)]),
+      .map((method) => [method.member, routeOf(method)]),
   );
 }
