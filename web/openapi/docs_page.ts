@@ -9,30 +9,37 @@ import type { BareAnswer } from "../../runtime/system/host.ts";
 import { utf8 } from "../../runtime/util/bytes.ts";
 import { type GatewayHandler, withPaths } from "../routing/handler.ts";
 
-/** Serves `/docs`, with its files. `/` leads there, if no method has that route. */
+/** Serves the page `/docs` and its files. `/` redirects there, unless a method has that route. */
 export const docsPage: GatewayHandler = /* @__PURE__ */ withPaths(
   ["GET /docs"],
   async ({ request, path, isWeb }) => {
     if (request.method !== "GET" && request.method !== "HEAD") return undefined;
-    // A site has a home page of its own.
+    // Redirect only without `web`, because a site has its own home page.
     if (!isWeb && path === "/" && request.headers.get("accept")?.includes("text/html") === true) {
-      return answer(303, { location: "docs" });
+      return responseWith(303, { location: "docs" });
     }
     const file = await fileAt(path);
-    return file && answer(200, { "content-type": file.type }, utf8(file.text));
+    return file && responseWith(200, { "content-type": file.type }, utf8(file.text));
   },
 );
 
-/** The page names its files by relative paths, so that a proxy may serve it under a prefix. */
+/**
+ * Returns the file of the docs page at a path. The page refers to its files by relative paths, so that a proxy may
+ * serve it under a prefix.
+ */
 async function fileAt(path: string) {
   const name = path === "/docs"
     ? "docs.html"
     : /^\/(?:docs\/(?=\w+\.\w+$)|(?:docs\/)?(?=packages\/))(.+)$/.exec(path)?.[1];
   if (name === undefined) return undefined;
-  // Each site imports this module, but few need the files.
+  // Load the files lazily: every site imports this module, but few need the files.
   return await (await importApart(() => import("../static/page_files.ts"))).pageFile(name);
 }
 
-function answer(status: number, headers: BareAnswer["headers"], body: BareAnswer["body"] = null): BareAnswer {
+function responseWith(
+  status: number,
+  headers: BareAnswer["headers"],
+  body: BareAnswer["body"] = null,
+): BareAnswer {
   return { status, headers, body };
 }

@@ -11,22 +11,22 @@ export type Schema = Readonly<Record<string, unknown>>;
 
 /** The fields of a schema that allows only objects. */
 export interface Fields {
-  /** Their schemas by name. */
+  /** The schema of each field, by name. */
   readonly properties: ReadonlyMap<string, unknown>;
-  /** Names of those that every object has. */
+  /** The names of the required fields. */
   readonly required: ReadonlySet<string>;
 }
 
 /** Keywords whose value is a schema or a list of schemas. */
-const WITH_SCHEMAS = new Set([
+const SUBSCHEMA_KEYWORDS = new Set([
   ...["allOf", "anyOf", "oneOf", "not", "if", "then", "else", "items", "prefixItems", "contains"],
   ...["additionalProperties", "propertyNames", "unevaluatedItems", "unevaluatedProperties", "contentSchema"],
 ]);
-/** Keywords whose value has schemas by name. */
-const WITH_NAMED_SCHEMAS = new Set(["properties", "patternProperties", "dependentSchemas", "$defs"]);
+/** Keywords whose value maps names to schemas. */
+const NAMED_SUBSCHEMA_KEYWORDS = new Set(["properties", "patternProperties", "dependentSchemas", "$defs"]);
 
-/** How JSON carries the types that only TypeScript has. */
-const JSON_FORMS: ReadonlyMap<unknown, Schema> = new Map([
+/** The JSON Schemas that represent the types which only TypeScript has. */
+const JSON_REPRESENTATIONS: ReadonlyMap<unknown, Schema> = new Map([
   ["Date", { type: "string", format: "date-time" }],
   ["bigint", { type: "integer" }],
   ["Uint8Array", { type: "string", contentEncoding: "base64" }],
@@ -37,34 +37,37 @@ export function isObject(value: unknown): value is Schema {
   return typeof value === "object" && value !== null && !Array.isArray(value);
 }
 
-/** Rewrites a schema and those inside of it, the inner ones first. Values, such as a `default`, stay as they are. */
+/** Rewrites a schema and all its subschemas, the innermost first. Plain values, such as a `default`, stay unchanged. */
 export function mapSchema(schema: Schema, rewrite: (part: Schema) => Schema): Schema {
-  const inner = (value: unknown): unknown =>
-    Array.isArray(value) ? value.map(inner) : isObject(value) ? mapSchema(value, rewrite) : value;
+  const mapChild = (value: unknown): unknown =>
+    Array.isArray(value) ? value.map(mapChild) : isObject(value) ? mapSchema(value, rewrite) : value;
   return rewrite(Object.fromEntries(
     Object.entries(schema).map(([keyword, value]) => [
       keyword,
-      WITH_NAMED_SCHEMAS.has(keyword) && isObject(value)
-        ? Object.fromEntries(Object.entries(value).map(([name, one]) => [name, inner(one)]))
-        : WITH_SCHEMAS.has(keyword)
-        ? inner(value)
+      NAMED_SUBSCHEMA_KEYWORDS.has(keyword) && isObject(value)
+        ? Object.fromEntries(Object.entries(value).map(([name, subschema]) => [name, mapChild(subschema)]))
+        : SUBSCHEMA_KEYWORDS.has(keyword)
+        ? mapChild(value)
         : value,
     ]),
   ));
 }
 
-/** Returns the schema of a value as JSON: a date is ISO text, a `bigint` an integer, and bytes are base64. */
+/**
+ * Converts a schema to describe the value's JSON: a date becomes an ISO string, a `bigint` an integer, and bytes
+ * base64.
+ */
 export function jsonForm(schema: Schema): Schema {
   return mapSchema(
     schema,
     ({ $schema: _, "x-type": type, "x-coerce": _coerce, "x-checked": _checked, ...rest }) => ({
-      ...JSON_FORMS.get(type),
+      ...JSON_REPRESENTATIONS.get(type),
       ...rest,
     }),
   );
 }
 
-/** Returns what a reference within a schema leads to; `undefined` if there is nothing. */
+/** Returns the target of a local `$ref`; `undefined` if there is none. */
 export function targetOf(reference: string, root: Schema): unknown {
   if (!/^#(?:\/|$)/.test(reference)) return undefined;
   let found: unknown = root;
@@ -75,7 +78,7 @@ export function targetOf(reference: string, root: Schema): unknown {
   return found;
 }
 
-/** Replaces a reference by its target, until the schema is no reference. */
+/** Follows `$ref` until the schema is no longer a reference. */
 export function resolved(schema: Schema, root: Schema): Schema {
   const seen = new Set<string>();
   while (typeof schema.$ref === "string") {
@@ -94,46 +97,53 @@ export function choicesOf({ anyOf, oneOf }: Schema): readonly unknown[] | undefi
 }
 
 /**
- * Lists the fields of an object, also of a named one, and of a union or an intersection of objects.
+ * Lists the fields of an object schema. It follows references, and merges unions and intersections of objects.
  *
  * @returns `undefined` if the schema allows other values than objects and `null`.
  */
-export function fieldsOf(given: unknown, root: Schema, outer: readonly unknown[] = []): Fields | undefined {
-  if (!isObject(given) || outer.includes(given)) return undefined;
-  const schema = resolved(given, root);
-  const inner = (part: unknown) => fieldsOf(part, root, [...outer, given]);
-  const parts = Array.isArray(schema.allOf) ? schema.allOf.map(inner) : [];
+export function fieldsOf(
+  candidate: unknown,
+  root: Schema,
+  ancestors: readonly unknown[] = [],
+): Fields | undefined {
+  if (!isObject(candidate) || ancestors.includes(candidate)) return undefined;
+  const schema = resolved(candidate, root);
+  const fieldsOfMember = (part: unknown) => fieldsOf(part, root, [...ancestors, candidate]);
+  const parts = Array.isArray(schema.allOf) ? schema.allOf.map(fieldsOfMember) : [];
   if ([schema.type].flat().includes("object") || isObject(schema.properties)) {
     parts.push({
       properties: new Map(Object.entries(isObject(schema.properties) ? schema.properties : {})),
       required: new Set(Array.isArray(schema.required) ? schema.required : []),
     });
   }
-  const choices = choicesOf(schema)?.filter((choice) => Object(choice).type !== "null").map(inner);
-  if (choices?.every((choice) => choice !== undefined)) parts.push(joined(choices, "anyOf"));
-  const known = parts.filter((part) => part !== undefined);
-  return known.length === 0 ? undefined : joined(known, "allOf");
+  const choices = choicesOf(schema)?.filter((choice) => Object(choice).type !== "null").map(fieldsOfMember);
+  if (choices?.every((choice) => choice !== undefined)) parts.push(mergeFields(choices, "anyOf"));
+  const objectParts = parts.filter((part) => part !== undefined);
+  return objectParts.length === 0 ? undefined : mergeFields(objectParts, "allOf");
 }
 
-function joined(parts: readonly Fields[], by: "anyOf" | "allOf"): Fields | undefined {
+function mergeFields(parts: readonly Fields[], keyword: "anyOf" | "allOf"): Fields | undefined {
   if (parts.length <= 1) return parts[0];
   const byName = Map.groupBy(parts.flatMap(({ properties }) => [...properties]), ([name]) => name);
   const required = parts.flatMap(({ required }) => [...required]);
   return {
     properties: new Map(Array.from(byName, ([name, entries]) => {
       const schemas = [...new Map(entries.map(([, schema]) => [JSON.stringify(schema), schema])).values()];
-      return [name, schemas.length === 1 ? schemas[0] : { [by]: schemas }];
+      return [name, schemas.length === 1 ? schemas[0] : { [keyword]: schemas }];
     })),
     required: new Set(
-      required.filter((name) => by === "allOf" || parts.every((part) => part.required.has(name))),
+      required.filter((name) => keyword === "allOf" || parts.every((part) => part.required.has(name))),
     ),
   };
 }
 
-/** Whether a side of a method has no schema, or one that allows only `undefined`, which JSON Schema cannot say. */
+/**
+ * Whether the input or output of a method has no schema, or a schema that allows only `undefined`. JSON Schema cannot
+ * express that type, so it is read from the method's `notes`.
+ */
 export function isVoid(method: EndpointDescription, side: "input" | "output"): boolean {
   const schema = method[side];
   if (schema === null) return true;
-  const note = new RegExp(`^${side}: (?:Void|Undefined) `);
-  return Object.keys(schema).length === 0 && (method.notes ?? []).some((text) => note.test(text));
+  const voidNotePattern = new RegExp(`^${side}: (?:Void|Undefined) `);
+  return Object.keys(schema).length === 0 && (method.notes ?? []).some((text) => voidNotePattern.test(text));
 }

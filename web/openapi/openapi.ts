@@ -24,7 +24,10 @@ import { knownGuards, Security } from "./openapi_security.ts";
 
 /** Options of {@link openApiHandler}. */
 export interface OpenApiOptions {
-  /** The credentials that callers need, as `--api_auth` names them: `keys:FILE`, an issuer's URL. @default {that flag, else "none"} */
+  /**
+   * The credentials that callers need, in the syntax of `--api_auth`, such as `keys:FILE` or an issuer's URL.
+   * @default {the value of `--api_auth`, else "none"}
+   */
   readonly auth?: string | undefined;
   /** The name of the API. @default {"muon"} */
   readonly title?: string | undefined;
@@ -32,7 +35,10 @@ export interface OpenApiOptions {
   readonly version?: string | undefined;
   /** An introduction, in Markdown. @default {none} */
   readonly description?: string | undefined;
-  /** Describes the site's errors. With it, all methods list their statuses. @default {those with the edition do} */
+  /**
+   * Describes the site's errors. If it is set, all methods list their error statuses.
+   * @default {only the methods with the edition list them}
+   */
   readonly errors?: OpenApiErrors | undefined;
 }
 
@@ -45,20 +51,20 @@ const IDEMPOTENCY_KEY: Schema = {
   schema: { type: "string", minLength: 1, maxLength: 255 },
 };
 
-/** A method with its schemas. A schema is `undefined` if there is no such value. */
+/** A method with its schemas. A schema is `undefined` if the method has no input or no output. */
 interface Operation extends Omit<RespondingMethod, "verb"> {
   readonly input: Schema | undefined;
 }
 
-/** Returns the document for the methods of a gateway. The catalog knows their schemas. */
+/** Returns the OpenAPI document for the methods of a gateway. The catalog provides their schemas. */
 export async function openApi(
   { routes, catalog, hasOwnErrors }: {
-    /** Whether errors have a form that muon does not know. @default {false} */
+    /** Whether the site sends errors in its own format, which muon does not know. @default {false} */
     readonly hasOwnErrors?: boolean | undefined;
     readonly routes: Pick<Routes, "methods" | "conflicts">;
     readonly catalog: Pick<GatewayCatalog, "describe">;
   },
-  { auth = "none", title = "muon", version = "1", description, errors: ofSite }: OpenApiOptions = {},
+  { auth = "none", title = "muon", version = "1", description, errors: siteErrors }: OpenApiOptions = {},
 ): Promise<Schema> {
   const methods = routes.methods.filter((method) =>
     !routes.conflicts.some(({ second }) => second === method)
@@ -75,34 +81,38 @@ export async function openApi(
     operations.map(({ method: { service, member }, [side]: schema }) =>
       schema && components.add(schema, { service, member, side })
     );
-  // Outputs first: if a schema differs between the sides, the output gets its plain name.
+  // Add the outputs first, so that the output gets the plain name if a schema differs between input and output.
   const [outputs, inputs] = [add("output"), add("input")];
   const security = new Security(auth);
   const guards = operations.map(({ described }) => knownGuards(described?.guards));
-  const requirements = guards.map((ofMethod) => security.of(ofMethod));
-  const ownBody = ofSite?.schema === undefined
+  const requirements = guards.map((methodGuards) => security.of(methodGuards));
+  const customErrorBody = siteErrors?.schema === undefined
     ? hasOwnErrors ? {} : undefined
-    : components.add(jsonSchema(ofSite.schema, "output").schema, {
+    : components.add(jsonSchema(siteErrors.schema, "output").schema, {
       service: "site",
       member: "error",
       side: "output",
     });
   const errors = operations.map(({ method, described, input }, at) => {
     const { service, member } = method;
-    // A generated client may report an error in another way once its status is listed.
-    const listsAll = ofSite !== undefined || applies("listedErrors", serviceOf(method));
+    // List all error statuses only if the option `errors` or the edition asks for it, because a generated client may
+    // report an error differently once its status is listed.
+    const listsAll = siteErrors !== undefined || applies("listedErrors", serviceOf(method));
     const refusals = [
       ...input === undefined ? [] : ["invalid_argument" as const],
       ...security.refusalsOf(guards[at]!),
     ];
     return errorResponses(hasOwnErrors && !listsAll ? undefined : described?.errors, {
       refusals: listsAll ? refusals : [],
-      statuses: ofSite?.statuses,
-      ownBody,
+      statuses: siteErrors?.statuses,
+      ownBody: customErrorBody,
       add: (data, type) => components.add(data, { service, member: `${member}.${type}`, side: "output" }),
     });
   });
-  const error = { description: "An error", content: { [JSON_TYPE]: { schema: ownBody ?? ERROR_BODY } } };
+  const error = {
+    description: "An error",
+    content: { [JSON_TYPE]: { schema: customErrorBody ?? ERROR_BODY } },
+  };
   const document = {
     components: {
       schemas: components.schemas,
@@ -176,7 +186,7 @@ function operationOf(method: ExposedMethod, described: EndpointDescription | und
     method,
     described,
     input: isVoid(described, "input") ? undefined : described.input!,
-    // A method without a schema may return anything.
+    // A method without an output schema may return anything.
     output: described.output === null ? {} : isVoid(described, "output") ? undefined : described.output,
   };
 }
@@ -184,26 +194,29 @@ function operationOf(method: ExposedMethod, described: EndpointDescription | und
 function routeOf(
   { method: { route, readOnly, service, member }, input }: Operation,
 ): Pick<HttpRoute, "method" | "path"> {
-  // A query can only have fields.
+  // Use `GET` only if the input is an object or absent, because a query can carry only fields.
   const isGet = readOnly && (input === undefined || fieldsOf(input, input) !== undefined);
   return route ?? { method: isGet ? "GET" : "POST", path: `/${service}/${member}` };
 }
 
-/** The paths of a document. It may not have two that differ only in the names of their parameters. */
+/**
+ * The paths of a document. Paths that differ only in the names of their parameters are merged, because OpenAPI forbids
+ * having both.
+ */
 class Paths {
   readonly all: Record<string, Record<string, Schema>> = {};
-  readonly #first = new Map<string, string>();
+  readonly #firstPathByKey = new Map<string, string>();
 
-  /** Returns the operations at a route's path, and what the document calls each field in it. */
+  /** Returns the operations at a route's path, and the document's name for each parameter of the path. */
   at(
     path: string,
   ): { readonly operations: Record<string, Schema>; readonly inPath: ReadonlyMap<string, string> } {
     const key = path.replaceAll(PARAMETER, ":");
-    if (!this.#first.has(key)) this.#first.set(key, path);
-    const first = this.#first.get(key)!;
-    const names = [...first.matchAll(PARAMETER)];
+    if (!this.#firstPathByKey.has(key)) this.#firstPathByKey.set(key, path);
+    const firstPath = this.#firstPathByKey.get(key)!;
+    const names = [...firstPath.matchAll(PARAMETER)];
     return {
-      operations: this.all[first.replaceAll(PARAMETER, "{$1}")] ??= {},
+      operations: this.all[firstPath.replaceAll(PARAMETER, "{$1}")] ??= {},
       inPath: new Map(Array.from(path.matchAll(PARAMETER), ([, field], at) => [field!, names[at]![1]!])),
     };
   }
@@ -224,7 +237,7 @@ function ref(path: string): Schema {
 export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   checkOptions(options);
   return servingGet("/openapi.json", async ({ routes, catalog, hasOwnErrors, apiAuth, prefix = "" }) => {
-    // Relative to the document, as a proxy may serve the gateway below a path.
+    // The server URL below is relative to the document, because a proxy may serve the gateway below a path.
     const described = await openApi({ routes, catalog, hasOwnErrors }, {
       ...options,
       auth: options.auth ?? apiAuth,
@@ -238,12 +251,18 @@ export function openApiHandler(options: OpenApiOptions = {}): GatewayHandler {
   });
 }
 
-/** The route `/` is served at the prefix itself, but a client would append its slash to the document's server. */
+/**
+ * Moves the route `/` to the prefix's path, with its own server URL. The route is served at the prefix itself, but a
+ * client would append its slash to the document's server URL.
+ */
 function withRootAt(prefix: string, paths: Paths["all"]): Paths["all"] {
   const { "/": root, ...others } = paths;
   if (prefix === "" || root === undefined) return paths;
-  const operations = Object.entries(root).map(([verb, one]) => [verb, { ...one, servers: [{ url: "." }] }]);
-  // A route may be named as the prefix is. Clients resolve a dot, and the document must not have a path twice.
+  const operations = Object.entries(root).map((
+    [verb, operation],
+  ) => [verb, { ...operation, servers: [{ url: "." }] }]);
+  // If another route has the same path as the prefix, prepend `/.`, which clients resolve. The document must not have a
+  // path twice.
   return { [prefix in others ? `/.${prefix}` : prefix]: Object.fromEntries(operations), ...others };
 }
 

@@ -14,10 +14,14 @@ import { mapSchema, type Schema } from "./json_schema.ts";
 
 /** What the document says about the errors of a site. */
 export interface OpenApiErrors {
-  /** The schema of the bodies that the site's `errors` returns. @default {any value with that hook, else muon's form} */
+  /**
+   * The schema of the error bodies that the site's `errors` hook returns.
+   * @default {any value if the site has that hook, else muon's format}
+   */
   readonly schema?: AnySchema | undefined;
   /**
-   * The HTTP statuses that this hook chooses, by an error's status or its declared name: `{ invalid_argument: 422 }`.
+   * The HTTP statuses that the `errors` hook chooses, by an error's status or its declared name: `{ invalid_argument:
+   * 422 }`.
    *
    * @default {muon's statuses}
    */
@@ -28,62 +32,70 @@ export interface OpenApiErrors {
 export interface ErrorResponsesOptions extends Pick<OpenApiErrors, "statuses"> {
   /** The statuses with which a call may be refused before its handler runs. */
   readonly refusals: readonly Status[];
-  /** The schema of each error's body, if that is not muon's. */
+  /** The schema of all error bodies, if the site does not use muon's format. */
   readonly ownBody: Schema | undefined;
-  /** Returns the schema of an error's data as a part of the document. */
+  /** Adds the schema of an error's data to the document, and returns the schema that refers to it. */
   readonly add: (data: Schema, type: string) => Schema;
 }
 
-/** The schema of an error in muon's form. */
+/** The schema of an error in muon's format. */
 export const ERROR_BODY: Schema = { $ref: "#/components/schemas/Error" };
 
-const REFUSALS: Partial<Record<Status, string>> = {
+const REFUSAL_DESCRIPTIONS: Partial<Record<Status, string>> = {
   invalid_argument: "The input is not valid",
   unauthenticated: "The credentials are missing or not valid",
   permission_denied: "The caller may not do this",
 };
 
-/** One reason for a response. */
+/** One error that can cause a response with a given HTTP status. */
 interface Cause {
   readonly code: number;
   readonly text: string;
-  /** The schema of its entry in `details`. */
+  /** The schema of the error's entry in `details`. */
   readonly detail?: Schema | undefined;
 }
 
-/** Returns the responses by HTTP status. Other errors can have the same status, so `details` stays open. */
+/**
+ * Returns the error responses of an operation, by HTTP status. `details` allows further entries, because other errors
+ * can have the same status.
+ */
 export function errorResponses(
   errors: EndpointDescription["errors"],
-  { refusals, statuses = {}, ownBody, add }: ErrorResponsesOptions,
+  { refusals, statuses = {}, ownBody: customErrorBody, add }: ErrorResponsesOptions,
 ): Schema {
-  const chosen = new Map(Object.entries(statuses));
-  const codeOf = (status: Status): number => chosen.get(status) ?? httpStatus(new MuonError(status, ""));
+  const customCodes = new Map(Object.entries(statuses));
+  const codeOf = (status: Status): number => customCodes.get(status) ?? httpStatus(new MuonError(status, ""));
   const declared = Object.entries(errors ?? {}).flatMap(([type, { status, message, data }]): Cause | [] => {
-    const known = DECLARABLE.find((one) => one === status);
-    if (known === undefined) return [];
+    const declarableStatus = DECLARABLE.find((candidate) => candidate === status);
+    if (declarableStatus === undefined) return [];
     const cause = {
-      code: chosen.get(type) ?? codeOf(known),
+      code: customCodes.get(type) ?? codeOf(declarableStatus),
       text: message === undefined ? type : `${type}: ${message}`,
     };
-    if (ownBody !== undefined) return cause;
-    const value = object({ type: { const: type }, ...data && { data: add(asSent(data), type) } });
-    return { ...cause, detail: { title: type, ...object({ type: { const: DECLARED }, value }) } };
+    if (customErrorBody !== undefined) return cause;
+    const value = objectSchema({
+      type: { const: type },
+      ...data && { data: add(withLargeBigintsAsStrings(data), type) },
+    });
+    return { ...cause, detail: { title: type, ...objectSchema({ type: { const: DECLARED }, value }) } };
   });
   const causes = [
-    ...refusals.map((status): Cause => ({ code: codeOf(status), text: REFUSALS[status]! })),
+    ...refusals.map((status): Cause => ({ code: codeOf(status), text: REFUSAL_DESCRIPTIONS[status]! })),
     ...declared,
   ];
-  return Object.fromEntries(Array.from(Map.groupBy(causes, ({ code }) => code), ([code, all]) => [code, {
-    description: all.map(({ text }) => text).join("; "),
-    content: {
-      "application/json": {
-        schema: ownBody ?? bodyWith(all.flatMap(({ detail }) => detail ? [detail] : [])),
+  return Object.fromEntries(
+    Array.from(Map.groupBy(causes, ({ code }) => code), ([code, causesOfCode]) => [code, {
+      description: causesOfCode.map(({ text }) => text).join("; "),
+      content: {
+        "application/json": {
+          schema: customErrorBody ?? bodyWith(causesOfCode.flatMap(({ detail }) => detail ? [detail] : [])),
+        },
       },
-    },
-  }]));
+    }]),
+  );
 }
 
-/** @throws {TypeError} If a status is none of an error. */
+/** @throws {TypeError} If an HTTP status is not between 400 and 599. */
 export function checkErrorStatuses({ statuses = {} }: OpenApiErrors): void {
   for (const [name, code] of Object.entries(statuses)) {
     if (Number.isInteger(code) && code >= 400 && code <= 599) continue;
@@ -99,8 +111,8 @@ function bodyWith(details: readonly Schema[]): Schema {
   return { allOf: [ERROR_BODY, { type: "object", properties: { details: { type: "array", items } } }] };
 }
 
-/** Unlike an output, the data has a large `bigint` as a string. */
-function asSent(data: Schema): Schema {
+/** Adapts the schema of an error's data to how it is sent. Unlike in an output, a large `bigint` is sent as a string. */
+function withLargeBigintsAsStrings(data: Schema): Schema {
   return mapSchema(data, (part) => {
     const { "x-type": type, ...rest } = part;
     if (type !== "bigint") return part;
@@ -109,6 +121,6 @@ function asSent(data: Schema): Schema {
   });
 }
 
-function object(properties: Schema): Schema {
+function objectSchema(properties: Schema): Schema {
   return { type: "object", required: Object.keys(properties), properties };
 }

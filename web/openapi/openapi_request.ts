@@ -1,5 +1,5 @@
 /**
- * Describes in OpenAPI where a request has the input of a method: in its path, its query and its body.
+ * Describes in OpenAPI how a request carries the input of a method: in its path, its query and its body.
  *
  * @module
  */
@@ -9,11 +9,11 @@ import type { Shape } from "../../runtime/model/schema/json_shape.ts";
 
 /** The input of a method, and its route. */
 export interface RequestPlan {
-  /** Schema of the input, as a part of the document; `undefined`: the method takes none. */
+  /** The schema of the input as it appears in the document; `undefined` if the method takes no input. */
   readonly input: Schema | undefined;
-  /** What that schema allows. */
+  /** The types and fields that the input's schema allows. */
   readonly shape: Shape;
-  /** What references lead into. */
+  /** The document in which references are resolved. */
   readonly document: Schema;
   /** The HTTP method. */
   readonly verb: string;
@@ -23,20 +23,20 @@ export interface RequestPlan {
   readonly bodyField: string | undefined;
 }
 
-/** Bytes as they are. */
+/** The schema of raw bytes. */
 export const BINARY: Schema = { type: "string", format: "binary" };
 
 const JSON_TYPE = "application/json";
 /** The types that JSON writes in quotes. */
-const TEXTS = ["string", "Date", "Uint8Array"];
-const TEXT_OR_JSON = "A text as it is, without quotes. Any other value as JSON.";
+const QUOTED_TYPES = ["string", "Date", "Uint8Array"];
+const TEXT_OR_JSON_DESCRIPTION = "A text as it is, without quotes. Any other value as JSON.";
 const NO_FIELDS: Fields = { properties: new Map(), required: new Set() };
 
 /** Returns the `parameters` and the `requestBody` of an operation. */
 export function requestOf(plan: RequestPlan): Schema {
   const { input, shape, document, verb, inPath, bodyField } = plan;
   const fields = fieldsOf(input, document) ?? NO_FIELDS;
-  const placed = [...inPath.keys(), ...bodyField === undefined ? [] : [bodyField]].map((name) =>
+  const fieldsOutsideQuery = [...inPath.keys(), ...bodyField === undefined ? [] : [bodyField]].map((name) =>
     shape.nameOf(name)
   );
   const usesQuery = verb === "GET" || bodyField !== undefined;
@@ -45,54 +45,55 @@ export function requestOf(plan: RequestPlan): Schema {
       name,
       in: "path",
       required: true,
-      ...described(fields.properties.get(shape.nameOf(field)) ?? { type: "string" }),
+      ...withDescription(fields.properties.get(shape.nameOf(field)) ?? { type: "string" }),
     })),
-    ...usesQuery ? queryOf(plan, { fields, placed }) : [],
+    ...usesQuery ? queryOf(plan, { fields, placed: fieldsOutsideQuery }) : [],
   ];
   const requestBody = input === undefined || verb === "GET"
     ? undefined
     : bodyField === undefined
-    ? bodyOf(withoutFields(input, { names: placed, document }), plan)
+    ? bodyOf(withoutFields(input, { names: fieldsOutsideQuery, document }), plan)
     : fieldBody(shape.nameOf(bodyField), { fields, shape });
   return { ...parameters.length === 0 ? {} : { parameters }, ...requestBody && { requestBody } };
 }
 
-function described(schema: unknown): Schema {
+function withDescription(schema: unknown): Schema {
   const { description } = Object(schema);
   return { ...typeof description === "string" && { description }, schema };
 }
 
 function queryOf(
   { input = {}, shape, document }: RequestPlan,
-  { fields, placed }: { readonly fields: Fields; readonly placed: readonly string[] },
+  { fields, placed: fieldsOutsideQuery }: { readonly fields: Fields; readonly placed: readonly string[] },
 ): readonly Schema[] {
-  const parameters = [...fields.properties].filter(([name]) => !placed.includes(name)).map(
+  const parameters = [...fields.properties].filter(([name]) => !fieldsOutsideQuery.includes(name)).map(
     ([name, field]) => {
-      const { schema, ...rest } = described(field);
+      const { schema, ...rest } = withDescription(field);
       const parameter = { name, in: "query", required: fields.required.has(name), ...rest };
       const value = shape.field(name)!;
-      const holds = (type: string, parts: readonly (Shape | undefined)[]) =>
-        [...value.types].every((one) => one === type || one === "null") &&
+      const isFlatContainer = (type: string, parts: readonly (Shape | undefined)[]) =>
+        [...value.types].every((valueType) => valueType === type || valueType === "null") &&
         parts.every((part) => part === undefined || isScalar(part));
       if (isScalar(value) || value.isAny) return { ...parameter, schema };
       const isTuple = value.members.some((member) => "prefixItems" in member);
-      if (holds("array", [value.items]) && !isTuple) return { ...parameter, schema };
-      if (holds("object", [...value.fields.values(), value.others])) {
+      if (isFlatContainer("array", [value.items]) && !isTuple) return { ...parameter, schema };
+      if (isFlatContainer("object", [...value.fields.values(), value.others])) {
         return { ...parameter, style: "deepObject", explode: true, schema };
       }
-      // As JSON, a text would be sent in quotes, which the method would get.
-      if (TEXTS.some((type) => value.types.has(type))) {
+      // Do not describe a value that may be a string as JSON. A client would send the string in quotes, and the method
+      // would get the quotes.
+      if (QUOTED_TYPES.some((type) => value.types.has(type))) {
         const isFlat = !value.types.has("object") && !isTuple && value.items !== undefined &&
           isScalar(value.items);
         if (isFlat) return { ...parameter, schema };
-        const description = [rest.description, TEXT_OR_JSON].filter(Boolean).join("\n\n");
+        const description = [rest.description, TEXT_OR_JSON_DESCRIPTION].filter(Boolean).join("\n\n");
         return { ...parameter, description, schema: { type: "string" } };
       }
-      // OpenAPI has no style for what is nested deeper.
+      // Describe the value as JSON, because OpenAPI has no style for deeper nesting.
       return { ...parameter, content: { [JSON_TYPE]: { schema } } };
     },
   );
-  // The keys of a record are the names in the query.
+  // If the input is a record, each of its keys is a query parameter.
   const schema = resolved(input, document);
   const isRecord = fields.properties.size === 0 && isObject(schema.additionalProperties);
   return isRecord ? [{ name: "fields", in: "query", style: "form", explode: true, schema }] : parameters;
@@ -103,14 +104,14 @@ function isScalar({ types, isAny }: Shape): boolean {
 }
 
 /**
- * Describes a body that has the fields which are not in the path; `undefined` if there are none. The body is required only if
- * one of its fields is.
+ * Describes a body that has the fields which are not in the path; `undefined` if there are no such fields. The body is
+ * required only if one of its fields is required.
  */
 function bodyOf(schema: Schema, { shape, document, inPath }: RequestPlan): Schema | undefined {
   const fields = fieldsOf(schema, document);
   if (inPath.size > 0 && fields?.properties.size === 0 && shape.others === undefined) return undefined;
   const form = fields !== undefined && shape.hasBytes &&
-    { "multipart/form-data": { schema: formOf(fields, shape) } };
+    { "multipart/form-data": { schema: multipartSchemaOf(fields, shape) } };
   return {
     required: !allowsEmpty(schema, document),
     content: { [JSON_TYPE]: { schema }, ...form },
@@ -129,7 +130,7 @@ function fieldBody(
   };
 }
 
-function formOf({ properties, required }: Fields, shape: Shape): Schema {
+function multipartSchemaOf({ properties, required }: Fields, shape: Shape): Schema {
   const parts = Array.from(properties, ([name, schema]) => {
     const field = shape.field(name)!;
     if (isUpload(field)) return [name, BINARY];
@@ -145,18 +146,27 @@ function isUpload(shape: Shape): boolean {
   return shape.isBytes || shape.file !== undefined && shape.hasBytes;
 }
 
-/** Rewrites an object's schema, and those of the members of its unions and intersections. */
+/** Removes fields from an object's schema, and from the members of its unions and intersections. */
 function withoutFields(
-  given: Schema,
-  how: { readonly names: readonly string[]; readonly document: Schema; readonly outer?: readonly unknown[] },
+  original: Schema,
+  options: {
+    readonly names: readonly string[];
+    readonly document: Schema;
+    readonly outer?: readonly unknown[];
+  },
 ): Schema {
-  const { names, document, outer = [] } = how;
-  if (names.length === 0 || outer.includes(given)) return given;
-  const { properties, required, anyOf, oneOf, allOf, discriminator: _, ...rest } = resolved(given, document);
-  const inner = (parts: readonly unknown[]) =>
-    parts.map((part) => isObject(part) ? withoutFields(part, { ...how, outer: [...outer, given] }) : part);
-  const needed = Array.isArray(required) ? required.filter((name) => !names.includes(name)) : [];
-  // Without a field that tells its members apart, a body may fit several.
+  const { names, document, outer: ancestors = [] } = options;
+  if (names.length === 0 || ancestors.includes(original)) return original;
+  const { properties, required, anyOf, oneOf, allOf, discriminator: _, ...rest } = resolved(
+    original,
+    document,
+  );
+  const stripMembers = (parts: readonly unknown[]) =>
+    parts.map((part) =>
+      isObject(part) ? withoutFields(part, { ...options, outer: [...ancestors, original] }) : part
+    );
+  const stillRequired = Array.isArray(required) ? required.filter((name) => !names.includes(name)) : [];
+  // Turn `oneOf` into `anyOf`: if the discriminator field is removed, a body may fit several members.
   const choices = choicesOf({ anyOf, oneOf });
   return {
     ...rest,
@@ -164,19 +174,19 @@ function withoutFields(
       {
         properties: Object.fromEntries(Object.entries(properties).filter(([name]) => !names.includes(name))),
       },
-    ...needed.length > 0 && { required: needed },
-    ...choices && { anyOf: inner(choices) },
-    ...Array.isArray(allOf) && { allOf: inner(allOf) },
+    ...stillRequired.length > 0 && { required: stillRequired },
+    ...choices && { anyOf: stripMembers(choices) },
+    ...Array.isArray(allOf) && { allOf: stripMembers(allOf) },
   };
 }
 
-/** Whether a schema allows `{}`, which a request without a body stands for. */
-function allowsEmpty(given: unknown, document: Schema, outer: readonly unknown[] = []): boolean {
-  if (!isObject(given) || outer.includes(given)) return given === true;
-  const schema = resolved(given, document);
+/** Whether a schema allows `{}`, which is the input of a request without a body. */
+function allowsEmpty(original: unknown, document: Schema, ancestors: readonly unknown[] = []): boolean {
+  if (!isObject(original) || ancestors.includes(original)) return original === true;
+  const schema = resolved(original, document);
   const { type = "object", required, allOf } = schema;
-  const inner = (part: unknown) => allowsEmpty(part, document, [...outer, given]);
+  const memberAllowsEmpty = (part: unknown) => allowsEmpty(part, document, [...ancestors, original]);
   return [type].flat().includes("object") && !(Array.isArray(required) && required.length > 0) &&
-    !("const" in schema || "enum" in schema) && (choicesOf(schema)?.some(inner) ?? true) &&
-    (!Array.isArray(allOf) || allOf.every(inner));
+    !("const" in schema || "enum" in schema) && (choicesOf(schema)?.some(memberAllowsEmpty) ?? true) &&
+    (!Array.isArray(allOf) || allOf.every(memberAllowsEmpty));
 }

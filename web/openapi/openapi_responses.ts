@@ -10,8 +10,8 @@ import type { Schema } from "./json_schema.ts";
 import type { ExposedMethod } from "../routing/routes.ts";
 import { BINARY } from "./openapi_request.ts";
 
-const DONE: Schema = { description: "Done" };
-const REDIRECT: Schema = {
+const EMPTY_RESPONSE: Schema = { description: "Done" };
+const REDIRECT_RESPONSE: Schema = {
   description: "A redirect",
   headers: { Location: { schema: { type: "string", format: "uri-reference" } } },
 };
@@ -20,9 +20,9 @@ const REDIRECT: Schema = {
 export interface RespondingMethod {
   /** The method. */
   readonly method: ExposedMethod;
-  /** What its service says about it. */
+  /** The description that the method's service gives of it. */
   readonly described: EndpointDescription | undefined;
-  /** Its HTTP method. */
+  /** The HTTP method of its route. */
   readonly verb: string;
   /** The schema of its output; `undefined` if it has no output. */
   readonly output: Schema | undefined;
@@ -31,12 +31,12 @@ export interface RespondingMethod {
 /** Returns the responses by their status. */
 export function successResponses(responding: RespondingMethod): Schema {
   const { method: { statuses = [], download }, verb } = responding;
-  const all = statuses.length > 0 ? [...statuses] : usualStatuses(responding);
-  if (download !== undefined && verb === "GET" && all.includes(200)) all.push(206);
-  return Object.fromEntries(all.map((status) => [status, responseWith(status, responding)]));
+  const successStatuses = statuses.length > 0 ? [...statuses] : defaultStatuses(responding);
+  if (download !== undefined && verb === "GET" && successStatuses.includes(200)) successStatuses.push(206);
+  return Object.fromEntries(successStatuses.map((status) => [status, responseWith(status, responding)]));
 }
 
-function usualStatuses({ method: { streams, download }, described, output }: RespondingMethod): number[] {
+function defaultStatuses({ method: { streams, download }, described, output }: RespondingMethod): number[] {
   if (streams || download !== undefined) return [200];
   if (output === undefined) return [204];
   return Object.keys(output).length === 0 || described?.outputOptional === true ? [200, 204] : [200];
@@ -45,8 +45,8 @@ function usualStatuses({ method: { streams, download }, described, output }: Res
 function responseWith(status: number, { method, output }: RespondingMethod): Schema {
   const { streams, download, serverSentEvents } = method;
   if (status === 304) return { description: "Not modified" };
-  if (status >= 300) return REDIRECT;
-  if (isBodiless(status)) return DONE;
+  if (status >= 300) return REDIRECT_RESPONSE;
+  if (isBodiless(status)) return EMPTY_RESPONSE;
   if (download !== undefined) {
     return {
       description: status === 206 ? "A range of the file" : "The file",
@@ -63,6 +63,6 @@ function responseWith(status: number, { method, output }: RespondingMethod): Sch
     return { description: "A stream, one value a line or event", content };
   }
   return output === undefined
-    ? DONE
+    ? EMPTY_RESPONSE
     : { description: "The output", content: { "application/json": { schema: output } } };
 }

@@ -6,17 +6,17 @@
 
 import { choicesOf, isObject, jsonForm, mapSchema, type Schema, targetOf } from "./json_schema.ts";
 
-/** Whose schema it is. */
+/** The method to which a schema belongs. */
 export interface SchemaOwner {
   /** Name of the service. */
   readonly service: string;
   /** Name of the method. */
   readonly member: string;
-  /** Which side of it. */
+  /** Whether the schema describes the method's input or its output. */
   readonly side: "input" | "output";
 }
 
-const ERROR: Schema = {
+const ERROR_SCHEMA: Schema = {
   type: "object",
   required: ["id", "code", "detail", "status"],
   properties: {
@@ -28,10 +28,10 @@ const ERROR: Schema = {
   },
 };
 
-/** Collects the schemas that others refer to. One that several methods use is there once. */
+/** Collects the named schemas that other schemas refer to. A schema that several methods use is stored only once. */
 export class Components {
-  readonly #schemas = new Map<string, unknown>([["Error", ERROR]]);
-  /** Names by content. */
+  readonly #schemas = new Map<string, unknown>([["Error", ERROR_SCHEMA]]);
+  /** Maps the content of a schema to its name. */
   readonly #names = new Map<string, string>();
 
   /** The schemas by name. */
@@ -39,36 +39,38 @@ export class Components {
     return Object.fromEntries(this.#schemas);
   }
 
-  /** Returns a method's schema as a part of the document, to whose `schemas` its references lead. */
+  /** Adds the definitions of a method's schema to `schemas`, and returns the schema with its references pointing there. */
   add(original: Schema, owner: SchemaOwner): Schema {
-    const root = owner.side === "input" ? jsonForm(original) : opened(jsonForm(original));
+    const root = owner.side === "input" ? jsonForm(original) : allowAdditionalFields(jsonForm(original));
     const { $defs: _, ...top } = root;
     const target = (reference: string) => reference === "#" ? top : targetOf(reference, root) ?? {};
-    const moved = (schema: unknown): unknown =>
+    const relocateRefs = (schema: unknown): unknown =>
       !isObject(schema) ? schema : mapSchema(schema, (part) => {
-        // Generators know base64 by this format.
+        // Add `format: "byte"`, by which code generators recognize base64.
         if (part.contentEncoding === "base64") return { format: "byte", ...part };
         if (typeof part.$ref !== "string") return part;
         if (isAnyJson(target(part.$ref), part.$ref)) return {};
-        const content = contentOf(part.$ref, target);
+        const content = contentKeyOf(part.$ref, target);
         let name = this.#names.get(content);
         if (name === undefined) {
           name = this.#freeName(part.$ref, owner);
           this.#names.set(content, name);
-          // Taken first, as the schema may refer to itself.
-          this.#schemas.set(name, {}).set(name, moved(target(part.$ref)));
+          // Reserve the name before converting the schema, because the schema may refer to itself.
+          this.#schemas.set(name, {}).set(name, relocateRefs(target(part.$ref)));
         }
         return { ...part, $ref: `#/components/schemas/${name}` };
       });
-    return isAnyJson(top, "#") ? {} : moved(top) as Schema;
+    return isAnyJson(top, "#") ? {} : relocateRefs(top) as Schema;
   }
 
   #freeName(reference: string, { service, member, side }: SchemaOwner): string {
-    const own = /^#\/\$defs\/(?!__schema)([^/]+)$/.exec(reference)?.[1];
-    const wanted = own === undefined
-      ? [`${service}.${member}.${side}`]
-      : [own, ...side === "input" ? [`${own}Input`] : [], `${service}.${own}`];
-    const names = wanted.map((name) => name.replaceAll(/~[01]|[^\w.-]/g, "_"));
+    const definitionName = /^#\/\$defs\/(?!__schema)([^/]+)$/.exec(reference)?.[1];
+    const candidates = definitionName === undefined ? [`${service}.${member}.${side}`] : [
+      definitionName,
+      ...side === "input" ? [`${definitionName}Input`] : [],
+      `${service}.${definitionName}`,
+    ];
+    const names = candidates.map((name) => name.replaceAll(/~[01]|[^\w.-]/g, "_"));
     let name = names.find((name) => !this.#schemas.has(name));
     for (let n = 2; name === undefined || this.#schemas.has(name); n++) name = `${names.at(-1)}${n}`;
     return name;
@@ -76,27 +78,34 @@ export class Components {
 }
 
 /**
- * Allows fields that an output does not have today, so that a client survives an added one. zod forbids them, also in
- * each part of an intersection, which no value then fits.
+ * Makes the objects of an output allow additional fields, so that a client keeps working when a field is added. zod
+ * forbids additional fields, even in each part of an intersection, so that no value would fit the intersection.
  */
-function opened(schema: Schema): Schema {
+function allowAdditionalFields(schema: Schema): Schema {
   return mapSchema(schema, ({ additionalProperties, oneOf, ...rest }) => ({
     ...rest,
     ...additionalProperties === undefined || additionalProperties === false ? {} : { additionalProperties },
-    // A value may now fit several members.
-    ...oneOf === undefined ? {} : { [hasTag(oneOf) || "anyOf" in rest ? "oneOf" : "anyOf"]: oneOf },
+    // Turn a `oneOf` without a discriminator into `anyOf`, because with additional fields a value may fit several
+    // members.
+    ...oneOf === undefined ? {} : { [hasDiscriminator(oneOf) || "anyOf" in rest ? "oneOf" : "anyOf"]: oneOf },
   }));
 }
 
-/** Whether the members of a union tell themselves apart by a constant. Named ones are taken to do so. */
-function hasTag(choices: unknown): boolean {
+/**
+ * Whether each member of a union has a constant that distinguishes it. A member that is a reference is assumed to have
+ * such a constant.
+ */
+function hasDiscriminator(choices: unknown): boolean {
   return Array.isArray(choices) &&
     choices.every(({ $ref, properties = {} }) =>
-      $ref || Object.values(properties).some((one) => "const" in Object(one))
+      $ref || Object.values(properties).some((field) => "const" in Object(field))
     );
 }
 
-/** Whether a schema spells out "any JSON value" by referring to itself. TypeScript refuses the type that is generated for it. */
+/**
+ * Whether a schema spells out "any JSON value" by referring to itself. Such a schema must be replaced, because
+ * TypeScript refuses the type that is generated for it.
+ */
 function isAnyJson(schema: unknown, $ref: string): boolean {
   const choices = new Set(choicesOf(Object(schema))?.map((choice) => JSON.stringify(choice)));
   return [
@@ -106,14 +115,14 @@ function isAnyJson(schema: unknown, $ref: string): boolean {
   ].every((member) => choices.has(JSON.stringify(member)));
 }
 
-/** Returns a text that is equal for two references if they and all that they lead to are. */
-function contentOf(reference: string, target: (reference: string) => unknown): string {
-  const all = new Set([reference]);
-  for (const one of all) {
-    mapSchema(Object(target(one)), (part) => {
-      if (typeof part.$ref === "string") all.add(part.$ref);
+/** Returns a key that is equal for two references if they, and all schemas that they lead to, are equal. */
+function contentKeyOf(reference: string, target: (reference: string) => unknown): string {
+  const reachable = new Set([reference]);
+  for (const visited of reachable) {
+    mapSchema(Object(target(visited)), (part) => {
+      if (typeof part.$ref === "string") reachable.add(part.$ref);
       return part;
     });
   }
-  return JSON.stringify(Array.from(all, (one) => [one, target(one)]));
+  return JSON.stringify(Array.from(reachable, (visited) => [visited, target(visited)]));
 }

@@ -9,39 +9,53 @@ import type { GuardCredential, GuardDescription } from "../../runtime/model/guar
 import type { Status } from "../../runtime/model/status.ts";
 import type { Schema } from "./json_schema.ts";
 
-const KEY = { type: "apiKey", in: "header", name: "x-api-key", description: "An API key" };
-const BEARER = { type: "http", scheme: "bearer" };
-const COOKIE = { type: "apiKey", in: "cookie", name: TOKEN_COOKIE, description: "A browser's access token" };
+const API_KEY_SCHEME = { type: "apiKey", in: "header", name: "x-api-key", description: "An API key" };
+const BEARER_SCHEME = { type: "http", scheme: "bearer" };
+const COOKIE_SCHEME = {
+  type: "apiKey",
+  in: "cookie",
+  name: TOKEN_COOKIE,
+  description: "A browser's access token",
+};
 
 /** Credentials that a caller sends together: the names of their schemes, each with the scopes that it needs. */
 type Requirement = Readonly<Record<string, readonly string[]>>;
 
-/** The security of one document. */
+/** Builds the security schemes and the security requirements of one OpenAPI document. */
 export class Security {
   /** The schemes that the document has named so far. */
   readonly schemes: Record<string, Schema> = {};
-  /** What the gateway asks of every caller, of which one is enough; `undefined` if everyone may call. */
+  /** The gateway's alternative requirements, of which every caller must meet one; `undefined` if everyone may call. */
   readonly ofGateway: readonly Requirement[] | undefined;
-  /** The name of the scheme for tokens. It is not `bearer` if the gateway takes only keys in that header. */
-  readonly #token: "bearer" | "token" = "bearer";
+  /**
+   * The name of the scheme for access tokens. It is `token` if the scheme `bearer` already describes the gateway's API
+   * keys.
+   */
+  readonly #tokenSchemeName: "bearer" | "token" = "bearer";
 
-  /** @param auth The value of `--api_auth`. The document is public, so it gets no path or address from it. */
+  /**
+   * @param auth The value of `--api_auth`. The document is public, so no file path or address in this value is copied
+   *   into it.
+   */
   constructor(auth: string) {
     if (auth === "none") return;
     const has = (kind: string): boolean => new RegExp(`(?:^|,)\\s*(?:${kind})`).test(auth);
     const hasKeys = has("keys:");
     const hasTokens = has("jwks:|auth:|https?://");
-    // Only a service knows which credentials it wants, and whether it wants any.
+    // If a service authorizes requests, list every scheme and anonymous access, because only that service knows which
+    // credentials it needs.
     const isService = !hasKeys && !hasTokens;
-    if (hasKeys || isService) this.schemes.apiKey = KEY;
-    this.schemes.bearer = !hasTokens ? { ...BEARER, description: hasKeys ? "An API key" : "A token" } : {
-      ...BEARER,
-      bearerFormat: "JWT",
-      description: hasKeys ? "An access token, or an API key" : "An access token",
-    };
-    if (hasKeys && !hasTokens) this.#token = "token";
-    const each = Object.keys(this.schemes).map((name): Requirement => ({ [name]: [] }));
-    this.ofGateway = isService || has("none(?:,|$)") ? [...each, {}] : each;
+    if (hasKeys || isService) this.schemes.apiKey = API_KEY_SCHEME;
+    this.schemes.bearer = !hasTokens
+      ? { ...BEARER_SCHEME, description: hasKeys ? "An API key" : "A token" }
+      : {
+        ...BEARER_SCHEME,
+        bearerFormat: "JWT",
+        description: hasKeys ? "An access token, or an API key" : "An access token",
+      };
+    if (hasKeys && !hasTokens) this.#tokenSchemeName = "token";
+    const singleRequirements = Object.keys(this.schemes).map((name): Requirement => ({ [name]: [] }));
+    this.ofGateway = isService || has("none(?:,|$)") ? [...singleRequirements, {}] : singleRequirements;
   }
 
   /**
@@ -50,21 +64,31 @@ export class Security {
    */
   of(guards: readonly GuardDescription[]): readonly Requirement[] | undefined {
     if (guards.length === 0) return undefined;
-    let all = this.ofGateway ?? [{}];
+    let requirements = this.ofGateway ?? [{}];
     for (const { accepts, optional, scopes = [] } of guards) {
       const choices = accepts.map((credential): Requirement => ({ [this.#schemeOf(credential)]: scopes }));
       if (optional) choices.push({});
-      all = all.flatMap((before) => choices.map((choice) => joined(before, choice)));
+      requirements = requirements.flatMap((before) =>
+        choices.map((choice) => mergeRequirements(before, choice))
+      );
     }
-    const withCookie = all.flatMap(({ [this.#token]: scopes, ...others }): Requirement[] => {
-      if (scopes === undefined) return [];
-      this.schemes.tokenCookie = COOKIE;
-      return [{ ...others, tokenCookie: scopes }];
-    });
-    // Generators take the first entry that a client has credentials for.
-    const isEmpty = (one: Requirement): number => Number(Object.keys(one).length === 0);
-    const sorted = [...all, ...withCookie].filter(isPossible).sort((a, b) => isEmpty(a) - isEmpty(b));
-    return [...new Map(sorted.map((one) => [JSON.stringify(Object.entries(one).sort()), one])).values()];
+    const withCookie = requirements.flatMap(
+      ({ [this.#tokenSchemeName]: scopes, ...others }): Requirement[] => {
+        if (scopes === undefined) return [];
+        this.schemes.tokenCookie = COOKIE_SCHEME;
+        return [{ ...others, tokenCookie: scopes }];
+      },
+    );
+    // Sort the empty requirement last, because generated clients take the first entry for which they have credentials.
+    const isEmpty = (requirement: Requirement): number => Number(Object.keys(requirement).length === 0);
+    const sorted = [...requirements, ...withCookie].filter(isPossible).sort((a, b) =>
+      isEmpty(a) - isEmpty(b)
+    );
+    return [
+      ...new Map(
+        sorted.map((requirement) => [JSON.stringify(Object.entries(requirement).sort()), requirement]),
+      ).values(),
+    ];
   }
 
   /** Returns the statuses with which the gateway and these guards refuse callers. */
@@ -76,7 +100,7 @@ export class Security {
 
   #schemeOf(credential: GuardCredential): string {
     const [name, scheme] = credential === "token"
-      ? [this.#token, { ...BEARER, description: "An access token" }]
+      ? [this.#tokenSchemeName, { ...BEARER_SCHEME, description: "An access token" }]
       : credential === "basic"
       ? ["basic", { type: "http", scheme: "basic" }]
       : "header" in credential
@@ -87,39 +111,45 @@ export class Security {
   }
 }
 
-/** Returns the guards that a description lists, without what this release cannot read. Any program may have written it. */
+/**
+ * Returns the guards that a description lists, without the parts that this release cannot read. The description is not
+ * trusted, because any program may have written it.
+ */
 export function knownGuards(guards: unknown): readonly GuardDescription[] {
-  return listIn(guards).map(Object).map(({ accepts, optional, scopes, denies }): GuardDescription => ({
-    accepts: listIn(accepts).filter(isKnown),
+  return arrayOrEmpty(guards).map(Object).map(({ accepts, optional, scopes, denies }): GuardDescription => ({
+    accepts: arrayOrEmpty(accepts).filter(isKnownCredential),
     optional: optional === true,
-    scopes: listIn(scopes).map(String),
+    scopes: arrayOrEmpty(scopes).map(String),
     denies: typeof denies === "boolean" ? denies : undefined,
   })).filter(({ accepts }) => accepts.length > 0);
 }
 
-function isKnown(credential: unknown): credential is GuardCredential {
+function isKnownCredential(credential: unknown): credential is GuardCredential {
   const { header, cookie } = Object(credential);
   return credential === "token" || credential === "basic" ||
     typeof (header === undefined ? cookie : header) === "string";
 }
 
-function listIn(value: unknown): readonly unknown[] {
+function arrayOrEmpty(value: unknown): readonly unknown[] {
   return Array.isArray(value) ? value : [];
 }
 
-function namedScheme(place: "header" | "cookie", name: string): readonly [string, Schema] {
-  if (place === "header" && name === KEY.name) return ["apiKey", KEY];
-  return [`${place}.${name}`, { type: "apiKey", in: place, name }];
+function namedScheme(location: "header" | "cookie", name: string): readonly [string, Schema] {
+  if (location === "header" && name === API_KEY_SCHEME.name) return ["apiKey", API_KEY_SCHEME];
+  return [`${location}.${name}`, { type: "apiKey", in: location, name }];
 }
 
-/** `authorization` has only one value, and the cookie does not count beside a bearer token. */
+/**
+ * Whether a caller can send these credentials together. `authorization` has only one value, and the cookie is ignored
+ * if there is a bearer token.
+ */
 function isPossible(requirement: Requirement): boolean {
-  return [["bearer", "token", "basic"], ["bearer", "tokenCookie"]].every((rivals) =>
-    rivals.filter((name) => name in requirement).length < 2
+  return [["bearer", "token", "basic"], ["bearer", "tokenCookie"]].every((exclusiveSchemes) =>
+    exclusiveSchemes.filter((name) => name in requirement).length < 2
   );
 }
 
-function joined(first: Requirement, second: Requirement): Requirement {
+function mergeRequirements(first: Requirement, second: Requirement): Requirement {
   const names = Object.keys({ ...first, ...second });
   return Object.fromEntries(
     names.map((name) => [name, [...new Set([...first[name] ?? [], ...second[name] ?? []])]]),
