@@ -1,5 +1,5 @@
 /**
- * Calls of a method by its name, to which the options of its route apply only in part.
+ * Handles calls of a method by its name. Only some options of the method's route apply to such calls.
  *
  * @module
  */
@@ -26,34 +26,46 @@ export function calledByName(method: ExposedMethod, caller: NameCaller): Exposed
   const takesWholeInput = method.body !== undefined && (caller === "program" || method.bodyIsValue);
   return {
     ...method,
-    // A program calls a method, not its route: it must get the output, and no redirect.
+    // Ignore the route's statuses and events for a program. It calls the method, not the route, so it must get the
+    // output and never a redirect.
     ...caller === "program" && { statuses: undefined, serverSentEvents: false },
-    ...takesWholeInput && { isWholeInput: (body, how) => isWholeInput(body, method, how) },
+    ...takesWholeInput && { isWholeInput: (body, decoding) => isWholeInput(body, method, decoding) },
   };
 }
 
-/** Whether a request is a call of a typed client that knows no routes. */
+/** Whether a request is a call by name in tagged JSON, as a typed client sends it if it knows no routes. */
 export function isTagged({ method, headers }: BareRequest): boolean {
   return method === "POST" && headers.get("content-type") === TAGGED_JSON &&
     headers.get(TYPED_CALL_HEADER) === null;
 }
 
-/** Whether a request comes from the typed client: as a call by name, as a call at a route, or for the routes. */
+/**
+ * Whether a request comes from the typed client: as a call by name, as a call at a route, or as the request for the
+ * list of routes.
+ */
 export function isFromTypedClient(request: BareRequest): boolean {
-  const note = request.headers.get(TYPED_CALL_HEADER);
-  // With any prefix: the client's URL may be wrong, or a middleware may move the request.
-  return note !== null && isWrittenFor(note, request) || isTagged(request) ||
+  const callHeader = request.headers.get(TYPED_CALL_HEADER);
+  // Accept any prefix, because the client's URL may be wrong, or a middleware may rewrite the path.
+  return callHeader !== null && isWrittenFor(callHeader, request) || isTagged(request) ||
     pathOf(request).endsWith(ROUTES_PATH);
 }
 
-/** Whether a body is a JSON object with the fields of the input. Any other body still goes to the field of `body`. */
-function isWholeInput(body: RequestBody, { body: field, bodyIsValue }: ExposedMethod, how: Reading): boolean {
-  const { shape } = how;
-  const value = isJson(body.contentType) ? jsonIn(body, how) : undefined;
+/**
+ * Whether a body is a JSON object with the fields of the input. Any other body becomes the value of the field that
+ * `body` names.
+ */
+function isWholeInput(
+  body: RequestBody,
+  { body: field, bodyIsValue }: ExposedMethod,
+  decoding: Reading,
+): boolean {
+  const { shape } = decoding;
+  const value = isJson(body.contentType) ? jsonIn(body, decoding) : undefined;
   if (!isObject(value)) return false;
   const names = Object.keys(value).map((name) => shape.nameOf(name));
   if (!names.every((name) => shape.fields.has(name))) return false;
-  // A workflow may have no input or data besides the id of its run.
-  const mark = bodyIsValue && !names.includes(field!) ? "id" : shape.nameOf(field!);
-  return names.includes(mark) && !names.every((name) => shape.field(field!)?.fields.has(name));
+  // Recognize the whole input by the body field. For a workflow, `id` also counts, because the run's id may be its only
+  // field.
+  const identifyingField = bodyIsValue && !names.includes(field!) ? "id" : shape.nameOf(field!);
+  return names.includes(identifyingField) && !names.every((name) => shape.field(field!)?.fields.has(name));
 }

@@ -1,5 +1,5 @@
 /**
- * Tells the headers that are only muon's defaults from those that a method, a handler or the body has decided. A site's
+ * Distinguishes muon's default headers from the headers that a method, a handler or the body has determined. A site's
  * middleware may replace the defaults.
  *
  * @module
@@ -7,18 +7,21 @@
 
 import type { BareAnswer } from "../../runtime/system/host.ts";
 
-/** A key survives the copies that handlers make of an answer. */
-const DEFAULTS = Symbol("muon.defaultHeaders");
+/**
+ * The key under which a response records its default headers. Unlike an entry in a `WeakMap`, a property survives the
+ * copies that handlers make of a response.
+ */
+const DEFAULT_HEADERS = Symbol("muon.defaultHeaders");
 
-type Marked = BareAnswer & { readonly [DEFAULTS]?: BareAnswer["headers"] };
+type ResponseWithDefaults = BareAnswer & { readonly [DEFAULT_HEADERS]?: BareAnswer["headers"] };
 
-/** Adds the headers that an answer lacks, as defaults. */
-export function withDefaults<T extends BareAnswer>(answer: T, headers: BareAnswer["headers"]): T {
-  const added = Object.fromEntries(Object.entries(headers).filter(([name]) => !(name in answer.headers)));
-  return { ...answer, headers: { ...added, ...answer.headers }, [DEFAULTS]: added };
+/** Adds the headers that a response lacks, and records them as defaults. */
+export function withDefaults<T extends BareAnswer>(response: T, headers: BareAnswer["headers"]): T {
+  const added = Object.fromEntries(Object.entries(headers).filter(([name]) => !(name in response.headers)));
+  return { ...response, headers: { ...added, ...response.headers }, [DEFAULT_HEADERS]: added };
 }
 
-/** Whether a header of an answer still has the value that {@link withDefaults} has given it. */
-export function isDefault(answer: Marked, name: string): boolean {
-  return answer[DEFAULTS]?.[name] === answer.headers[name];
+/** Whether a header of a response still has the value that {@link withDefaults} has given it. */
+export function isDefault(response: ResponseWithDefaults, name: string): boolean {
+  return response[DEFAULT_HEADERS]?.[name] === response.headers[name];
 }

@@ -1,6 +1,6 @@
 /**
- * Which methods of the mesh people and programs outside of it may call: the rule of `muon api`, `muon mcp` and
- * `muon bot`. What is not allowed here is not reachable there.
+ * Decides which methods of the mesh may be called from outside, through `muon api`, `muon mcp` and `muon bot`. A method
+ * that is not exposed cannot be reached through these commands.
  *
  * @module
  */
@@ -15,22 +15,25 @@ export interface Exposure {
   allows(service: Pick<ServiceRecord, "name">, endpoint: EndpointRecord): boolean;
 }
 
-/** Services of muon and Go Micro themselves. */
-const INTERNAL = /^(?:muon|micro)(?:\.|$)/;
-const PATTERN = /^!?[\w.*-]+$/;
+/** Matches the names of muon's and Go Micro's own services. */
+const INTERNAL_SERVICE = /^(?:muon|micro)(?:\.|$)/;
+const VALID_PATTERN = /^!?[\w.*-]+$/;
 
 /**
  * Returns the exposure that `--expose` describes.
  *
  * - A method that declares `http` is exposed.
- * - `shop.orders` exposes a service, `shop.orders.place` one of its methods, `shop.*` all that begins with `shop.`.
- * - `!shop.payments` excludes, whatever else exposes it.
+ * - `shop.orders` exposes a service, `shop.orders.place` one of its methods, and `shop.*` every name that begins with
+ *   `shop.`.
+ * - `!shop.payments` excludes a service or a method, even if another rule exposes it.
  * - The handler `Debug`, and the services `muon.*` and `micro.*`, are never exposed.
- * - Of a workflow, only `start` and the operations that it exposes itself can be exposed.
+ * - Of a workflow's operations, only `start` and those that the workflow itself exposes can be exposed.
  *
- * @param patterns Separated by commas. `undefined`: only methods that declare `http`.
- * @param callers `areInMesh`: whether they count as a part of the mesh, so that all operations of a workflow can be exposed.
- * @throws {OptionError} If a pattern has other characters.
+ * @param patterns The patterns, separated by commas. If it is `undefined`, only methods that declare `http` are
+ *   exposed.
+ * @param callers `areInMesh`: whether the callers count as a part of the mesh, so that all operations of a workflow can
+ *   be exposed.
+ * @throws {OptionError} If a pattern has invalid characters.
  *
  * @example
  * ```ts
@@ -45,7 +48,9 @@ export function exposureOf(
   return {
     allows(service, endpoint) {
       const { name, metadata } = endpoint;
-      if (INTERNAL.test(service.name) || name.startsWith("Debug.") || metadata.subscriber === "true") {
+      if (
+        INTERNAL_SERVICE.test(service.name) || name.startsWith("Debug.") || metadata.subscriber === "true"
+      ) {
         return false;
       }
       if (metadata[MESH_ONLY] === "true" && !areInMesh) return false;
@@ -55,47 +60,53 @@ export function exposureOf(
 }
 
 /**
- * Reads patterns of services and methods, as {@link exposureOf} takes them.
+ * Parses patterns of services and methods, in the syntax of {@link exposureOf}.
  *
- * @param from Where they are written, for the error.
+ * @param source Where the patterns are written, for the error message.
  * @param how `excludesAnyCase`: whether `!shop.Open` also excludes `shop.open`.
- * @returns A function that says whether they include a method (`true`), exclude it (`false`), or do not mention it.
- * @throws {OptionError} If a pattern has other characters.
+ * @returns A function that returns `true` if the patterns include a method, `false` if they exclude it, and otherwise
+ *   `undefined`.
+ * @throws {OptionError} If a pattern has invalid characters.
  */
 export function methodPatterns(
   patterns: string,
-  from: string,
+  source: string,
   { excludesAnyCase = false }: { readonly excludesAnyCase?: boolean } = {},
 ): (service: Pick<ServiceRecord, "name">, endpoint: EndpointRecord) => boolean | undefined {
   const list = patterns.split(",").map((pattern) => pattern.trim()).filter((pattern) => pattern !== "");
-  const wrong = list.find((pattern) => !PATTERN.test(pattern));
-  if (wrong !== undefined) {
+  const invalidPattern = list.find((pattern) => !VALID_PATTERN.test(pattern));
+  if (invalidPattern !== undefined) {
     throw new OptionError(
-      `${from} takes names of services and methods, with * for any part: one is ${JSON.stringify(wrong)}`,
+      `${source} takes names of services and methods, with * for any part: one is ${
+        JSON.stringify(invalidPattern)
+      }`,
       "write them as 'shop.*,!shop.payments'",
     );
   }
-  const included = list.filter((pattern) => !pattern.startsWith("!")).map(matcher);
+  const included = list.filter((pattern) => !pattern.startsWith("!")).map(patternToRegExp);
   const excluded = list.filter((pattern) => pattern.startsWith("!")).map((pattern) =>
-    new RegExp(matcher(pattern.slice(1)), excludesAnyCase ? "i" : "")
+    new RegExp(patternToRegExp(pattern.slice(1)), excludesAnyCase ? "i" : "")
   );
   return ({ name }, endpoint) => {
     const names = [name, `${name}.${endpoint.metadata.member ?? endpoint.name}`, `${name}.${endpoint.name}`];
-    const isIn = (matchers: readonly RegExp[]) =>
-      matchers.some((one) => names.some((text) => one.test(text)));
-    return isIn(excluded) ? false : isIn(included) ? true : undefined;
+    const matchesOneOf = (matchers: readonly RegExp[]) =>
+      matchers.some((regExp) => names.some((text) => regExp.test(text)));
+    return matchesOneOf(excluded) ? false : matchesOneOf(included) ? true : undefined;
   };
 }
 
-/** Whether one pattern, with or without `!`, names a service or a method in the records. If not, it may have a typo. */
+/**
+ * Whether one pattern, with or without `!`, matches a service or a method in the records. If not, the pattern may have
+ * a typo.
+ */
 export function matchesAny(pattern: string, records: readonly ServiceRecord[]): boolean {
   const decide = methodPatterns(pattern, "--expose");
   return records.some((record) =>
-    matcher(pattern.replace(/^!/, "")).test(record.name) ||
+    patternToRegExp(pattern.replace(/^!/, "")).test(record.name) ||
     record.endpoints.some((endpoint) => decide(record, endpoint) !== undefined)
   );
 }
 
-function matcher(pattern: string): RegExp {
+function patternToRegExp(pattern: string): RegExp {
   return new RegExp(`^${pattern.replaceAll(".", "\\.").replaceAll("*", ".*")}$`);
 }

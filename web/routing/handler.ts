@@ -1,5 +1,5 @@
 /**
- * What serves requests that no route matches.
+ * The interface of handlers, which serve the requests that match no route.
  *
  * @module
  */
@@ -12,7 +12,7 @@ import type { BareAnswer, BareRequest, ProxyAnswer } from "../../runtime/system/
 import type { Absences } from "./absences.ts";
 import type { ExposedMethod, Routes } from "./routes.ts";
 
-/** The services, as a gateway and its handlers have them. */
+/** The list of services that a gateway and its handlers use. */
 export interface GatewayCatalog {
   /** The records of all services, one for each version. */
   readonly records: readonly ServiceRecord[];
@@ -30,102 +30,117 @@ export interface Unrouted {
   readonly request: BareRequest;
   /** Its path, without the query. */
   readonly path: string;
-  /** Whether it asks for an upgrade, and the response may have a `tunnel`. */
+  /** Whether the request asks for an upgrade, so that the response may have a `tunnel`. */
   readonly upgrade: boolean;
-  /** What is exposed. */
+  /** The exposed methods and their routes. */
   readonly routes: Routes;
   /** The services. */
   readonly catalog: GatewayCatalog;
-  /** The services that are away. @default {none} */
+  /** The missing services: those that have left the registry, or have not registered yet. @default {none} */
   readonly absences?: Pick<Absences, "awaited" | "recordsOf">;
   /** The variables and bindings of the edge. @default {none} */
   readonly environment?: Readonly<Record<string, unknown>> | undefined;
-  /** Whether errors have a form that the site has chosen. @default {false} */
+  /** Whether the site sends errors in its own format. @default {false} */
   readonly hasOwnErrors?: boolean;
-  /** The value of `--api_auth`. It may name files and addresses, so never send it. @default {the door has no such flag} */
+  /**
+   * The value of `--api_auth`. It may name files and addresses, so never send it to a client.
+   * @default {the entry point has no such flag}
+   */
   readonly apiAuth?: string | undefined;
-  /** Whether the door serves a site of `defineWeb`. @default {false} */
+  /** Whether the entry point serves a site of `defineWeb`. @default {false} */
   readonly isWeb?: boolean | undefined;
-  /** Whether a file is served however its path is spelled, and without a redirect. @default {only without `web`} */
+  /**
+   * Whether a file is served under any percent-encoding of its path, without a redirect to the canonical path.
+   * @default {only without `web`}
+   */
   readonly anySpelling?: boolean | undefined;
-  /** The site's `prefix`. `path` has it, and the paths of `routes` do not. @default {none} */
+  /** The site's `prefix`. `path` includes it, but the paths of `routes` do not. @default {none} */
   readonly prefix?: string | undefined;
   /** The clock of the gateway. */
   readonly clock: Clock;
   /** Limits of the gateway. */
   readonly limits: Required<Limits>;
   /**
-   * Returns the names and values of its query.
+   * Returns the names and values of the request's query.
    *
-   * @throws {MuonError} If there are too many, or a value is not UTF-8.
+   * @throws {MuonError} If there are too many fields, or a value is not UTF-8.
    */
   query(): readonly (readonly [string, string])[];
   /**
-   * Reads its body, once.
+   * Reads the request's body. It can be read only once.
    *
-   * @throws {MuonError} If it is too large, too slow, or in an unknown encoding.
+   * @throws {MuonError} If the body is too large, too slow, or in an unknown encoding.
    */
   body(): Promise<RequestBody>;
   /**
    * Calls a method, after the same checks as for a route.
    *
-   * @param input Its input. @default {what the query and the body of the request have}
+   * @param input The input of the method. @default {what the query and the body of the request have}
    */
   call(method: ExposedMethod, input?: unknown): Promise<BareAnswer> | BareAnswer;
   /**
-   * Makes the same checks for what is no method.
+   * Checks the caller as `call` does, for a request that calls no method.
    *
    * @param name A service or a topic, for rules that name what a caller may use.
-   * @returns Headers that must not be passed on, and those that say who calls.
-   * @throws {MuonError} If the caller is not known, may not use it, or has sent too many requests.
+   * @returns The headers that must not be forwarded, and the headers that identify the caller.
+   * @throws {MuonError} If the caller is unknown, may not use the service or topic, or has sent too many requests.
    */
   admit(name: string): Promise<Passed>;
 }
 
-/** Who calls. */
+/** The account of a caller. */
 export interface Account {
-  /** Its name. The called service gets it as the metadata `muon-account`. */
+  /** The account's name. The called service gets it as the metadata `muon-account`. */
   readonly name: string;
-  /** Its scopes, for rules. @default {none} */
+  /** The account's scopes, which access rules can refer to. @default {none} */
   readonly scopes?: readonly string[];
-  /** The claims of its verified token. Events of the handler `event` carry them. @default {it has no token} */
+  /**
+   * The claims of the caller's verified token. Events that the handler `event` publishes carry them.
+   * @default {it has no token}
+   */
   readonly claims?: Readonly<Record<string, unknown>>;
-  /** What its key may use, as the file has it. @default {it has no key} */
+  /** The patterns of what the caller's API key may use, as they are written in the key file. @default {it has no key} */
   readonly patterns?: readonly string[];
   /** Further metadata for the called service. @default {none} */
   readonly metadata?: Readonly<Record<string, string>>;
-  /** Headers that the called service must not get, such as one with a key. @default {none} */
+  /** The names of headers that the called service must not get, such as a header with an API key. @default {none} */
   readonly secrets?: readonly string[];
 }
 
-/** Headers of a request that is passed on. */
+/** The result of admitting a request: its caller, and the headers to drop and add when the request is forwarded. */
 export interface Passed {
   /** Address of the client, as the outermost trusted proxy saw it. */
   readonly address: string;
-  /** Headers that are left out, such as one with a key. */
+  /** The names of headers to drop, such as a header with an API key. */
   readonly without: readonly string[];
   /** Headers that are added: `muon-account`, `muon-client-address`. */
   readonly added: Readonly<Record<string, string>>;
-  /** Who calls. @default {not known} */
+  /** The caller's account. @default {not known} */
   readonly account?: Account | undefined;
-  /** Rejects if the caller is no longer admitted. Repeat it while a response lasts. @default {everyone may call} */
+  /**
+   * Rejects if the caller is no longer admitted. Call it repeatedly while a response is open.
+   * @default {everyone may call}
+   */
   readonly recheck?: Recheck | undefined;
 }
 
-/** Serves a request that no route matches; `undefined`: it does not. */
+/** Serves a request that matches no route. Returns `undefined` to leave the request to the next handler. */
 export type GatewayHandler = (
   request: Unrouted,
 ) => Promise<ProxyAnswer | undefined> | ProxyAnswer | undefined;
 
-/** Returns the paths that a handler serves, as `GET /openapi.json`. */
+/** Returns the paths that a handler serves, in the format `GET /openapi.json`. */
 export type HandlerPaths = (routes: Routes, prefix?: string) => readonly string[];
 
-/** Returns the same handler, which now tells the list of its door what it serves. */
+/** Attaches to a handler the paths that it serves, so that the entry point can list them. Returns the same handler. */
 export function withPaths(paths: HandlerPaths | readonly string[], handler: GatewayHandler): GatewayHandler {
   return Object.assign(handler, { paths });
 }
 
-/** Creates the handler of one path, which responds to `GET` and `HEAD`. The door drops the body, so that a wrapper still gets it. */
+/**
+ * Creates a handler that responds to `GET` and `HEAD` at one path. It returns the body for `HEAD` too, so that a
+ * wrapper can read it; the entry point drops it later.
+ */
 export function servingGet(
   path: string,
   respond: (request: Unrouted) => BareAnswer | Promise<BareAnswer>,
@@ -136,7 +151,7 @@ export function servingGet(
   );
 }
 
-/** Returns the paths that a handler serves. A handler that does not tell them may serve any path. */
+/** Returns the paths that a handler serves. A handler that declares no paths may serve any path. */
 export function pathsOfHandler(
   { paths, name }: GatewayHandler & { readonly paths?: HandlerPaths | readonly string[] },
   routes: Routes,
@@ -147,8 +162,11 @@ export function pathsOfHandler(
     : paths ?? [`ALL /* (handler ${name || "without a name"})`];
 }
 
-/** The streams that are sent as bytes once all handlers have seen them, each with the function that reads it. */
+/**
+ * Maps a response stream to a function that reads its whole content. Such a stream is replaced by its bytes once all
+ * handlers have seen the response.
+ */
 export const SENT_WHOLE: WeakMap<object, () => Promise<Uint8Array>> = new WeakMap();
 
-/** The handlers that take over connections, which the runtimes' own servers cannot hand over. */
+/** The handlers that take over connections. The runtimes' own servers cannot hand a connection over to them. */
 export const TUNNELING: WeakSet<GatewayHandler> = new WeakSet();

@@ -1,6 +1,6 @@
 /**
- * Lets a handler respond to a request only if it would otherwise be unserved. The handler returns `undefined`, so its wrapper
- * and the handlers after it still get their turn.
+ * Lets a handler offer a fallback response (a last resort), which is used only if nothing else serves the request. The
+ * handler itself returns `undefined`, so that its wrapper and the later handlers still run.
  *
  * @module
  */
@@ -8,35 +8,38 @@
 import type { BareAnswer, ProxyAnswer } from "../../runtime/system/host.ts";
 import type { Unrouted } from "./handler.ts";
 
-/** Responds to a request that nothing else serves; `undefined`: it does not serve the request either. */
+/** Responds to a request that nothing else serves. Returns `undefined` if it cannot serve the request either. */
 export type LastResort = () => Promise<BareAnswer | undefined>;
 
-/** A key survives the copies that wrappers make of a request. */
-const OFFERED = Symbol("muon.lastResorts");
+/**
+ * The key under which a request carries its list of last resorts. Unlike an entry in a `WeakMap`, a property survives
+ * the copies that wrappers make of a request.
+ */
+const LAST_RESORTS = Symbol("muon.lastResorts");
 
-type Collecting = Unrouted & { readonly [OFFERED]?: LastResort[] };
+type RequestWithLastResorts = Unrouted & { readonly [LAST_RESORTS]?: LastResort[] };
 
-/** Returns a request whose handlers add their last resorts to a list. */
-export function collectingLastResorts(asked: Unrouted, offered: LastResort[]): Collecting {
-  return Object.assign(asked, { [OFFERED]: offered });
+/** Attaches to a request the list to which its handlers add their last resorts. */
+export function collectingLastResorts(request: Unrouted, lastResorts: LastResort[]): RequestWithLastResorts {
+  return Object.assign(request, { [LAST_RESORTS]: lastResorts });
 }
 
-/** Offers the door a last resort for a request. */
-export function offerLastResort(asked: Collecting, respond: LastResort): void {
-  asked[OFFERED]?.push(respond);
+/** Registers a fallback response, which the entry point uses if nothing else serves the request. */
+export function offerLastResort(request: RequestWithLastResorts, respond: LastResort): void {
+  request[LAST_RESORTS]?.push(respond);
 }
 
-/** Returns the response that replaces a 404 or a 405; `undefined` if the answer stays. */
+/** Returns the first last resort that replaces a 404 or a 405; `undefined` if the response stays. */
 export async function lastResortFor(
-  answer: ProxyAnswer,
-  offered: readonly LastResort[],
+  response: ProxyAnswer,
+  lastResorts: readonly LastResort[],
 ): Promise<BareAnswer | undefined> {
-  if (answer.status !== 404 && answer.status !== 405) return undefined;
-  for (const respond of offered) {
-    const found = await respond();
-    if (found === undefined) continue;
-    if (answer.body instanceof ReadableStream) answer.body.cancel().catch(() => {});
-    return found;
+  if (response.status !== 404 && response.status !== 405) return undefined;
+  for (const respond of lastResorts) {
+    const fallback = await respond();
+    if (fallback === undefined) continue;
+    if (response.body instanceof ReadableStream) response.body.cancel().catch(() => {});
+    return fallback;
   }
   return undefined;
 }

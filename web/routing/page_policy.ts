@@ -1,5 +1,5 @@
 /**
- * The headers that keep a page to its own files, and other pages away from it.
+ * The security headers that let a page load only its own files, and stop other pages from embedding it.
  *
  * @module
  */
@@ -8,8 +8,8 @@ import type { BareAnswer } from "../../runtime/system/host.ts";
 import { withDefaults } from "./default_headers.ts";
 
 /**
- * Headers of every response that has none of its own by that name: a page runs only its own files, and no other page can
- * show it in a frame or read what it loads.
+ * The default security headers of a page: it runs only its own files, and no other page can show it in a frame or read
+ * what it loads. A response's own header of the same name takes precedence.
  */
 export const PAGE_HEADERS: Readonly<Record<string, string>> = {
   "content-security-policy":
@@ -21,26 +21,27 @@ export const PAGE_HEADERS: Readonly<Record<string, string>> = {
   "x-content-type-options": "nosniff",
 };
 
-/** Headers of a response that browsers do not show as a page. */
+/** The default security headers of a response that browsers do not show as a page. */
 const DATA_HEADERS: Readonly<Record<string, string>> = {
   "cross-origin-resource-policy": "same-origin",
   "x-content-type-options": "nosniff",
 };
 
-/** Returns the headers for a response. What is no page needs fewer headers. */
+/** Returns the security headers for a response. A response that is not a page needs fewer headers. */
 export function pagePolicyOf({ headers }: BareAnswer): BareAnswer["headers"] {
-  // Scripts also run in XML, such as SVG.
+  // Treat XML as a page, because scripts also run in XML, such as SVG.
   return /html|xml/i.test(headers["content-type"] ?? "") ? PAGE_HEADERS : DATA_HEADERS;
 }
 
-/** Adds these headers to a response that lacks them. */
-export function withPagePolicy<T extends BareAnswer>(answer: T, changed?: BareAnswer["headers"]): T {
-  return { ...answer, headers: { ...pagePolicyOf(answer), ...changed, ...answer.headers } };
+/** Adds the security headers that a response lacks. */
+export function withPagePolicy<T extends BareAnswer>(response: T, overrides?: BareAnswer["headers"]): T {
+  return { ...response, headers: { ...pagePolicyOf(response), ...overrides, ...response.headers } };
 }
 
-/** Adds the default headers of a site's download, which may be HTML that a user has uploaded. */
+/** Adds the default security headers to a site's download, which may be HTML that a user has uploaded. */
 export function withDownloadPolicy(file: BareAnswer): BareAnswer {
-  // The site has refused the pages that may not embed the file. Without a referrer, a form would have no `Origin`.
-  const changed = { "cross-origin-resource-policy": "cross-origin", "referrer-policy": "same-origin" };
-  return withDefaults(file, { ...pagePolicyOf(file), ...changed });
+  // Allow embedding, because the site has already refused the pages that may not embed the file. Allow a same-origin
+  // referrer, because without it a form would send no `Origin`.
+  const overrides = { "cross-origin-resource-policy": "cross-origin", "referrer-policy": "same-origin" };
+  return withDefaults(file, { ...pagePolicyOf(file), ...overrides });
 }

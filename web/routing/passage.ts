@@ -1,24 +1,30 @@
 /**
- * The two requests of one passage through a site: the one that the middleware gets, and the one that the door gets.
+ * Lets the middleware of a site see a request in another form than the entry point gets.
  *
  * @module
  */
 
 import type { BareRequest, ProxyAnswer } from "../../runtime/system/host.ts";
 
-/** The way of a request that the middleware sees in another form than the door. */
+/** A middleware view: the request that the middleware sees, with the conversions to and from the entry point. */
 export interface Passage {
   /** The request that the middleware gets. */
   readonly shown: Request;
-  /** Returns the request for the door, from the request that the middleware passes on. */
+  /** Converts the request that the middleware passes on into the request for the entry point. */
   forDoor(passed: Request): BareRequest | Promise<BareRequest>;
-  /** Returns the response for the middleware, from that of the door. @default {it is the same} */
-  readonly fromDoor?: (answer: ProxyAnswer) => ProxyAnswer;
-  /** Whether a request that a middleware makes is a copy of the shown request. @default {only that request itself is} */
+  /** Converts the entry point's response into the response for the middleware. @default {it is the same} */
+  readonly fromDoor?: (response: ProxyAnswer) => ProxyAnswer;
+  /**
+   * Returns whether a request that a middleware makes is a copy of the shown request.
+   * @default {only that request itself is}
+   */
   readonly isCopy?: (request: Request) => Promise<boolean>;
 }
 
-/** Returns the passage of a WebSocket, which the middleware sees with the HTTP method of its route. */
+/**
+ * Returns the middleware view of a WebSocket request. The middleware sees the HTTP method of the route instead of
+ * `GET`.
+ */
 export function socketPassage(
   request: Request,
   method: string,
@@ -31,7 +37,7 @@ export function socketPassage(
   };
 }
 
-/** What differs in the result of {@link rebuilt}. */
+/** The parts of a request that {@link rebuilt} replaces. */
 export interface Changes {
   readonly url?: string;
   readonly method?: string;
@@ -39,7 +45,7 @@ export interface Changes {
   readonly body?: Uint8Array | ReadableStream | null;
 }
 
-/** Returns a request with some changes, and with all else that its platform has told about it. */
+/** Copies a request with some changes. The copy keeps the additional data that the platform has attached to the request. */
 export function rebuilt(request: Request, { url = request.url, ...changes }: Changes): Request {
   const { method, headers, signal, redirect, cf } = request as Request & { readonly cf?: unknown };
   const body = changes.body !== undefined || method === "GET" || method === "HEAD" ? null : request.body;
@@ -47,16 +53,16 @@ export function rebuilt(request: Request, { url = request.url, ...changes }: Cha
     url,
     { method, headers, signal, redirect, cf, body, duplex: "half", ...changes } as RequestInit,
   );
-  // workerd takes `cf` as an option. Other servers add their facts as properties.
-  for (const [name, fact] of Object.entries(request)) {
-    if (!(name in copy)) Object.assign(copy, { [name]: fact });
+  // Copy the properties that other servers attach to a request. workerd's `cf` is passed as an option above.
+  for (const [name, value] of Object.entries(request)) {
+    if (!(name in copy)) Object.assign(copy, { [name]: value });
   }
   return copy;
 }
 
 /** Returns a copy of headers without those that describe the body. */
-export function withoutBodyHeaders(all: Headers): Headers {
-  const headers = new Headers(all);
+export function withoutBodyHeaders(original: Headers): Headers {
+  const headers = new Headers(original);
   for (const name of ["content-type", "content-length", "content-encoding", "transfer-encoding"]) {
     headers.delete(name);
   }

@@ -6,12 +6,12 @@
 
 import { type GatewayHandler, pathsOfHandler, withPaths } from "./handler.ts";
 
-/** Returns a path, which may have a query, below a prefix. As in Hono, `/` becomes the prefix itself. */
+/** Prepends a prefix to a path, which may have a query. As in Hono, `/` becomes the prefix itself. */
 export function withPrefix(prefix: string, path: string): string {
   return prefix === "" ? path : prefix + path.replace(/^\/(?=\?|$)/, "");
 }
 
-/** Returns the path that {@link withPrefix} has moved; `undefined` if a path is not below the prefix. */
+/** Reverses {@link withPrefix}. Returns `undefined` if the path is not below the prefix. */
 export function withoutPrefix(prefix: string, path: string): string | undefined {
   if (prefix === "") return path;
   if (path === prefix) return "/";

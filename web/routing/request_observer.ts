@@ -1,5 +1,5 @@
 /**
- * Lets statistics and tracing see each request of a server, those that it refuses too.
+ * Lets statistics and tracing observe each request of a server, including the requests that it refuses.
  *
  * @module
  */
@@ -20,27 +20,27 @@ export interface ObservedRequest {
   readonly route: string | undefined;
 }
 
-/** Runs around a request, until the headers of its response. */
+/** Wraps the handling of a request, until the headers of its response are ready. */
 export type RequestObserver = <A extends { readonly status: number }>(
-  seen: ObservedRequest,
+  observedRequest: ObservedRequest,
   respond: () => A | Promise<A>,
 ) => Promise<A>;
 
-/** Returns a protocol that does the same within an observer. */
+/** Wraps a protocol so that each of its requests is handled inside the observer. */
 export function observed(protocol: Protocol, observer: RequestObserver, routeOf: RouteOf): Protocol {
-  const around = <Q extends BareRequest, R extends unknown[], A extends { readonly status: number }>(
+  const wrap = <Q extends BareRequest, R extends unknown[], A extends { readonly status: number }>(
     respond: (request: Q, ...rest: R) => A | Promise<A>,
   ) =>
   (request: Q, ...rest: R): Promise<A> => {
     const path = (request.path ?? pathOfUrl(request.url)).split("?", 1)[0]!;
-    const seen = { request, path, route: routeOf(request.method, path) };
-    return observer(seen, () => respond.call(protocol, request, ...rest));
+    const observedRequest = { request, path, route: routeOf(request.method, path) };
+    return observer(observedRequest, () => respond.call(protocol, request, ...rest));
   };
   const { fetch, answer, upgrade } = protocol;
   return {
     ...protocol,
-    ...(fetch && { fetch: around(fetch) }),
-    ...(answer && { answer: around(answer) }),
-    ...(upgrade && { upgrade: around(upgrade) }),
+    ...(fetch && { fetch: wrap(fetch) }),
+    ...(answer && { answer: wrap(answer) }),
+    ...(upgrade && { upgrade: wrap(upgrade) }),
   };
 }

@@ -15,27 +15,27 @@ import { schemaOf } from "./value_schema.ts";
 
 /** A method that the gateway serves. */
 export interface ExposedMethod extends RestTarget {
-  /** Its name on a typed client: `get`. */
+  /** The method's name on a typed client, such as `get`. */
   readonly member: string;
-  /** The record of the latest version that has it. */
+  /** The record of the latest service version that has the method. */
   readonly record: ServiceRecord;
-  /** Its own record. */
+  /** The method's own endpoint record. */
   readonly method: EndpointRecord;
-  /** Its route; `undefined`: it is called as `POST /shop.orders/get`. */
+  /** The method's route. If it is `undefined`, the method is called by name, as in `POST /shop.orders/get`. */
   readonly route: HttpRoute | undefined;
-  /** Whether it sends a stream. */
+  /** Whether the method returns a stream. */
   readonly streams: boolean;
-  /** Whether it changes nothing, so that it can be called with `GET`. */
+  /** Whether the method changes nothing, so that it can be called with `GET`. */
   readonly readOnly: boolean;
   /** The only node that may get the call. @default {the selector picks one} */
   readonly node?: Node;
   /** The same method in each version that has it, the latest last. @default {only this one} */
   readonly versions?: readonly ExposedMethod[];
-  /** Lead the call to some of these versions. @default {all can take it} */
+  /** Weights that direct the call to some of the versions. @default {all can take it} */
   readonly weights?: readonly Weight[];
   /** Checks the caller of one call again while its stream is open. @default {everyone may call} */
   readonly recheck?: Recheck | undefined;
-  /** Whether its service has left the registry. @default {false} */
+  /** Whether the method's service has left the registry. @default {false} */
   readonly away?: boolean;
   input: Schema;
   download?: Schema | undefined;
@@ -45,15 +45,15 @@ export interface ExposedMethod extends RestTarget {
 export interface RouteConflict {
   /** The route: `GET /users/:id`. */
   readonly http: string;
-  /** The method that serves it. */
+  /** The method that serves the route. */
   readonly first: ExposedMethod;
   /** The method that cannot be reached. */
   readonly second: ExposedMethod;
 }
 
-/** What is exposed at one time. */
+/** A snapshot of the exposed methods and their routes. */
 export class Routes {
-  /** All exposed methods of the services that run. */
+  /** All exposed methods of the running services. */
   readonly methods: readonly ExposedMethod[];
   /** Routes that more than one service declares. */
   readonly conflicts: readonly RouteConflict[];
@@ -62,8 +62,9 @@ export class Routes {
 
   /**
    * @param catalog The services.
-   * @param how `before`: what was exposed until now. Of two methods with the same route, the one that had it keeps it.
-   * `away`: the last records of services that have left. Their methods are still found, unless another has the route.
+   * @param how `before` is the previous snapshot: of two methods with the same route, the one that had the route before
+   *   keeps it. `away` has the last records of services that have left. Their methods are still found, unless another
+   *   method has the route.
    */
   constructor(
     catalog: { readonly records: readonly ServiceRecord[] },
@@ -75,7 +76,7 @@ export class Routes {
   ) {
     const versions = new Map<string, ExposedMethod[]>();
     for (const record of catalog.records) {
-      for (const method of allowedIn(record, exposure)) {
+      for (const method of exposedEndpointsOf(record, exposure)) {
         // The records of a service are sorted by version, and the latest one wins.
         const key = keyOf(record.name, method.name);
         if (!versions.has(key)) versions.set(key, []);
@@ -84,12 +85,14 @@ export class Routes {
     }
     const methods = this.methods = [...this.#byName.values()];
     for (const method of methods) this.#byName.set(keyOf(method.service, method.member), method);
-    const had = ({ service, endpoint }: ExposedMethod, { method, path }: HttpRoute) => {
+    const heldRouteBefore = ({ service, endpoint }: ExposedMethod, { method, path }: HttpRoute) => {
       const holder = before?.match(method, path)?.target;
       return holder?.service === service && holder.endpoint === endpoint;
     };
     const routed = methods.flatMap((target) =>
-      target.route === undefined ? [] : [{ route: target.route, target, held: had(target, target.route) }]
+      target.route === undefined
+        ? []
+        : [{ route: target.route, target, held: heldRouteBefore(target, target.route) }]
     );
     routed.sort((a, b) => Number(b.held) - Number(a.held));
     const served = new Map<string, ExposedMethod>();
@@ -99,35 +102,38 @@ export class Routes {
       if (first === undefined) served.set(key, second);
       return first === undefined ? [] : [{ http: `${route.method} ${route.path}`, first, second }];
     });
-    // A route that a deployment changes is served as long as a version with it runs.
-    const earlier = methods.flatMap(({ versions = [] }) => versions.toReversed().slice(1));
-    const absent = away.flatMap((record) =>
-      allowedIn(record, exposure).map((method): ExposedMethod => ({ ...exposed(record, method), away: true }))
+    // If a deployment changes a route, keep serving the old route as long as a version with it runs.
+    const olderVersions = methods.flatMap(({ versions = [] }) => versions.toReversed().slice(1));
+    const missingMethods = away.flatMap((record) =>
+      exposedEndpointsOf(record, exposure).map((method): ExposedMethod => ({
+        ...exposed(record, method),
+        away: true,
+      }))
     );
-    for (const method of absent) {
+    for (const method of missingMethods) {
       this.#byName.set(keyOf(method.service, method.endpoint), method);
       this.#byName.set(keyOf(method.service, method.member), method);
     }
-    const fallbacks = [...earlier, ...absent].flatMap((target) =>
+    const fallbacks = [...olderVersions, ...missingMethods].flatMap((target) =>
       target.route === undefined ? [] : [{ route: target.route, target }]
     );
-    // Of the routes that match the same requests, the table keeps the first.
+    // The fallbacks come last, because the table keeps the first of the routes that match the same requests.
     this.#table = new RouteTable([...routed, ...fallbacks]);
   }
 
-  /** Finds what serves a declared route. */
+  /** Finds the method whose declared route matches an HTTP method and a path. */
   match(method: string, path: string): RouteMatch<ExposedMethod> | undefined {
     return this.#table.match(method, path);
   }
 
-  /** Finds the method whose name is a path: `/shop.orders/get`. */
+  /** Finds the method that a path names, as in `/shop.orders/get`. */
   named(path: string): ExposedMethod | undefined {
     const [, service = "", member = ""] = path.split("/");
     const method = this.find(service, member);
     return method !== undefined && namePathOf(method) === path ? method : undefined;
   }
 
-  /** The HTTP methods of a declared path. */
+  /** Returns the HTTP methods for which a path has a declared route. */
   methodsOf(path: string): readonly string[] {
     return this.#table.methodsOf(path);
   }
@@ -148,8 +154,8 @@ export function takesStream({ method: { metadata: { kind } } }: ExposedMethod): 
   return kind === "client" || kind === "bidi";
 }
 
-function allowedIn(record: ServiceRecord, exposure: Exposure): readonly EndpointRecord[] {
-  // Go Micro's package `web` registers its paths as endpoints.
+function exposedEndpointsOf(record: ServiceRecord, exposure: Exposure): readonly EndpointRecord[] {
+  // Skip names that begin with a slash, because Go Micro's package `web` registers its paths as endpoints.
   return record.endpoints.filter((method) => !method.name.startsWith("/") && exposure.allows(record, method));
 }
 
@@ -157,7 +163,10 @@ function keyOf(service: string, method: string): string {
   return `${service} ${method}`;
 }
 
-/** Describes a method of a record for {@link RestServer}, and adds it to its `versions`. */
+/**
+ * Creates the {@link ExposedMethod} for an endpoint of a record, as {@link RestServer} needs it, and appends it to
+ * `versions`.
+ */
 export function exposed(
   record: ServiceRecord,
   method: EndpointRecord,
@@ -181,7 +190,7 @@ export function exposed(
   return versions.at(-1)!;
 }
 
-/** A record may come from any program. */
+/** Parses a route. An invalid route is ignored, because a record may come from any program. */
 function routeOf(http: string | undefined): HttpRoute | undefined {
   if (http === undefined) return undefined;
   try {

@@ -7,7 +7,7 @@
 import type { ValueRecord } from "../../plugin.ts";
 import type { Schema } from "../../runtime/model/schema/json_shape.ts";
 
-const TYPES: readonly (readonly [RegExp, string])[] = [
+const GO_TO_JSON_TYPES: readonly (readonly [RegExp, string])[] = [
   [/^u?int\d*$/, "integer"],
   [/^float\d*$/, "number"],
   [/^bool$/, "boolean"],
@@ -21,8 +21,8 @@ export function schemaOf(value: ValueRecord | null): Schema {
   // Go writes bytes as base64.
   if (type === "[]uint8") return { type: "string", contentEncoding: "base64" };
   if (type.startsWith("[]")) return { type: "array", items: schemaOf({ ...value, type: type.slice(2) }) };
-  const known = TYPES.find(([pattern]) => pattern.test(type))?.[1];
-  if (known !== undefined) return { type: known };
+  const jsonType = GO_TO_JSON_TYPES.find(([pattern]) => pattern.test(type))?.[1];
+  if (jsonType !== undefined) return { type: jsonType };
   if (values === null) return type === "object" || type.startsWith("map[") ? { type: "object" } : {};
   return {
     type: "object",
