@@ -1,5 +1,5 @@
 /**
- * Tells the middleware of a site who has sent a request.
+ * Gives the middleware of a site the address of a request's client.
  *
  * @module
  */
@@ -7,23 +7,23 @@
 import type { Peer } from "../../runtime/system/host.ts";
 import { ipOf } from "../access/client_address.ts";
 
-/** The client of a request, in the form of Hono's helper `getConnInfo`. */
+/** The client of a request, in the format of Hono's helper `getConnInfo`. */
 export interface ConnInfo {
-  /** The client. It has no members if the platform does not tell its address. */
+  /** The client. The object is empty if the platform does not report the client's address. */
   remote: {
-    /** Its IP address. */
+    /** The client's IP address. */
     address?: string;
-    /** The version of that address. */
+    /** The IP version of the address. */
     addressType?: "IPv4" | "IPv6";
   };
 }
 
-/** The key in `c.env` of the client's address behind trusted proxies. */
-const CLIENT = Symbol.for("muon.web.client");
+/** The key in `c.env` of the client's address. Behind trusted proxies, this is the address that they report. */
+const CLIENT_ADDRESS_KEY = Symbol.for("muon.web.client");
 
 /**
- * Returns the client of a request to a site, on every runtime and at every door. With `trustedProxies`, that is the client
- * which the outermost proxy has seen.
+ * Returns the client of a request to a site, on every runtime and at every entry point. With `trustedProxies`, that is
+ * the client which the outermost proxy has seen.
  *
  * @example
  * ```ts
@@ -31,28 +31,31 @@ const CLIENT = Symbol.for("muon.web.client");
  * ```
  */
 export function getConnInfo(context: { readonly env: unknown }): ConnInfo {
-  const env = context.env as { readonly [CLIENT]?: string; readonly peer?: Peer } | undefined;
-  const address = ipOf(env?.[CLIENT] ?? "") ?? ipOf(env?.peer?.address ?? "");
+  const env = context.env as { readonly [CLIENT_ADDRESS_KEY]?: string; readonly peer?: Peer } | undefined;
+  const address = ipOf(env?.[CLIENT_ADDRESS_KEY] ?? "") ?? ipOf(env?.peer?.address ?? "");
   return { remote: address === undefined ? {} : { address, addressType: familyOf(address) } };
 }
 
-/** Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is what trusted proxies report. */
+/**
+ * Returns the `c.env` of a request, with the values for {@link getConnInfo}. `forwarded` is the client address that
+ * trusted proxies report.
+ */
 export function siteBindings(
   peer: Peer,
   stopping: AbortSignal,
   forwarded: string | undefined,
 ): Record<string | symbol, unknown> {
-  return { peer, stopping, [CLIENT]: forwarded ?? peer.address };
+  return { peer, stopping, [CLIENT_ADDRESS_KEY]: forwarded ?? peer.address };
 }
 
 /**
- * Returns the values of `c.env` for Hono's helpers `getConnInfo` of Bun and Deno, where the runtime does not give them. Those
- * helpers report the connection, as they do without muon.
+ * Returns the values of `c.env` that Hono's own `getConnInfo` helpers for Bun and Deno read, for servers on which the
+ * runtime does not provide them. Those helpers report the address of the connection, as they do without muon.
  */
 export function connectionBindings(peer: Peer): object {
   const address = ipOf(peer.address);
-  const digits = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(peer.address)?.[1];
-  const port = digits === undefined ? undefined : Number(digits);
+  const portText = /^(?:\[.*\]|[^:]*):(\d+)$/.exec(peer.address)?.[1];
+  const port = portText === undefined ? undefined : Number(portText);
   return {
     remoteAddr: { transport: "tcp", hostname: address, port },
     requestIP: () => address === undefined ? null : { address, family: familyOf(address), port },

@@ -11,33 +11,40 @@ import type { SiteArrival } from "./last_handler.ts";
 
 /** Options of {@link counting}. */
 export interface CountingOptions<R> {
-  /** `undefined`: nothing is counted. */
+  /** The counters of the site. If it is `undefined`, nothing is counted. */
   readonly stats: SiteStats | undefined;
-  /** Whether a request is a load balancer's probe. Probes would hide the failures of a site with few visitors. */
-  readonly isProbe: (request: BareRequest, arrival: SiteArrival) => boolean;
+  /**
+   * Whether a request is a load balancer's probe. Probes are not counted, because they would hide the failures of a
+   * site with few visitors.
+   */
+  readonly isProbe: (request: BareRequest, requestContext: SiteArrival) => boolean;
   readonly statusOf: (result: Awaited<R>) => number;
 }
 
-/** Returns a function that also counts each response. It returns the result of `respond` itself, and so no later. */
+/**
+ * Wraps `respond` so that each response is counted. The wrapper returns the original result of `respond`, so counting
+ * adds no delay.
+ */
 export function counting<R>(
-  respond: (request: BareRequest, arrival: SiteArrival) => R,
+  respond: (request: BareRequest, requestContext: SiteArrival) => R,
   { stats, isProbe, statusOf }: CountingOptions<R>,
-): (request: BareRequest, arrival: SiteArrival) => R {
+): (request: BareRequest, requestContext: SiteArrival) => R {
   if (stats === undefined) return respond;
-  return (request, arrival) => {
-    if (isProbe(request, arrival)) return respond(request, arrival);
-    let ofMethod: Answer | undefined;
+  return (request, requestContext) => {
+    if (isProbe(request, requestContext)) return respond(request, requestContext);
+    let methodResponse: Answer | undefined;
     const count = (status: number): void => {
-      if (ofMethod === undefined) return stats.addOwn(status);
+      if (methodResponse === undefined) return stats.addOwn(status);
       if (!isServerFailure(status)) return stats.addOfMethod();
-      // A middleware may fail after its method has succeeded.
-      Promise.resolve(ofMethod).then(
-        (answer) => isServerFailure(answer.status) ? stats.addOfMethod() : stats.addOwn(status),
+      // Count the failure for the method only if the method's own response has failed, because a middleware may fail
+      // after the method has succeeded.
+      Promise.resolve(methodResponse).then(
+        (response) => isServerFailure(response.status) ? stats.addOfMethod() : stats.addOwn(status),
         () => stats.addOwn(status),
       );
     };
-    const result = respond(request, { ...arrival, onCall: (answer) => ofMethod = answer });
-    Promise.resolve(result).then((final) => count(statusOf(final)), () => count(500));
+    const result = respond(request, { ...requestContext, onCall: (response) => methodResponse = response });
+    Promise.resolve(result).then((settled) => count(statusOf(settled)), () => count(500));
     return result;
   };
 }

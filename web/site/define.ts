@@ -1,5 +1,5 @@
 /**
- * Creates the value `web`, which opens its own door at a public port and on the edge.
+ * Creates the value of the option `web`. The value creates its own entry point at a public port and on the edge.
  *
  * @module
  */
@@ -29,16 +29,20 @@ import { localBackend } from "./local_backend.ts";
 import { checkWebOptions, WEB_TIMEOUT, type WebOptions } from "./options.ts";
 import { Site } from "./site.ts";
 
-const SETTINGS = new WeakMap<Web, WebOptions>();
-
-/** Without proxies and a rate, every request passes in the same way, and `ctx.peer` has the client's address. */
-const DIRECT: Passed = { address: "", without: PROXY_HEADERS, added: {} };
+const OPTIONS_BY_WEB = new WeakMap<Web, WebOptions>();
 
 /**
- * Defines a site: its names, its Hono application, and what it serves beside the routes of methods. `run`, `edge` and
- * `createGateway` take the result as their option `web`. `muon api` and `muon dev` load it with `--api_web FILE`.
+ * The admission result for a site without trusted proxies and without a rate limit. It is the same for all requests,
+ * and `ctx.peer` already has the client's address.
+ */
+const DIRECT_ADMISSION: Passed = { address: "", without: PROXY_HEADERS, added: {} };
+
+/**
+ * Defines a site: its host names, its Hono application, and what it serves in addition to the routes of methods. `run`,
+ * `edge` and `createGateway` take the result as their option `web`. `muon api` and `muon dev` load it with `--api_web
+ * FILE`.
  *
- * @throws {TypeError} If an option is unknown or wrong.
+ * @throws {TypeError} If an option is unknown or invalid.
  *
  * @example
  * ```ts
@@ -51,10 +55,11 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
   checkWebOptions(settings);
   if (settings.app !== undefined) addLastRoute(settings.app);
   const web = {} as Web;
-  // Not enumerable: `{ ...web, hosts }` must fail, and not ignore `hosts`.
-  Object.defineProperty(web, OPEN_DOOR, { value: openDoor.bind(undefined, settings) });
-  Object.defineProperty(web, "editionRows", { value: rowsOf(settings) });
-  SETTINGS.set(web, settings);
+  // Make the property non-enumerable, so that a copy such as `{ ...web, hosts }` is refused instead of silently
+  // ignoring `hosts`.
+  Object.defineProperty(web, OPEN_DOOR, { value: openEntryPoint.bind(undefined, settings) });
+  Object.defineProperty(web, "editionRows", { value: editionChangesOf(settings) });
+  OPTIONS_BY_WEB.set(web, settings);
   return web;
 }
 
@@ -65,14 +70,14 @@ export function defineWeb<C = Context>(options: WebOptions<C> = {}): Web {
  */
 export function settingsOf(web: Web): WebOptions {
   checkWeb(web);
-  const settings = SETTINGS.get(web);
+  const settings = OPTIONS_BY_WEB.get(web);
   if (settings !== undefined) return settings;
   throw new TypeError(
     "web comes from another copy of muon: run the project's own command, as with npx muon or deno task muon",
   );
 }
 
-/** Returns what the port of a site has to know about it. */
+/** Returns what a site requires from the server of its port. */
 export function needsOf({ app, server, websocket, bun, handlers = [] }: WebOptions): SiteNeeds {
   const hasProxy = handlers.some((handler) => TUNNELING.has(handler));
   return {
@@ -82,14 +87,18 @@ export function needsOf({ app, server, websocket, bun, handlers = [] }: WebOptio
   };
 }
 
-/** Returns the rows of the edition that the middleware of a site can notice. */
-function rowsOf({ app, trustedProxies, forwardedProto }: WebOptions): LeavesRows["editionRows"] {
+/** Returns the edition's changes of behavior that the middleware of a site can notice. */
+function editionChangesOf({ app, trustedProxies, forwardedProto }: WebOptions): LeavesRows["editionRows"] {
   if (app === undefined) return [];
-  const leavesScheme = trustedProxies && forwardedProto === undefined;
-  return ["sharedResponses", "errorsInContext", ...leavesScheme ? ["forwardedProto" as const] : []];
+  const usesDefaultForwardedProto = trustedProxies && forwardedProto === undefined;
+  return [
+    "sharedResponses",
+    "errorsInContext",
+    ...usesDefaultForwardedProto ? ["forwardedProto" as const] : [],
+  ];
 }
 
-function openDoor(
+function openEntryPoint(
   web: WebOptions,
   services: readonly ServiceDefinition[],
   options: SiteDoorOptions,
@@ -99,7 +108,7 @@ function openDoor(
   const limits = limitsOf(options.limits);
   const backend = localBackend(services, { ...options, limits, exposure: exposureOf(expose), timeout });
   const admission = rate === undefined && trustedProxies === 0
-    ? { admit: () => DIRECT }
+    ? { admit: () => DIRECT_ADMISSION }
     : new Admission({ rate, trustedProxies }, options.clock);
   const site = new Site({ ...web, forwardedProto }, {
     ...options,
@@ -130,15 +139,15 @@ function openDoor(
       site.fetch(request, withDestination(peer, request, request.url), connection),
     upgrade: async (request, peer) =>
       refuseUpgrade(request) ?? await site.answer(request, { peer, isUpgrade: true }),
-    async respond(request, arrival) {
-      const isUpgrade = arrival.upgrade !== undefined && wantsSocket(request);
+    async respond(request, edgeContext) {
+      const isUpgrade = edgeContext.upgrade !== undefined && wantsSocket(request);
       const { response, upgrade } = await site.respond(
         request,
-        isUpgrade ? { ...arrival, isUpgrade } : arrival,
+        isUpgrade ? { ...edgeContext, isUpgrade } : edgeContext,
       );
       if (upgrade?.opened === undefined) return response;
       const subprotocol = upgrade.headers["sec-websocket-protocol"] ?? "";
-      return arrival.upgrade!({
+      return edgeContext.upgrade!({
         subprotocol,
         maxMessage: limits.maxMessage,
         text: true,
@@ -149,7 +158,10 @@ function openDoor(
   };
 }
 
-/** A middleware may tell tenants apart by the host, so a cache must know it. Requests may share a connection's peer. */
+/**
+ * Returns a new peer that records the request's URL and host. A cache must know the host, because a middleware may
+ * distinguish tenants by it. The peer is copied because the requests of a connection may share it.
+ */
 function withDestination({ address, identity }: Peer, { headers }: BareRequest, url: string): Peer {
   return setDestination({ address, identity }, { url, host: headers.get("host") });
 }

@@ -1,5 +1,5 @@
 /**
- * Gives errors the form of a site's contract.
+ * Converts error responses to the format that a site has chosen.
  *
  * @module
  */
@@ -18,21 +18,24 @@ import type { DispatcherOptions } from "../dispatch/settings.ts";
 import { isFromTypedClient } from "../routing/by_name.ts";
 import type { ErrorResponse, WebOptions } from "./options.ts";
 
-/** Returns the step of a door that applies {@link WebOptions.errors}. If the hook fails, the client gets muon's form. */
+/**
+ * Returns the function with which an entry point applies the hook {@link WebOptions.errors}. If the hook fails, the
+ * client gets the error in muon's format.
+ */
 export function errorAnswerBy(
   hook: NonNullable<WebOptions["errors"]>,
   log: Logger,
 ): DispatcherOptions["errorAnswer"] {
-  return (answer, request) => {
-    if (isFromTypedClient(request)) return answer;
-    const error = answer.error!;
+  return (response, request) => {
+    if (isFromTypedClient(request)) return response;
+    const error = response.error!;
     const { method } = request;
     const path = pathOf(request);
     const { type, data } = declaredOf(error) ?? {};
     try {
-      const chosen = hook({
+      const hookResult = hook({
         status: error.status,
-        httpStatus: answer.status,
+        httpStatus: response.status,
         detail: redactForCaller(error.detail),
         type,
         data,
@@ -41,30 +44,32 @@ export function errorAnswerBy(
         path,
         header: (name) => request.headers.get(name.toLowerCase()) ?? undefined,
       });
-      if (chosen === undefined) return answer;
-      return method === "HEAD" ? headAnswer(answerOf(chosen, answer)) : answerOf(chosen, answer);
+      if (hookResult === undefined) return response;
+      return method === "HEAD"
+        ? headAnswer(applyHookResult(hookResult, response))
+        : applyHookResult(hookResult, response);
     } catch (thrown) {
       log.error("the function errors of web failed", { method, path, error: thrown });
-      return answer;
+      return response;
     }
   };
 }
 
-function answerOf(chosen: ErrorResponse, usual: BareAnswer): BareAnswer {
-  if (isPromise(chosen)) chosen.then(undefined, () => {});
-  if (isPromise(chosen) || chosen instanceof Response) {
+function applyHookResult(hookResult: ErrorResponse, defaultResponse: BareAnswer): BareAnswer {
+  if (isPromise(hookResult)) hookResult.then(undefined, () => {});
+  if (isPromise(hookResult) || hookResult instanceof Response) {
     throw new TypeError("It must return { status, body, headers }, and neither a promise nor a Response");
   }
-  const { status = usual.status, body } = chosen;
+  const { status = defaultResponse.status, body } = hookResult;
   if (!Number.isInteger(status) || status < 200 || status > 599) {
     throw new RangeError(`The status must be from 200 to 599: current value is ${status}`);
   }
-  const own = Object.fromEntries(new Headers(chosen.headers));
-  const answer = { ...usual, status, headers: { ...usual.headers, ...own } };
-  if (isBodiless(status)) return emptyAnswer(answer, status);
-  if (body === undefined) return answer;
+  const hookHeaders = Object.fromEntries(new Headers(hookResult.headers));
+  const response = { ...defaultResponse, status, headers: { ...defaultResponse.headers, ...hookHeaders } };
+  if (isBodiless(status)) return emptyAnswer(response, status);
+  if (body === undefined) return response;
   return {
-    ...answer,
-    body: typeof body === "string" && "content-type" in own ? body : JSON_CODEC.encode(body),
+    ...response,
+    body: typeof body === "string" && "content-type" in hookHeaders ? body : JSON_CODEC.encode(body),
   };
 }

@@ -7,25 +7,25 @@
 import type { ExecutionContext } from "hono";
 
 /**
- * Returns the context that Hono gets. It has all members of the platform's context, if there is one. It is not that
- * object itself, because programs pass `waitUntil` on without its object, which workerd's own function refuses.
+ * Returns the execution context that Hono gets. It has all members of the platform's context, if there is one. It is a
+ * wrapper because programs call `waitUntil` detached from its object, which workerd's own function refuses.
  */
 export function executionContextOf(
   waitUntil: ExecutionContext["waitUntil"],
-  ofPlatform: Partial<ExecutionContext> | undefined,
+  platformContext: Partial<ExecutionContext> | undefined,
 ): ExecutionContext {
-  if (ofPlatform === undefined) return { waitUntil, passThroughOnException(): void {}, props: {} };
-  const own: ExecutionContext = {
+  if (platformContext === undefined) return { waitUntil, passThroughOnException(): void {}, props: {} };
+  const overrides: ExecutionContext = {
     waitUntil,
-    passThroughOnException: () => ofPlatform.passThroughOnException?.(),
-    props: ofPlatform.props ?? {},
+    passThroughOnException: () => platformContext.passThroughOnException?.(),
+    props: platformContext.props ?? {},
   };
-  return new Proxy(own, {
+  return new Proxy(overrides, {
     get(_, name): unknown {
-      if (name in own) return Reflect.get(own, name);
-      const member: unknown = Reflect.get(ofPlatform, name);
-      return typeof member === "function" ? member.bind(ofPlatform) : member;
+      if (name in overrides) return Reflect.get(overrides, name);
+      const member: unknown = Reflect.get(platformContext, name);
+      return typeof member === "function" ? member.bind(platformContext) : member;
     },
-    has: (_, name) => name in own || name in ofPlatform,
+    has: (_, name) => name in overrides || name in platformContext,
   });
 }

@@ -1,6 +1,6 @@
 /**
- * The handler that follows the middleware of a site. One rule keeps guards safe: a method runs only if the middleware has seen a
- * request to that method's own route or name.
+ * The handler that runs after the middleware of a site. One rule keeps guards safe: a method runs only if the
+ * middleware has seen a request to that method's own route or name.
  *
  * @module
  */
@@ -32,13 +32,13 @@ import { type Passage, rebuilt, withoutBodyHeaders } from "../routing/passage.ts
 import { SharedBody } from "./shared_body.ts";
 import type { CallProgress } from "./typed_refusal.ts";
 
-/** What the handlers of all requests to a site share. */
+/** The settings that the {@link LastHandler} objects of all requests to a site share. */
 export interface HandlerSettings extends Omit<DispatchSettings, "hosts">, Pick<WebOptions, "metadata"> {
   readonly dispatcher: Dispatcher;
   readonly checkDownload: DownloadCheck;
 }
 
-/** What the code in front of a site knows about a request. */
+/** The context of a request: what the code in front of a site knows about it. */
 export interface SiteArrival extends ApiArrival {
   /** Keeps the isolate alive until a promise is settled. @default {that of the process} */
   readonly waitUntil?: (promise: Promise<unknown>) => void;
@@ -50,15 +50,15 @@ export interface SiteArrival extends ApiArrival {
   readonly isReady?: (() => boolean) | undefined;
 }
 
-/** One request to the application. */
+/** One request to the Hono application, with its context. */
 export interface AppRequest {
-  /** What the first middleware gets. */
+  /** The request that the first middleware gets. */
   readonly request: Request;
-  /** Set if that is not what the client has sent, as for a WebSocket. */
+  /** The middleware view, if `request` differs from what the client has sent, as for a WebSocket. */
   readonly passage: Passage | undefined;
   readonly arrival: SiteArrival;
   readonly routeAt: RouteFinder;
-  /** How far the typed client's call has come, if this request is that call. */
+  /** The progress of the typed client's call, if this request is such a call. */
   readonly call: CallProgress | undefined;
 }
 
@@ -71,16 +71,16 @@ export class LastHandler implements Dispatch {
   /** muon's response, once the request has passed all middleware. */
   answer: ProxyAnswer | undefined;
   finish: Dispatch["finish"];
-  /** That response as the middleware has got it, and what its body was made of. */
-  #made: { readonly response: Response; readonly body: ProxyAnswer["body"] } | undefined;
+  /** muon's response as it was handed to the middleware, and the body from which it was built. */
+  #sentToMiddleware: { readonly response: Response; readonly body: ProxyAnswer["body"] } | undefined;
   /** The method that has responded with a file. */
-  #download: ExposedMethod | undefined;
+  #downloadMethod: ExposedMethod | undefined;
   #body: SharedBody | undefined;
   readonly #site: HandlerSettings;
 
-  constructor(site: HandlerSettings, given: AppRequest) {
+  constructor(site: HandlerSettings, appRequest: AppRequest) {
     this.#site = site;
-    this.given = given;
+    this.given = appRequest;
   }
 
   /** Returns the route of a request's method, or its name if that method has no route. */
@@ -91,8 +91,8 @@ export class LastHandler implements Dispatch {
     if (match) {
       return { path: withPrefix(router.prefix, match.target.route!.path), parameters: match.parameters };
     }
-    const named = router.namedAt(path);
-    return named && named.route === undefined ? { path, parameters: {} } : undefined;
+    const namedMethod = router.namedAt(path);
+    return namedMethod && namedMethod.route === undefined ? { path, parameters: {} } : undefined;
   }
 
   begin({ req }: Context, hasOwnRoute: () => boolean): MatchedRoute | undefined {
@@ -102,97 +102,123 @@ export class LastHandler implements Dispatch {
     if (
       !onlyReads(request) && this.given.passage === undefined && (route ?? router.namedAt(pathOf(request)))
     ) {
-      const within = { clock, limits: this.given.call === undefined ? limits : withRoomForBase64(limits) };
-      this.#body ??= new SharedBody(request, route === undefined || hasOwnRoute() ? undefined : within);
+      const bodyLimits = {
+        clock,
+        limits: this.given.call === undefined ? limits : withRoomForBase64(limits),
+      };
+      this.#body ??= new SharedBody(request, route === undefined || hasOwnRoute() ? undefined : bodyLimits);
       this.#body.attach(req);
     }
     return route;
   }
 
   readonly respond = async (context: Context): Promise<Response> => {
-    const { passage, arrival, routeAt, call } = this.given;
-    // A slow middleware may pass a call on after another has told the client that the method will not run.
+    const { passage: view, arrival: requestContext, routeAt, call } = this.given;
+    // Do not run a call that was already refused. A slow middleware may pass a call on after another middleware has
+    // responded that the method will not run.
     if (call?.stage === "refused") return context.body(null, 408);
     if (call !== undefined) call.stage = "at the door";
-    const passed = this.#body?.passedOn(context.req) ?? context.req.raw;
+    const passedRequest = this.#body?.passedOn(context.req) ?? context.req.raw;
     let isUnserved = false;
-    let called: ExposedMethod | undefined;
-    const request = passage?.forDoor(passed) ?? this.#readable(passed);
-    let answer = await this.#site.dispatcher.answer(isPromise(request) ? await request : request, {
-      peer: arrival.peer,
-      environment: arrival.environment,
-      anySpelling: arrival.anySpelling,
-      isUpgrade: arrival.isUpgrade === true,
+    let calledMethod: ExposedMethod | undefined;
+    const request = view?.forDoor(passedRequest) ?? this.#withReadableBody(passedRequest);
+    let dispatched = await this.#site.dispatcher.answer(isPromise(request) ? await request : request, {
+      peer: requestContext.peer,
+      environment: requestContext.environment,
+      anySpelling: requestContext.anySpelling,
+      isUpgrade: requestContext.isUpgrade === true,
       routeAt,
-      cors: corsOf(context, passed.headers.get("origin")),
+      cors: corsOf(context, passedRequest.headers.get("origin")),
       metadata: this.metadataOf(context),
-      hasPassed: (method) => this.#isFor(called = method, passed),
+      hasPassed: (method) => this.#isRequestForMethod(calledMethod = method, passedRequest),
       unserved() {
         isUnserved = true;
-        arrival.unserved?.();
+        requestContext.unserved?.();
       },
-      onCall: arrival.onCall,
+      onCall: requestContext.onCall,
     });
-    answer = passage?.fromDoor?.(answer) ?? answer;
-    if (answer.body instanceof ReadableStream) answer = { ...answer, body: this.streams.add(answer.body) };
-    this.answer = answer;
-    if (answer.error !== undefined) {
-      const showsAll = called !== undefined && applies("errorsInContext", editionIn(called.method.metadata));
-      if (showsAll || statusOf(answer.error) === 500) context.error = answer.error;
+    dispatched = view?.fromDoor?.(dispatched) ?? dispatched;
+    if (dispatched.body instanceof ReadableStream) {
+      dispatched = { ...dispatched, body: this.streams.add(dispatched.body) };
     }
-    const own = isUnserved ? await ownNotFound(context) : undefined;
-    if (own !== undefined) return own;
-    // A `Response` cannot have the status 101.
-    const shown = answer.status === 101 ? { ...answer, status: 204, body: null } : answer;
-    const response = respondWith(context, shown, { isDownload: called?.download !== undefined });
-    this.#made = { response, body: shown.body };
-    if (called?.download !== undefined && answer.error === undefined) this.#download = called;
+    this.answer = dispatched;
+    if (dispatched.error !== undefined) {
+      const exposesAllErrors = calledMethod !== undefined &&
+        applies("errorsInContext", editionIn(calledMethod.method.metadata));
+      if (exposesAllErrors || statusOf(dispatched.error) === 500) context.error = dispatched.error;
+    }
+    const notFoundResponse = isUnserved ? await ownNotFound(context) : undefined;
+    if (notFoundResponse !== undefined) return notFoundResponse;
+    // Show an upgrade as 204, because a `Response` cannot have the status 101.
+    const shownResponse = dispatched.status === 101 ? { ...dispatched, status: 204, body: null } : dispatched;
+    const response = respondWith(context, shownResponse, {
+      isDownload: calledMethod?.download !== undefined,
+    });
+    this.#sentToMiddleware = { response, body: shownResponse.body };
+    if (calledMethod?.download !== undefined && dispatched.error === undefined) {
+      this.#downloadMethod = calledMethod;
+    }
     return response;
   };
 
-  /** Returns the body of a response, if muon has made it whole, and no middleware has read or replaced it. */
+  /**
+   * Returns the body of a response if muon has created it as bytes or a string, and no middleware has read or replaced
+   * it.
+   */
   wholeBodyOf(response: Response): Uint8Array | string | undefined {
-    const body = response === this.#made?.response ? this.#made.body : null;
+    const body = response === this.#sentToMiddleware?.response ? this.#sentToMiddleware.body : null;
     return body === null || body instanceof ReadableStream || response.bodyUsed ? undefined : body;
   }
 
-  /** Takes the application's response, with which muon's streams end, and returns the final response. */
+  /** Turns the application's response into the final response. muon's streams end when that response ends. */
   end(response: Response): Response {
     this.#body?.close(this.answer !== undefined);
-    if (this.#download !== undefined) {
+    if (this.#downloadMethod !== undefined) {
       const ownPolicy = isDefault(this.answer!, POLICY) ? undefined : this.answer!.headers[POLICY];
-      this.#site.checkDownload(this.#download, { header: (name) => response.headers.get(name), ownPolicy });
+      this.#site.checkDownload(this.#downloadMethod, {
+        header: (name) => response.headers.get(name),
+        ownPolicy,
+      });
     }
-    return this.streams.until(this.#refusalOfBody(response) ?? response);
+    return this.streams.until(this.#bodyLimitResponse(response) ?? response);
   }
 
-  /** Ends a request for which the application has no response. */
+  /** Cleans up a request for which the application has produced no response. */
   abandon(): void {
     this.#body?.close(this.answer !== undefined);
     this.streams.end();
   }
 
-  /** A validator takes a failed read for malformed input, and `onError` may take it for a bug. */
-  #refusalOfBody(response: Response): Response | undefined {
+  /**
+   * Returns muon's error response if a middleware has tried to read a body that is too large or too slow. The
+   * application's response would mislead: a validator treats a failed read as malformed input, and `onError` may treat
+   * it as a bug.
+   */
+  #bodyLimitResponse(response: Response): Response | undefined {
     const error = this.#body?.exceeded;
     if (error === undefined || response.status === this.answer?.status) return undefined;
     const refusal = refuse({ body: response.body }, error);
-    const answer = this.answer = this.#site.errorAnswer?.(refusal, this.given.request) ?? refusal;
+    const dispatched = this.answer = this.#site.errorAnswer?.(refusal, this.given.request) ?? refusal;
     const headers = withoutBodyHeaders(response.headers);
-    for (const [name, value] of Object.entries(answer.headers)) headers.set(name, value);
-    return new Response(answer.body as BodyInit | null, { status: answer.status, headers });
+    for (const [name, value] of Object.entries(dispatched.headers)) headers.set(name, value);
+    return new Response(dispatched.body as BodyInit | null, { status: dispatched.status, headers });
   }
 
-  /** Returns a request with the body that the middleware has passed on. Other handlers than methods get a real `Request`. */
-  #readable(passed: Request): BareRequest {
+  /**
+   * Returns the request that the middleware has passed on, with a body that can still be read. Handlers other than
+   * methods get a real `Request`.
+   */
+  #withReadableBody(passedRequest: Request): BareRequest {
     const body = this.#body;
-    if (body === undefined) return passed;
-    const path = pathOf(passed);
-    if (this.#routeAt(passed, path) !== undefined) return new MethodRequest(passed, body);
-    const named = this.#site.router.namedAt(path);
-    if (named !== undefined && named.route === undefined) return new MethodRequest(passed, body);
-    if (!passed.bodyUsed || body.isLost) return passed;
-    return rebuilt(passed, { body: body.stream() });
+    if (body === undefined) return passedRequest;
+    const path = pathOf(passedRequest);
+    if (this.#routeAt(passedRequest, path) !== undefined) return new MethodRequest(passedRequest, body);
+    const namedMethod = this.#site.router.namedAt(path);
+    if (namedMethod !== undefined && namedMethod.route === undefined) {
+      return new MethodRequest(passedRequest, body);
+    }
+    if (!passedRequest.bodyUsed || body.isLost) return passedRequest;
+    return rebuilt(passedRequest, { body: body.stream() });
   }
 
   #routeAt({ method }: Request, path: string): ReturnType<RouteFinder> {
@@ -200,16 +226,17 @@ export class LastHandler implements Dispatch {
   }
 
   /** Whether a request is for the route of a method, or for its name if it has no route. */
-  #isFor(method: ExposedMethod, request: Request): boolean {
+  #isRequestForMethod(method: ExposedMethod, request: Request): boolean {
     const path = pathOf(request);
     if (method.route === undefined) return path === this.#site.router.prefix + namePathOf(method);
-    // Hono reads `/users/%6De` as `/users/me`, which may have other guards than `/users/:id`.
-    const seen = path.includes("%") ? path.replace(ESCAPED_ASCII, asHonoReads) : path;
-    const found = this.#routeAt(request, seen)?.target;
-    return found?.service === method.service && found.endpoint === method.endpoint;
+    // Decode the path as Hono does. Hono reads `/users/%6De` as `/users/me`, which may have other guards than
+    // `/users/:id`.
+    const honoPath = path.includes("%") ? path.replace(ESCAPED_ASCII, decodeLikeHono) : path;
+    const matchedMethod = this.#routeAt(request, honoPath)?.target;
+    return matchedMethod?.service === method.service && matchedMethod.endpoint === method.endpoint;
   }
 
-  /** Returns the values of the site's option `metadata`. */
+  /** Evaluates the functions in the site's option `metadata` for a request. */
   metadataOf(context: Context): ApiArrival["metadata"] {
     const { metadata } = this.#site;
     return metadata && Object.fromEntries(
@@ -224,7 +251,7 @@ export class LastHandler implements Dispatch {
   }
 }
 
-function asHonoReads(escape: string): string {
+function decodeLikeHono(escape: string): string {
   const character = decodeURIComponent(escape);
   return /[\w.~!'()-]/.test(character) ? character : escape;
 }

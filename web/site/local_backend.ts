@@ -1,5 +1,6 @@
 /**
- * The services of this process behind a site. Calls reach the server directly, and fail as they do behind a gateway.
+ * The backend for the services of this process behind a site. Calls reach the server directly, and their errors look
+ * the same as behind a gateway.
  *
  * @module
  */
@@ -28,13 +29,13 @@ export interface LocalBackendOptions extends Pick<LocalDoorOptions, "accept" | "
   readonly limits: Required<LocalDoorOptions["limits"]>;
   /** Which methods may be called. */
   readonly exposure: Exposure;
-  /** Timeout in ms for a method that has none, and sends no stream. */
+  /** The timeout in ms for a method that has no timeout of its own and returns no stream. */
   readonly timeout: number;
 }
 
 const JSON_TYPE = "application/json";
 /** The longest delay of a timer, in ms. */
-const LONGEST = 2 ** 31;
+const MAX_TIMER_DELAY = 2 ** 31;
 
 /** Creates the backend for the services of this process. */
 export function localBackend(services: readonly ServiceDefinition[], options: LocalBackendOptions): Backend {
@@ -52,14 +53,18 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
   const endpointOf = ({ record, endpoint }: ExposedMethod): EndpointDefinition =>
     definitions.get(record)!.endpoints.find(({ name }) => name === endpoint)!;
   const tagged = taggedJson(limits);
-  const taggedFor = (schema: AnySchema | undefined, { record }: ExposedMethod): Marshal =>
+  const taggedCodecFor = (schema: AnySchema | undefined, { record }: ExposedMethod): Marshal =>
     typeOf(schema)?.marshal(JSON_TYPE, tagged, onDroppedKey(definitions.get(record), log)) ?? tagged;
-  // Only for methods that are used: an isolate would otherwise convert every schema for its first request.
+  // Prepare a method only when it is used. Otherwise an edge isolate would convert every schema for its first request.
   const prepared = new Map<ExposedMethod["method"], ExposedMethod>();
   const settingsFor: NonNullable<Backend["settingsFor"]> = (target) => {
-    const typed = target.tagged ? endpointOf(target) : undefined;
-    const marshal = typed && joinMarshals(taggedFor(typed.input, target), taggedFor(typed.output, target));
-    return { marshal, shown: shownFor(target) };
+    const taggedEndpoint = target.tagged ? endpointOf(target) : undefined;
+    const marshal = taggedEndpoint &&
+      joinMarshals(
+        taggedCodecFor(taggedEndpoint.input, target),
+        taggedCodecFor(taggedEndpoint.output, target),
+      );
+    return { marshal, shown: createFailureFilter(target) };
   };
   return {
     routes,
@@ -70,20 +75,20 @@ export function localBackend(services: readonly ServiceDefinition[], options: Lo
         Promise.resolve({ ...describeService(definitions.get(record)!, { interceptors }), node: "" }),
     },
     choose(target) {
-      let found = prepared.get(target.method);
-      if (found === undefined) {
-        prepared.set(target.method, found = prepare(target, endpointOf(target), options));
+      let preparedMethod = prepared.get(target.method);
+      if (preparedMethod === undefined) {
+        prepared.set(target.method, preparedMethod = prepare(target, endpointOf(target), options));
       }
-      return found;
+      return preparedMethod;
     },
     settingsFor,
     accept,
     acceptSocket: (call) =>
       new Promise((resolve, reject) => {
         const { marshal } = settingsFor(call.target);
-        accept(incomingOf(call, marshal, (error, trailer = Metadata.EMPTY) => {
+        accept(incomingCallOf(call, marshal, (error, trailer = Metadata.EMPTY) => {
           if (error === undefined) resolve();
-          else reject(shownFor(call.target)({ error, trailer }, call).error);
+          else reject(createFailureFilter(call.target)({ error, trailer }, call).error);
         }));
       }),
   };
@@ -110,7 +115,7 @@ function prepare(
     ...target,
     input: jsonSchema(input, "input").schema,
     download: target.download && jsonSchema(output, "output").schema,
-    timeout: timeout < LONGEST ? Math.ceil(timeout) : undefined,
+    timeout: timeout < MAX_TIMER_DELAY ? Math.ceil(timeout) : undefined,
   };
 }
 
@@ -120,40 +125,44 @@ interface Failure {
   readonly trailer: Metadata;
 }
 
-function shownFor(
+function createFailureFilter(
   target: ExposedMethod,
 ): (failure: Failure, call: { readonly metadata: Metadata }) => Failure {
   return ({ error, trailer }, { metadata }) => {
-    const outside = errorForOutside(error, target.service, { isReply: true });
+    const visibleError = errorForOutside(error, target.service, { isReply: true });
     const progress = { trailer, id: error.id, answered: true, notProcessed: error.notProcessed };
     return {
-      error: target.tagged ? withProgress(outside, { target, metadata }, progress) : outside,
+      error: target.tagged ? withProgress(visibleError, { target, metadata }, progress) : visibleError,
       trailer: withoutInternal(trailer),
     };
   };
 }
 
-/** Returns a call over a WebSocket as the server takes it. The server calls `stop` when the caller's permission ends. */
-function incomingOf(
+/**
+ * Adapts a call over a WebSocket to the server's `IncomingCall`. The server calls `stop` when the caller's permission
+ * ends.
+ */
+function incomingCallOf(
   { target: { service, endpoint }, metadata, peer, input, signal, send }: SocketCall,
   marshal: Marshal | undefined,
-  ended: (error?: MuonError, trailer?: Metadata) => void,
+  onEnd: (error?: MuonError, trailer?: Metadata) => void,
 ): IncomingCall & { stop(error: MuonError): void } {
-  const handler = new AbortController();
+  const handlerAbort = new AbortController();
   let isOver = false;
   const end = (error?: MuonError, trailer?: Metadata): void => {
     isOver = true;
-    ended(error, trailer);
+    onEnd(error, trailer);
   };
   async function* messages(): AsyncGenerator<Uint8Array, void> {
     for await (const message of input instanceof Uint8Array ? [input] : input) {
       if (isOver) break;
       yield message;
     }
-    // The handler must not take an input that was cut off for a complete one.
-    handler.signal.throwIfAborted();
+    // Throw if the call was stopped, so that the handler does not mistake an input that was cut off for a complete
+    // input.
+    handlerAbort.signal.throwIfAborted();
   }
-  const call: ReturnType<typeof incomingOf> = {
+  const call: ReturnType<typeof incomingCallOf> = {
     head: { service, endpoint, metadata, contentType: JSON_TYPE, timeout: 0, idempotent: false },
     peer,
     marshal,
@@ -162,11 +171,11 @@ function incomingOf(
     hidesUnknownErrors: true,
     ownContext: true,
     deadline: undefined,
-    signal: handler.signal,
+    signal: handlerAbort.signal,
     get over(): boolean {
       return isOver;
     },
-    // The server reuses the bytes, and a socket may keep them.
+    // Copy the bytes, because the server reuses its buffer and a socket may keep them.
     send: (output) => output.length === 0 || isOver ? undefined : send(new Uint8Array(output)),
     reply(output) {
       void call.send(output);
@@ -178,7 +187,7 @@ function incomingOf(
       if (isOver) return;
       call.watcher?.ended(error.status, error.detail);
       end(error);
-      handler.abort(error);
+      handlerAbort.abort(error);
     },
   };
   signal.addEventListener("abort", () => call.stop(signal.reason), { once: true });

@@ -1,5 +1,5 @@
 /**
- * The request that the middleware has passed on, as a method's handler reads it.
+ * The request that the middleware has passed on, in the shape in which muon reads it for a method.
  *
  * @module
  */
@@ -8,7 +8,7 @@ import type { SharedRequest } from "../../runtime/rest/body.ts";
 import type { BareHeaders, BareSignal } from "../../runtime/system/host.ts";
 import type { SharedBody } from "./shared_body.ts";
 
-/** A request whose body comes from the read that the method shares with the middleware. */
+/** A request whose body is read once, and shared between the method and the middleware. */
 export class MethodRequest implements SharedRequest {
   readonly method: string;
   readonly url: string;

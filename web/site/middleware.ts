@@ -36,8 +36,11 @@ import { type Passage, socketPassage } from "../routing/passage.ts";
 import { AppRequests, isForwardedHttps, isWebRequest } from "./shown_request.ts";
 import { type CallProgress, corsFor, forTypedClient } from "./typed_refusal.ts";
 
-/** How long a request that begins during a stop has to pass the middleware before its `stopping` is aborted, in ms. */
-const LATE_ABORT = 250;
+/**
+ * The delay in ms after which `stopping` is aborted for a request that begins during a shutdown. It gives the request
+ * time to pass through the middleware.
+ */
+const LATE_ABORT_DELAY = 250;
 
 /** Options of {@link Middleware}. */
 export interface MiddlewareOptions
@@ -47,9 +50,12 @@ export interface MiddlewareOptions
     Pick<WebOptions, "trustedProxies" | "forwardedProto"> {
   readonly app: HonoApp;
   readonly log: Logger;
-  /** For `c.env.stopping`. @default {a signal that is never aborted} */
+  /** The signal that becomes `c.env.stopping`. @default {a signal that is never aborted} */
   readonly stopping?: AbortSignal | undefined;
-  /** Lets the stop of the process wait for work, which never rejects. On the edge, each request brings such a function. */
+  /**
+   * Makes the shutdown of the process wait for a promise, which must never reject. On the edge, each request brings its
+   * own function for this.
+   */
   readonly waitUntil: ((work: Promise<unknown>) => void) | undefined;
 }
 
@@ -57,11 +63,17 @@ export interface MiddlewareOptions
 export interface SiteResponse {
   readonly response: Response;
   readonly upgrade?: ProxyAnswer | undefined;
-  /** The body of the response, if the door has made it whole, and no middleware has read or replaced it. */
+  /**
+   * The body of the response, if the entry point has created it as bytes or a string, and no middleware has read or
+   * replaced it.
+   */
   readonly whole?: Uint8Array | string | undefined;
 }
 
-/** The key in `c.env` of a function that returns the {@link RouteRequest}. A log of `c.env` must not show its headers. */
+/**
+ * The key in `c.env` of a function that returns the {@link RouteRequest}. It is a function so that logging `c.env` does
+ * not show the request's headers.
+ */
 export const ROUTE_REQUEST: unique symbol = Symbol("muon.web.request");
 
 /** What `contextOf` needs to know about the client's request. */
@@ -70,11 +82,11 @@ export interface RouteRequest {
   readonly handler: LastHandler;
   readonly execution: ExecutionContext;
   hasResponded: boolean;
-  /** Gets the status of the application's response. */
+  /** Is called with the status of the application's response. */
   onResponse?: (status: number) => void;
 }
 
-/** Runs the Hono application of a site, whose last route is a door. */
+/** Runs the Hono application of a site, whose last route leads to muon's dispatcher. */
 export class Middleware {
   readonly #options: MiddlewareOptions;
   readonly #requests: AppRequests;
@@ -85,45 +97,61 @@ export class Middleware {
   }
 
   /**
-   * Responds to a request whose host is ours.
+   * Responds to a request whose host has already been checked.
    *
-   * @param sent The `Request` of another server, or what a port of muon has read.
+   * @param original The `Request` of another server, or the request that a port of muon has read.
    * @param routeAt Finds the route of this request.
    */
-  async respond(sent: BareRequest, arrival: SiteArrival, routeAt: RouteFinder): Promise<SiteResponse> {
+  async respond(
+    original: BareRequest,
+    requestContext: SiteArrival,
+    routeAt: RouteFinder,
+  ): Promise<SiteResponse> {
     const { app, router, log } = this.#options;
-    // A middleware may still change the HTTP method or the path of a call. The login check of a proxy only reads.
-    const tagged = !onlyReads(sent) && sent.headers.get(TYPED_CALL_HEADER) !== null ||
-      isFromTypedClient(sent);
-    // The application may serve the old path itself by now, and the client would never learn of the new one.
-    if (tagged && router.servesTypedCalls && isStale(sent, router)) {
-      const visit = { request: sent, path: pathOf(sent), headers: corsFor(sent) };
-      return { response: responseOf(refuseAstray(visit, router)) };
+    // Treat every writing request with the header as a typed call, because a middleware may still change its HTTP
+    // method or its path. A proxy's login check, which copies the header, only reads.
+    const isTypedCall = !onlyReads(original) && original.headers.get(TYPED_CALL_HEADER) !== null ||
+      isFromTypedClient(original);
+    // Refuse a stale route before the application runs. The application may meanwhile serve the old path itself, and
+    // the client would never learn the new path.
+    if (isTypedCall && router.servesTypedCalls && isStale(original, router)) {
+      const refusedRequest = { request: original, path: pathOf(original), headers: corsFor(original) };
+      return { response: responseOf(refuseAstray(refusedRequest, router)) };
     }
-    // Read now: Deno forgets the headers of a request that a route has upgraded.
-    const refusesOverSocket = arrival.isUpgrade && isRefusedOverSocket(sent, this.#options.cors);
-    const delivery = { isHttps: this.#isForwardedHttps(sent), isNative: arrival.connection !== undefined };
-    // The port responds itself to a method that no `Request` can have.
-    let request = isWebRequest(sent) ? undefined : this.#requests.of(sent, delivery);
-    let passage: Passage | undefined;
+    // Read the headers now, because Deno discards the headers of a request once a route has upgraded it.
+    const refusesOverSocket = requestContext.isUpgrade && isRefusedOverSocket(original, this.#options.cors);
+    const delivery = {
+      isHttps: this.#isForwardedHttps(original),
+      isNative: requestContext.connection !== undefined,
+    };
+    // Build the request outside of `try` if it comes from muon's port, because the port itself responds to an HTTP
+    // method that a `Request` cannot have.
+    let request = isWebRequest(original) ? undefined : this.#requests.of(original, delivery);
+    let view: Passage | undefined;
     try {
-      request ??= this.#requests.of(sent, delivery);
-      const pending = this.#passageOf(request, routeAt);
-      passage = isPromise(pending) ? await pending : pending;
+      request ??= this.#requests.of(original, delivery);
+      const pending = this.#middlewareViewOf(request, routeAt);
+      view = isPromise(pending) ? await pending : pending;
     } catch (error) {
-      return { response: responseOf(refuse(sent, error)) };
+      return { response: responseOf(refuse(original, error)) };
     }
-    request = passage?.shown ?? request;
-    const call: CallProgress | undefined = tagged ? { stage: "in middleware" } : undefined;
-    const handler = new LastHandler(this.#options, { request, passage, arrival, routeAt, call });
-    if (arrival.isUpgrade) handler.finish = arrival.connection?.afterUpgrade;
-    const execution = executionContextOf(arrival.waitUntil ?? this.#waitUntil, arrival.context);
-    const forRoutes: RouteRequest = { site: this.#options, handler, execution, hasResponded: false };
+    request = view?.shown ?? request;
+    const call: CallProgress | undefined = isTypedCall ? { stage: "in middleware" } : undefined;
+    const handler = new LastHandler(this.#options, {
+      request,
+      passage: view,
+      arrival: requestContext,
+      routeAt,
+      call,
+    });
+    if (requestContext.isUpgrade) handler.finish = requestContext.connection?.afterUpgrade;
+    const execution = executionContextOf(requestContext.waitUntil ?? this.#waitUntil, requestContext.context);
+    const routeRequestState: RouteRequest = { site: this.#options, handler, execution, hasResponded: false };
     let response: Response | undefined;
     try {
       response = handler.end(
         await runApp(app, request, {
-          bindings: this.#bindingsOf(request, arrival, forRoutes),
+          bindings: this.#bindingsOf(request, requestContext, routeRequestState),
           context: execution,
           log,
           dispatch: handler,
@@ -135,45 +163,52 @@ export class Middleware {
       handler.abandon();
       throw error;
     } finally {
-      forRoutes.hasResponded = true;
-      forRoutes.onResponse?.(response?.status ?? 500);
+      routeRequestState.hasResponded = true;
+      routeRequestState.onResponse?.(response?.status ?? 500);
     }
-    const { answer } = handler;
+    const { answer: muonResponse } = handler;
     if (refusesOverSocket && response.status >= 300) {
       const refused = await forTypedClient(response, pathOf(request), { stage: "in middleware" });
       const upgrade = refusalOverSocket(await refused.text());
       return { response: responseOf({ ...upgrade, status: 204 }), upgrade };
     }
-    if (call && response.status >= 300 && response.status !== 304 && response.status !== answer?.status) {
+    if (
+      call && response.status >= 300 && response.status !== 304 && response.status !== muonResponse?.status
+    ) {
       return { response: await forTypedClient(response, pathOf(request), call) };
     }
-    const upgrade = answer?.status === 101 && response.status === 204 ? answer : undefined;
+    const upgrade = muonResponse?.status === 101 && response.status === 204 ? muonResponse : undefined;
     return { response, upgrade, whole: handler.wholeBodyOf(response) };
   }
 
   #bindingsOf(
     request: Request,
     { peer, environment, connection }: SiteArrival,
-    forRoutes: RouteRequest,
+    routeRequestState: RouteRequest,
   ): object {
     const { trustedProxies = 0 } = this.#options;
     const stopping = this.#stoppingFor(connection);
     const bindings = siteBindings(peer, stopping, forwardedAddress(request.headers, trustedProxies));
-    // V8 creates a function that is assigned straight to a property in its old space, where it keeps the whole request alive.
-    const routeRequest = (): RouteRequest => forRoutes;
+    // Assign the function to a variable first. V8 allocates a function that is assigned directly to a property in its
+    // old space, where the function would keep the whole request alive.
+    const routeRequest = (): RouteRequest => routeRequestState;
     bindings[ROUTE_REQUEST] = routeRequest;
     if (connection === undefined) return Object.assign(bindings, connectionBindings(peer), environment);
     connection.addBindings(bindings, request);
     return bindings;
   }
 
-  /** Deno's port may stay open during a stop. A route that begins then and listens for the abort would never end. */
+  /**
+   * Returns the `stopping` signal for a request. A request that begins during a shutdown gets a signal that aborts a
+   * little later, because a route that listens for the abort would otherwise never end. This can happen because Deno's
+   * port may stay open during a shutdown.
+   */
   #stoppingFor(connection: NativeConnection | undefined): AbortSignal {
     const { clock, stopping = new AbortController().signal } = this.#options;
     if (connection === undefined || !stopping.aborted || clock.virtual) return stopping;
-    const late = new AbortController();
-    clock.after(LATE_ABORT, () => late.abort(stopping.reason));
-    return late.signal;
+    const delayedAbort = new AbortController();
+    clock.after(LATE_ABORT_DELAY, () => delayedAbort.abort(stopping.reason));
+    return delayedAbort.signal;
   }
 
   readonly #waitUntil = (work: Promise<unknown>): void => {
@@ -187,14 +222,15 @@ export class Middleware {
   #isForwardedHttps(request: BareRequest): boolean {
     const { router, trustedProxies = 0, forwardedProto } = this.#options;
     if (!forwardedProto || trustedProxies === 0) return false;
-    // Deno upgrades only the original request, which the application's own WebSockets therefore keep.
+    // Do not change the URL of the application's own WebSockets, because Deno can upgrade only the original request.
     if (wantsSocket(request) && !router.match(request)) return false;
     return isForwardedHttps(request, trustedProxies);
   }
 
-  #passageOf(request: Request, routeAt: RouteFinder): Passage | Promise<Passage> | undefined {
+  #middlewareViewOf(request: Request, routeAt: RouteFinder): Passage | Promise<Passage> | undefined {
     const { router, handlers } = this.#options;
-    // A cache in the middleware would keep the response for the typed client.
+    // Refuse a request that has the reserved parameter, because a cache in the middleware would store its response as
+    // the response for the typed client.
     const { url } = request;
     if ((url.includes(TYPED_CALL) || url.includes("%")) && new URL(url).searchParams.has(TYPED_CALL)) {
       throw refusal("invalid_argument", `the parameter ${TYPED_CALL} is reserved`);
@@ -208,22 +244,23 @@ export class Middleware {
   }
 
   /**
-   * Handles a request that the application makes with `c.env`. It has its own body, streams and response, unless it hands the
-   * client's call on: as a copy, or as a call by name or a WebSocket at another path.
+   * Handles a request that the application itself makes with `c.env`. Such a request has its own body, streams and
+   * response, unless it passes on the client's call: as a copy of the request, or as a call by name or a WebSocket at
+   * another path.
    */
   async #innerDispatch(request: Request, outer: LastHandler): Promise<Dispatch> {
     const { router } = this.#options;
-    const { arrival, call, passage } = outer.given;
-    if (request === outer.given.request || await passage?.isCopy?.(request)) return outer;
-    const isSocket = arrival.isUpgrade === true && request.headers.has("upgrade") &&
+    const { arrival: requestContext, call, passage: view } = outer.given;
+    if (request === outer.given.request || await view?.isCopy?.(request)) return outer;
+    const isSocket = requestContext.isUpgrade === true && request.headers.has("upgrade") &&
       router.streamAt(pathOf(request)) !== undefined;
-    const isHandedOn = isSocket || call !== undefined && this.#isTypedCall(request);
+    const isClientCall = isSocket || call !== undefined && this.#isTypedCall(request);
     const handler = new LastHandler(this.#options, {
       request,
       passage: isSocket ? socketPassage(request, request.method) : undefined,
-      arrival: { ...arrival, anySpelling: this.#hasSameGuards(pathOf(request)) },
+      arrival: { ...requestContext, anySpelling: this.#hasSameGuards(pathOf(request)) },
       routeAt: router.routeFinder(),
-      call: isHandedOn ? call : undefined,
+      call: isClientCall ? call : undefined,
     });
     handler.finish = async (pending): Promise<Response | undefined> => {
       let response: Response | undefined;
@@ -232,24 +269,27 @@ export class Middleware {
         return response &&= handler.end(response);
       } finally {
         if (response === undefined) handler.abandon();
-        if (isHandedOn) outer.answer = handler.answer ?? outer.answer;
+        if (isClientCall) outer.answer = handler.answer ?? outer.answer;
         outer.streams.endIfUnread(handler.streams, response);
       }
     };
     return handler;
   }
 
-  /** Whether the door takes a request for the typed client's, and not for plain REST with copied headers. */
+  /**
+   * Whether the entry point treats a request as a call of the typed client, rather than as plain REST with copied
+   * headers.
+   */
   #isTypedCall(request: Request): boolean {
     return request.headers.has(TYPED_CALL_HEADER)
       ? this.#options.router.noteOf(request) !== undefined
       : isFromTypedClient(request);
   }
 
-  /** Whether the patterns of the middleware treat a path as they treat its usual spelling. */
+  /** Whether a path has an unusual spelling, but matches the same middleware as its canonical spelling. */
   #hasSameGuards(path: string): boolean {
     const { routes } = this.#options.app;
-    const guardsOf = (one: string): string => middlewareFor(`GET ${one}`, routes).join(" ");
+    const guardsOf = (spelling: string): string => middlewareFor(`GET ${spelling}`, routes).join(" ");
     return spellingOf(path) !== path && guardsOf(path) === guardsOf(spellingOf(path));
   }
 }

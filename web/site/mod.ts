@@ -1,5 +1,5 @@
 /**
- * The settings of a site, for one process, a gateway and the edge alike.
+ * Defines a site. The same definition works in a single process, at a gateway and on the edge.
  *
  * ```ts
  * import { defineWeb, openApiDocument, staticFiles, typedCalls } from "@muon/muon/web";
@@ -25,5 +25,5 @@ export { defineWeb } from "./define.ts";
 export type { ErrorResponse, HonoApp, RouteError, WebOptions } from "./options.ts";
 export { contextOf } from "./route_context.ts";
 
-// Loads the names that declaration files need for inferred types.
+// This empty export makes the compiler load the types that users' declaration files need for inferred types.
 export type {} from "../inferred.ts";

@@ -1,42 +1,46 @@
 /**
- * Ends the streams of a door whose response a middleware has discarded. Their calls would otherwise run for ever.
+ * Ends muon's response streams if a middleware has discarded their response. Their calls would otherwise run forever.
  *
  * @module
  */
 
-type Bytes = ReadableStream<Uint8Array>;
+type ByteStream = ReadableStream<Uint8Array>;
 
-/** The streams that a door has responded with during one request. */
+/** Tracks the streams with which an entry point has responded during one request. */
 export class OpenStreams {
   readonly #readers: ReadableStreamDefaultReader<Uint8Array>[] = [];
-  /** The streams of the application's own requests, with the bodies of their responses. */
-  readonly #inner: [Bytes, OpenStreams][] = [];
+  /** The streams of the requests that the application has made itself, each with the body of its response. */
+  readonly #innerRequests: [ByteStream, OpenStreams][] = [];
   #isOver = false;
 
   get #isEmpty(): boolean {
-    return this.#readers.length + this.#inner.length === 0;
+    return this.#readers.length + this.#innerRequests.length === 0;
   }
 
-  /** Returns a stream with the same bytes, which can be ended even while a middleware has locked it. */
-  add(body: Bytes): Bytes {
+  /** Registers a stream. Returns a stream with the same bytes, which can be ended even while a middleware has locked it. */
+  add(body: ByteStream): ByteStream {
     const reader = body.getReader();
     this.#readers.push(reader);
     if (this.#isOver) this.end();
     return relay(reader, (isComplete) => {
-      // A cache must not take a stream that was cut off for a complete body.
+      // Fail a stream that was cut off, so that a cache does not mistake it for a complete body.
       if (isComplete && this.#isOver) throw new Error("The response has ended before this stream");
     });
   }
 
-  /** Ends the streams of the application's own request together with these, unless somebody reads its response by then. */
+  /**
+   * Registers the streams of a request that the application has made itself. They end together with these streams,
+   * unless their response is being read by then.
+   */
   endIfUnread(inner: OpenStreams, response: Response | undefined): void {
-    if (!inner.#isEmpty && response?.body) this.#inner.push([response.body, inner]);
+    if (!inner.#isEmpty && response?.body) this.#innerRequests.push([response.body, inner]);
   }
 
-  /** Returns the application's response, at whose end all streams end. */
+  /** Wraps the application's response so that all streams end when its body ends. */
   until(response: Response): Response {
     if (this.#isEmpty) {
-      // After a timeout, a slow middleware may still pass the request on.
+      // After an error response, end any stream that is added later. After a timeout, a slow middleware may still pass
+      // the request on.
       this.#isOver = response.status >= 400;
       return response;
     }
@@ -51,25 +55,28 @@ export class OpenStreams {
   end(): void {
     this.#isOver = true;
     for (const reader of this.#readers) reader.cancel().catch(() => {});
-    for (const [body, inner] of this.#inner) if (!body.locked) inner.end();
+    for (const [body, inner] of this.#innerRequests) if (!body.locked) inner.end();
   }
 }
 
-/** Returns the bytes of a reader, and calls `ended` when they end, fail or are canceled. */
-function relay(reader: ReadableStreamDefaultReader<Uint8Array>, ended: (isComplete: boolean) => void): Bytes {
+/** Returns a stream of a reader's bytes, and calls `onEnd` when they end, fail or are canceled. */
+function relay(
+  reader: ReadableStreamDefaultReader<Uint8Array>,
+  onEnd: (isComplete: boolean) => void,
+): ByteStream {
   return new ReadableStream<Uint8Array>({
     async pull(controller): Promise<void> {
       const { done, value } = await reader.read().catch((error) => {
-        ended(false);
+        onEnd(false);
         throw error;
       });
       if (!done) return controller.enqueue(value);
-      ended(true);
+      onEnd(true);
       controller.close();
     },
     cancel(reason): void {
       reader.cancel(reason).catch(() => {});
-      ended(false);
+      onEnd(false);
     },
   }, { highWaterMark: 0 });
 }

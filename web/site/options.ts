@@ -19,18 +19,24 @@ import { parseRate } from "../access/rate_limit.ts";
 /** Options of `defineWeb`. `C` is the context of its application. */
 export interface WebOptions<C = Context> {
   /**
-   * The site's names, without scheme and port: `shop.example`, or `*.shop.example` for its subdomains. A request for
-   * another name gets 403. `localhost` and IP addresses need no entry. `*` admits every name, such as the domains of
-   * customers, and ends the protection from DNS rebinding.
+   * The site's host names, without scheme and port: `shop.example`, or `*.shop.example` for its subdomains. A request
+   * for another name gets 403. `localhost` and IP addresses need no entry. `*` admits every name, such as the domains
+   * of customers, and turns off the protection from DNS rebinding.
    *
    * @default {[]}
    */
   readonly hosts?: readonly string[] | undefined;
-  /** Other origins whose pages may call, such as `https://app.example`; `*`: all, without cookies. @default {[]} */
+  /**
+   * Other origins whose pages may call, such as `https://app.example`. `*` allows all origins, but without cookies.
+   * @default {[]}
+   */
   readonly cors?: readonly string[] | undefined;
   /** Methods to serve by name besides those with `http`, such as `shop.*,!shop.payments`. @default {none} */
   readonly expose?: string | undefined;
-  /** Puts the methods and the typed client's calls below a path, such as `/api`. Files stay where they are. @default {none} */
+  /**
+   * Serves the methods and the typed client's calls below a path, such as `/api`. The paths of static files do not
+   * change. @default {none}
+   */
   readonly prefix?: string | undefined;
   /** How long a call may take, in ms, unless its method has a `timeout` or sends a stream. @default {30_000} */
   readonly timeout?: number | undefined;
@@ -42,21 +48,27 @@ export interface WebOptions<C = Context> {
    */
   readonly app?: HonoApp<C> | undefined;
   /**
-   * Passes what a middleware has found out to the methods, as `{ user: (c) => c.get("user")?.id }`. A client's header of
-   * such a name is always dropped.
+   * Passes values from the middleware to the methods as metadata, as in `{ user: (c) => c.get("user")?.id }`. A
+   * client's header with one of these names is always dropped.
    *
    * @default {{}}
    */
   readonly metadata?:
     | Readonly<Record<string, (context: NoInfer<C>) => string | null | undefined>>
     | undefined;
-  /** Serve what no route matches, in order: `[typedCalls, openApiDocument, staticFiles("dist")]`. @default {[]} */
+  /**
+   * The handlers for requests that match no route, tried in order: `[typedCalls, openApiDocument,
+   * staticFiles("dist")]`. @default {[]}
+   */
   readonly handlers?: readonly GatewayHandler[] | undefined;
-  /** Chooses the response for an error; `undefined` keeps muon's. The typed client always gets muon's. @default {none} */
+  /**
+   * Chooses the response for an error. If it returns `undefined`, muon's response is sent. The typed client always gets
+   * muon's response. @default {none}
+   */
   readonly errors?: ((error: RouteError) => ErrorResponse | undefined) | undefined;
-  /** Requests to methods that each client may send, such as `50/s`. @default {no limit} */
+  /** The rate at which each client may send requests to methods, such as `50/s`. @default {no limit} */
   readonly rate?: string | undefined;
-  /** Number of proxies in front, whose `X-Forwarded-For` is trusted. @default {0} */
+  /** The number of proxies in front of the site whose `X-Forwarded-For` entries are trusted. @default {0} */
   readonly trustedProxies?: number | undefined;
   /**
    * Whether `c.req.url` has `https:` if the trusted proxies say so in `X-Forwarded-Proto`.
@@ -65,8 +77,9 @@ export interface WebOptions<C = Context> {
    */
   readonly forwardedProto?: boolean | undefined;
   /**
-   * `"native"` serves the site with `Bun.serve` or `Deno.serve`. They cost less, but do not limit connections, so put a proxy or
-   * a platform in front. On Node, on the edge and with `fetchHandler`, the option has no effect.
+   * `"native"` serves the site with `Bun.serve` or `Deno.serve`. These servers have less overhead, but do not limit
+   * connections, so put a proxy or a platform in front. On Node, on the edge and with `fetchHandler`, the option has no
+   * effect.
    *
    * @default {muon's own server}
    */
@@ -74,8 +87,8 @@ export interface WebOptions<C = Context> {
   /** The option `websocket` of `Bun.serve`, for the WebSockets of `app`. It needs `server: "native"`. @default {none} */
   readonly websocket?: object | undefined;
   /**
-   * Further settings of `Bun.serve`, such as `maxRequestBodySize` and `routes`. Those routes pass no middleware, and none of
-   * muon's checks. The option needs `server: "native"`, and has no effect on other runtimes.
+   * Further settings of `Bun.serve`, such as `maxRequestBodySize` and `routes`. Those routes bypass the middleware and
+   * all of muon's checks. The option needs `server: "native"`, and has no effect on other runtimes.
    *
    * @default {none, so bodies at the routes of `app` have no limit}
    */
@@ -84,23 +97,23 @@ export interface WebOptions<C = Context> {
 
 /** A Hono application with any bindings, variables and routes. */
 export interface HonoApp<C = Context> {
-  /** Its routes and its middleware. */
+  /** The application's routes and middleware. */
   readonly routes: readonly AppRoute[];
-  /** Its router. */
+  /** The application's router. */
   readonly router: object;
-  /** Sets the response for other paths. */
+  /** Sets the response for paths that match no route. */
   notFound?(handler: (context: C) => never): unknown;
   /** Responds to a request. */
   fetch(request: Request, ...rest: never[]): Response | Promise<Response>;
 }
 
-/** An error that a request is about to get. Internal texts are replaced already. */
+/** An error that is about to be sent as the response to a request. Internal texts have already been replaced. */
 export interface RouteError {
-  /** Its status, such as `not_found`. */
+  /** The error's status, such as `not_found`. */
   readonly status: Status;
   /** The HTTP status that muon would send. */
   readonly httpStatus: number;
-  /** Its text for people. */
+  /** The error's human-readable text. */
   readonly detail: string;
   /** The name of a declared error. */
   readonly type: string | undefined;
@@ -120,7 +133,10 @@ export interface RouteError {
 export interface ErrorResponse {
   /** HTTP status. @default {that of the error} */
   readonly status?: number | undefined;
-  /** It is sent as JSON. A string is sent unchanged if `headers` has a `content-type`. @default {muon's body} */
+  /**
+   * The body, which is sent as JSON. A string is sent unchanged if `headers` has a `content-type`.
+   * @default {muon's body}
+   */
   readonly body?: unknown;
   /** Further headers. @default {none} */
   readonly headers?: Readonly<Record<string, string>> | undefined;
@@ -129,11 +145,11 @@ export interface ErrorResponse {
 /** The default of {@link WebOptions.timeout}, in ms. */
 export const WEB_TIMEOUT = 30_000;
 
-const PREFIX = /^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/;
+const VALID_PREFIX = /^(?:\/(?!\.\.?(?:\/|$))[\w.~-]+)*$/;
 const HOST_NAME = /^(?:\*|(?:\*\.)?[\w-]+(?:\.[\w-]+)*)$/;
 
-/** For each option: what it must be, and the test for that. */
-const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown) => boolean]>> = {
+/** For each option: a description of its valid values, and the function that checks a value. */
+const OPTION_RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown) => boolean]>> = {
   hosts: [
     'a list of names without scheme and port, as ["shop.example"]',
     (value) => isListOf("string", value) && (value as string[]).every((name) => HOST_NAME.test(name)),
@@ -142,7 +158,7 @@ const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown
   expose: ['a string, as "shop.*"', (value) => typeof value === "string"],
   prefix: [
     'a path without parameters and a final slash, as "/api"',
-    (value) => typeof value === "string" && PREFIX.test(value),
+    (value) => typeof value === "string" && VALID_PREFIX.test(value),
   ],
   timeout: ["a number of ms above 0", (value) => typeof value === "number" && value > 0],
   app: ["a Hono application", (value) => Array.isArray((value as HonoApp | null)?.routes)],
@@ -163,14 +179,14 @@ const RULES: Readonly<Record<keyof WebOptions, readonly [string, (value: unknown
   ],
 };
 
-/** @throws {TypeError | OptionError} If an option is unknown or wrong. */
+/** @throws {TypeError | OptionError} If an option is unknown or invalid. */
 export function checkWebOptions(options: WebOptions): void {
   for (const [name, value] of Object.entries(options)) {
-    if (!Object.hasOwn(RULES, name)) {
-      throw new TypeError(`defineWeb has no option "${name}"${didYouMean(name, Object.keys(RULES))}`);
+    if (!Object.hasOwn(OPTION_RULES, name)) {
+      throw new TypeError(`defineWeb has no option "${name}"${didYouMean(name, Object.keys(OPTION_RULES))}`);
     }
-    const [rule, holds] = RULES[name as keyof WebOptions];
-    if (value !== undefined && !holds(value)) {
+    const [rule, isValid] = OPTION_RULES[name as keyof WebOptions];
+    if (value !== undefined && !isValid(value)) {
       throw new TypeError(
         `Option "${name}" of defineWeb must be ${rule}: current value is ${valueText(value)}`,
       );
@@ -193,7 +209,8 @@ export function checkWebOptions(options: WebOptions): void {
       throw new TypeError(`Option "${name}" of defineWeb needs server: "native"`);
     }
   }
-  // Bun ignores any other value, such as the text of a variable, and then has no limit.
+  // Require a number. Bun ignores any other value, such as the string of an environment variable, and then has no
+  // limit.
   const { maxRequestBodySize: limit = 0 } = Object(options.bun);
   if (!(typeof limit === "number" && limit >= 0)) {
     throw new TypeError(
@@ -204,5 +221,5 @@ export function checkWebOptions(options: WebOptions): void {
 }
 
 function isListOf(type: "string" | "function", value: unknown): boolean {
-  return Array.isArray(value) && value.map((item) => typeof item).every((found) => found === type);
+  return Array.isArray(value) && value.map((item) => typeof item).every((itemType) => itemType === type);
 }

@@ -62,8 +62,8 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
       "contextOf needs a request to a site: pass the application to defineWeb({ app }), and c.env to app.request",
     );
   }
-  const known = traces.get(request);
-  if (known === undefined && request.hasResponded) {
+  const existingTrace = traces.get(request);
+  if (existingTrace === undefined && request.hasResponded) {
     throw new TypeError("Call contextOf before the route returns its response, and keep the result");
   }
   const { site, handler } = request;
@@ -71,15 +71,15 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
   const { services = [], system: { clock, entropy }, log } = process;
   const service = { name: services[0]?.name ?? "muon.api", ...commonEdition(services), forward: [] };
   const endpoint = `${hono.req.method} ${ownPatternOf(site.app, hono)}`;
-  const { all, ofUser } = metadataOf(hono, request);
-  const trace = known ??
+  const { all, ofUser: userMetadata } = metadataOf(hono, request);
+  const trace = existingTrace ??
     beginTrace(request, process, { service: service.name, endpoint, metadata: all, hono });
   const host = {
     clock,
     entropy,
     log,
     stopping: hono.env.stopping,
-    outgoing: callingWith(ofUser, process.outgoing),
+    outgoing: outgoingWithUser(userMetadata, process.outgoing),
   };
   const call = new ServerCall(host, {
     service: service as Partial<ServiceDefinition> as ServiceDefinition,
@@ -96,32 +96,40 @@ export function contextOf(c: { readonly env: unknown; readonly req: object }): C
     },
   });
   joinSpan(call, trace.span);
-  if (known === undefined && process.hasMeshPerRequest) keepMeshOpen(call, request);
+  if (existingTrace === undefined && process.hasMeshPerRequest) keepMeshOpen(call, request);
   return Object.assign(call, responseSetters(hono));
 }
 
-/** Returns the metadata that a method would get for a request, and the part that says who the user is. */
+/**
+ * Returns the metadata that a method would get for a request (`all`), and the part of it that identifies the user
+ * (`ofUser`).
+ */
 function metadataOf(hono: HonoContext, request: RouteRequest): Readonly<Record<"all" | "ofUser", Metadata>> {
   const { site: { limits, trustedProxies }, handler } = request;
   const page = pageOf(hono, request);
-  // A method would refuse such a request.
+  // Drop the user's credentials from a request of a foreign page, because a method would refuse such a request.
   const isForged = page === "foreign" || page === "embedding";
-  const ofSite = handler.metadataOf(hono) ?? {};
-  const namesUser = (key: string): boolean => isCredential(key) || Object.hasOwn(ofSite, key);
-  const sent = new CallHeaders(headersWithCookieToken(hono.req.raw.headers, page)).metadata(
+  const siteMetadata = handler.metadataOf(hono) ?? {};
+  const identifiesUser = (key: string): boolean => isCredential(key) || Object.hasOwn(siteMetadata, key);
+  const sentMetadata = new CallHeaders(headersWithCookieToken(hono.req.raw.headers, page)).metadata(
     limits.maxMetadata,
   );
   const pairs = [
-    ...withoutInternal(sent, [...Object.keys(ofSite), ...trustedProxies ? [] : PROXY_HEADERS]),
-    ...Object.entries({ ...ofSite, [CLIENT_ADDRESS]: getConnInfo(hono).remote.address }),
-  ].filter((pair): pair is [string, string] => pair[1] !== undefined && !(isForged && namesUser(pair[0])));
+    ...withoutInternal(sentMetadata, [...Object.keys(siteMetadata), ...trustedProxies ? [] : PROXY_HEADERS]),
+    ...Object.entries({ ...siteMetadata, [CLIENT_ADDRESS]: getConnInfo(hono).remote.address }),
+  ].filter((pair): pair is [string, string] =>
+    pair[1] !== undefined && !(isForged && identifiesUser(pair[0]))
+  );
   return {
     all: Metadata.from(pairs),
-    ofUser: Metadata.from(pairs.filter(([key]) => namesUser(key) || key === CLIENT_ADDRESS)),
+    ofUser: Metadata.from(pairs.filter(([key]) => identifiesUser(key) || key === CLIENT_ADDRESS)),
   };
 }
 
-/** Judges what the client has sent, because a request that the application makes itself may lack those headers. */
+/**
+ * Determines which kind of page has caused a request. It uses the client's original headers, because a request that the
+ * application makes itself may lack them.
+ */
 function pageOf(hono: HonoContext, { site, handler: { given: { request } } }: RouteRequest): Page {
   const headers = pageHeaders(request);
   const page = site.cors.pageOf(request.method, headers);
@@ -136,39 +144,53 @@ function beginTrace(
   },
 ): RequestTrace {
   const { peer } = request.handler.given.arrival;
-  const sent = validTraceparent(request.handler.given.request.headers.get(TRACEPARENT) ?? undefined);
-  const given = request.site.requests?.admitted(peer, { account: undefined, traceparent: sent ?? null }) ??
-    sent;
-  const span = recorder?.samples(given === undefined ? undefined : isSampled(given))
-    ? recorder.open({ kind: "server", ...route, peer: peer.address, isInRequest: true }, given, metadata)
+  const sentTraceparent = validTraceparent(
+    request.handler.given.request.headers.get(TRACEPARENT) ?? undefined,
+  );
+  const parentTrace =
+    request.site.requests?.admitted(peer, { account: undefined, traceparent: sentTraceparent ?? null }) ??
+      sentTraceparent;
+  const span = recorder?.samples(parentTrace === undefined ? undefined : isSampled(parentTrace))
+    ? recorder.open(
+      { kind: "server", ...route, peer: peer.address, isInRequest: true },
+      parentTrace,
+      metadata,
+    )
     : undefined;
   request.onResponse = (status) =>
     span?.end(status < 500 ? {} : { status: "internal", detail: `HTTP ${status}` }, hono.error);
-  const trace = { span, traceparent: given ?? span?.traceparent ?? newTraceparent(system.entropy) };
+  const trace = { span, traceparent: parentTrace ?? span?.traceparent ?? newTraceparent(system.entropy) };
   traces.set(request, trace);
   return trace;
 }
 
-/** Adds the user to calls alone. Events are stored, so they get no credentials, as those of a method do not. */
-function callingWith(ofUser: Metadata, outgoing: Outgoing): Outgoing {
+/**
+ * Adds the user's metadata to calls, but not to events. Events are stored, so they get no credentials, just like the
+ * events of a method.
+ */
+function outgoingWithUser(userMetadata: Metadata, outgoing: Outgoing): Outgoing {
   const withUser = (parent: Parent): Parent =>
     new Proxy(parent, {
-      get: (_, name) => name === "forwarded" ? parent.forwarded.with(ofUser) : Reflect.get(parent, name),
+      get: (_, name) =>
+        name === "forwarded" ? parent.forwarded.with(userMetadata) : Reflect.get(parent, name),
     });
   return {
     clientFrom: (parent, client) => outgoing.clientFrom(withUser(parent), client),
     callFrom: (parent, call) => outgoing.callFrom(withUser(parent), call),
-    publish: (...given) => outgoing.publish(...given),
-    cancelEvent: (...given) => outgoing.cancelEvent(...given),
-    read: (...given) => outgoing.read(...given),
-    use: (...given) => outgoing.use(...given),
-    environment: (...given) => outgoing.environment(...given),
-    waitUntil: (...given) => outgoing.waitUntil(...given),
-    detachment: (...given) => outgoing.detachment(...given),
+    publish: (...args) => outgoing.publish(...args),
+    cancelEvent: (...args) => outgoing.cancelEvent(...args),
+    read: (...args) => outgoing.read(...args),
+    use: (...args) => outgoing.use(...args),
+    environment: (...args) => outgoing.environment(...args),
+    waitUntil: (...args) => outgoing.waitUntil(...args),
+    detachment: (...args) => outgoing.detachment(...args),
   };
 }
 
-/** On the edge, clients and resources close when no work is left. The route works until its body ends, and in `waitUntil`. */
+/**
+ * Keeps the request's clients and resources open until the response body has ended and the work in `waitUntil` is done.
+ * On the edge, they are closed as soon as no work is left.
+ */
 function keepMeshOpen(call: ServerCall, { handler, execution }: RouteRequest): void {
   call.waitUntil(new Promise((cancel) => handler.streams.add(new ReadableStream({ cancel }))));
   execution.waitUntil = (work) => call.waitUntil(work);

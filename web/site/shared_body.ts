@@ -1,9 +1,10 @@
 /**
  * Lets the middleware and a method share one read of a request's body.
  *
- * Hono's own cache cannot do that. It has no limits, and it keeps a text or a form, while a signature is made over the bytes.
- * Hono also does not report that `c.req.raw` was read or replaced. A clone of every request would cost more than the whole call.
- * So `c.req` gets an accessor for `raw`, and only a request that a middleware takes from there is cloned.
+ * Hono's own body cache cannot do that: it has no limits, and it stores a string or a form, whereas a signature is
+ * computed over the bytes. Hono also does not report that `c.req.raw` was read or replaced. Cloning every request would
+ * cost more than the whole call. So `c.req` gets an accessor for `raw`, and a request is cloned only when a middleware
+ * takes it from there.
  *
  * @module
  */
@@ -14,49 +15,49 @@ import { type BodyLimits, onlyReads, received } from "../../runtime/rest/body.ts
 import { ID, statusOf } from "../../runtime/rest/errors.ts";
 import { bytesOf, tooLarge } from "../../runtime/util/body.ts";
 
-/** The members of `c.req` that use `raw` before they return, and do not hand it out. */
-const GETTERS = ["url", "method"] as const;
-const READERS = ["json", "text", "arrayBuffer", "blob", "formData"] as const;
+/** The getters of `c.req` that use `raw` only while they run, and do not expose it. */
+const RAW_GETTERS = ["url", "method"] as const;
+const BODY_READERS = ["json", "text", "arrayBuffer", "blob", "formData"] as const;
 
-const BODY = Symbol("muon.web.body");
+const SHARED_BODY = Symbol("muon.web.body");
 
-type SharingRequest = HonoRequest & { [BODY]: SharedBody };
+type SharingRequest = HonoRequest & { [SHARED_BODY]: SharedBody };
 
 /** The body of the request that the middleware passes on to a method. */
 export class SharedBody {
   /** The error, if a middleware has tried to read a body that is too large or too slow. */
   exceeded: MuonError | undefined;
   #request: Request;
-  /** Keeps the bytes for the method while a middleware may read the request itself. */
+  /** A clone of the request, which preserves the bytes for the method while a middleware may read the request itself. */
   #clone: Request | undefined;
   #bytes: Promise<Uint8Array> | undefined;
-  /** What `c.req.raw` is while one of Hono's own members runs. */
-  #forHono: object | undefined;
+  /** The value of `c.req.raw` while one of Hono's own members runs. */
+  #rawForHono: object | undefined;
   #isClosed = false;
   readonly #limits: BodyLimits | undefined;
 
-  /** @param limits They hold for `c.req.json()` and its siblings. */
+  /** @param limits The limits that apply to `c.req.json()` and the other body readers. */
   constructor(request: Request, limits: BodyLimits | undefined) {
     this.#request = request;
     this.#limits = limits;
   }
 
-  /** Returns the request that the middleware passes on, also if a middleware has redefined `raw`. */
+  /** Returns the request that the middleware passes on, even if a middleware has redefined `raw`. */
   passedOn(request: HonoRequest): Request {
     this.#replace(this.#withRaw(this.#request, () => request.raw) as Request);
     return this.#request;
   }
 
-  /** Whether other code has consumed the body before it could be kept. */
+  /** Whether other code has consumed the body before this object could read or clone it. */
   get isLost(): boolean {
     return (this.#bytes ?? this.#clone) === undefined && this.#request.bodyUsed;
   }
 
-  /** Lets `c.req` read through this object. */
+  /** Makes `c.req` read its body through this object. */
   attach(request: HonoRequest): void {
-    (request as SharingRequest)[BODY] = this;
+    (request as SharingRequest)[SHARED_BODY] = this;
     Object.setPrototypeOf(request, SharedBody.#prototypeFor(Object.getPrototypeOf(request)));
-    Object.defineProperty(request, "raw", SharedBody.#RAW);
+    Object.defineProperty(request, "raw", SharedBody.#RAW_ACCESSOR);
   }
 
   /**
@@ -64,9 +65,9 @@ export class SharedBody {
    *
    * @throws {MuonError} If there are limits, and the body is too large, too slow or cut off.
    */
-  read(how: BodyLimits | undefined): Promise<Uint8Array> {
+  read(bodyLimits: BodyLimits | undefined): Promise<Uint8Array> {
     if (this.#bytes !== undefined) {
-      const limit = how?.limits.maxMessage ?? Infinity;
+      const limit = bodyLimits?.limits.maxMessage ?? Infinity;
       return this.#bytes.then((bytes) => {
         if (bytes.length > limit) throw tooLarge(bytes.length, { limit, what: "input", id: ID });
         return bytes;
@@ -77,10 +78,10 @@ export class SharedBody {
       ? this.#clone
       : request;
     if (source !== this.#clone) this.#dropClone();
-    return this.#bytes = how === undefined ? bytesOf(source) : received(source, how);
+    return this.#bytes = bodyLimits === undefined ? bytesOf(source) : received(source, bodyLimits);
   }
 
-  /** Returns the body as a stream, which reads nothing before it is asked to. */
+  /** Returns the body as a stream, which reads nothing until it is pulled. */
   stream(): ReadableStream<Uint8Array> {
     const pull = async (controller: ReadableStreamDefaultController): Promise<void> => {
       controller.enqueue(await this.read(this.#limits));
@@ -92,17 +93,18 @@ export class SharedBody {
   /**
    * Frees the clone when the application has responded.
    *
-   * @param isAnswered Whether muon has responded. Unread bytes would then block the connection.
+   * @param hasResponded Whether muon has responded. If so, the unread body is canceled, because it would block the
+   *   connection.
    */
-  close(isAnswered: boolean): void {
+  close(hasResponded: boolean): void {
     this.#isClosed = true;
     this.#dropClone();
-    // Deno closes the connection after a request whose stream nobody has asked for.
+    // Always access `body`, because Deno closes the connection after a request whose body stream was never accessed.
     const unread = this.#request.bodyUsed ? null : this.#request.body;
-    if (isAnswered) unread?.cancel().catch(() => {});
+    if (hasResponded) unread?.cancel().catch(() => {});
   }
 
-  #handOut(): Request {
+  #exposeToMiddleware(): Request {
     const request = this.#request;
     if (this.#isClosed || this.#bytes !== undefined || onlyReads(request) || request.bodyUsed) return request;
     this.#clone ??= request.clone();
@@ -112,11 +114,12 @@ export class SharedBody {
   #replace(request: Request): void {
     if (request === this.#request) return;
     this.#request = request;
-    // A wrapper around the request that was read brings no other body.
+    // Keep the stored bytes if the new request's body is already used: it is then only a wrapper around the request
+    // that was read.
     if (request.bodyUsed) return;
     this.#dropClone();
     this.#bytes = undefined;
-    this.#handOut();
+    this.#exposeToMiddleware();
   }
 
   #dropClone(): void {
@@ -124,16 +127,17 @@ export class SharedBody {
     this.#clone = undefined;
   }
 
-  /** Returns what Hono's readers take for the request. */
+  /** Returns the object that Hono's body readers use in place of the request. */
   #readers(): object {
     const { headers, bodyUsed } = this.#request;
     const hasOwnReader = this.#clone !== undefined &&
-      READERS.some((name) => Object.hasOwn(this.#request, name));
+      BODY_READERS.some((name) => Object.hasOwn(this.#request, name));
     if ((bodyUsed || hasOwnReader) && this.#bytes === undefined) return this.#request;
     const readers: Record<string, unknown> = { headers };
-    for (const name of READERS) {
+    for (const name of BODY_READERS) {
       readers[name] = async (): Promise<unknown> => {
-        // Unless Bun has made the stream, a later copy of the request looks unread, and has an empty body.
+        // Access `body` so that Bun creates the stream. Otherwise a later copy of the request looks unread, and has an
+        // empty body.
         void this.#request.body;
         const bytes = await this.read(this.#limits).catch((error) => this.#fail(error));
         return new Response(bytes as BodyInit, { headers })[name]();
@@ -145,53 +149,53 @@ export class SharedBody {
   #fail(error: MuonError): never {
     if (this.#limits === undefined) throw error;
     const status = statusOf(error);
-    // The middleware gets the runtime's own error for a body that was cut off.
+    // For a body that was cut off, give the middleware the runtime's own error.
     if (status !== 408 && status !== 413) throw error.cause ?? error;
     this.exceeded = error;
-    // Hono takes this for an `HTTPException`. Importing that class would make every site need Hono.
+    // Throw an error that Hono treats as an `HTTPException`. Importing that class would make every site depend on Hono.
     const getResponse = (): Response => new Response(error.detail, { status });
     throw Object.assign(new Error(error.detail), { status, getResponse });
   }
 
   #withRaw(raw: object, run: () => unknown): unknown {
-    const before = this.#forHono;
-    this.#forHono = raw;
+    const before = this.#rawForHono;
+    this.#rawForHono = raw;
     try {
       return run();
     } finally {
-      this.#forHono = before;
+      this.#rawForHono = before;
     }
   }
 
-  static readonly #RAW: PropertyDescriptor = {
+  static readonly #RAW_ACCESSOR: PropertyDescriptor = {
     get(this: SharingRequest): object {
-      return this[BODY].#forHono ?? this[BODY].#handOut();
+      return this[SHARED_BODY].#rawForHono ?? this[SHARED_BODY].#exposeToMiddleware();
     },
     set(this: SharingRequest, request: Request): void {
-      this[BODY].#replace(request);
+      this[SHARED_BODY].#replace(request);
     },
   };
 
-  /** By the prototype that each extends: a program may have several copies of Hono. */
+  /** Caches each created prototype by the prototype that it extends, because a program may have several copies of Hono. */
   static readonly #PROTOTYPES = new WeakMap<HonoRequest, object>();
 
   static #prototypeFor(base: HonoRequest): object {
-    const known = SharedBody.#PROTOTYPES.get(base);
-    if (known !== undefined) return known;
+    const cached = SharedBody.#PROTOTYPES.get(base);
+    if (cached !== undefined) return cached;
     const prototype = Object.create(base);
-    for (const name of GETTERS) {
+    for (const name of RAW_GETTERS) {
       Object.defineProperty(prototype, name, {
         get(this: SharingRequest): unknown {
-          return this[BODY].#withRaw(this[BODY].#request, () => Reflect.get(base, name, this));
+          return this[SHARED_BODY].#withRaw(this[SHARED_BODY].#request, () => Reflect.get(base, name, this));
         },
       });
     }
-    for (const name of ["header", "bytes", ...READERS] as const) {
+    for (const name of ["header", "bytes", ...BODY_READERS] as const) {
       if (!(name in base)) continue;
-      prototype[name] = function (this: SharingRequest, ...given: unknown[]): unknown {
-        const body = this[BODY];
+      prototype[name] = function (this: SharingRequest, ...args: unknown[]): unknown {
+        const body = this[SHARED_BODY];
         const raw = name === "header" ? body.#request : body.#readers();
-        return body.#withRaw(raw, () => Reflect.apply(base[name], this, given));
+        return body.#withRaw(raw, () => Reflect.apply(base[name], this, args));
       };
     }
     SharedBody.#PROTOTYPES.set(base, prototype);

@@ -1,6 +1,6 @@
 /**
- * Makes the `Request` that the middleware of a site gets. Its URL has the client's scheme and one of the site's hosts, and Hono
- * and the door read that URL in the same way.
+ * Creates the `Request` that the middleware of a site gets. Its URL has the client's scheme and one of the site's
+ * hosts, and is normalized so that Hono and the entry point read it in the same way.
  *
  * @module
  */
@@ -10,67 +10,81 @@ import { sentUrlOf, webRequestOf } from "../../runtime/system/web_messages.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
 import { rebuilt } from "../routing/passage.ts";
 
-/** Matches a path and a query that a parser of URLs would leave as they are. */
-const PLAIN_TARGET = /(?:\/(?!\.|%2e)[\w\-.~%!$&()*+,;=:@]*)+(?:\?[\w\-.~%!$&()*+,;=:@/?[\]]*)?$/iy;
-/** Finds the path as it is written in a URL without a fragment. */
+/** Matches a path and a query that a URL parser would leave unchanged. */
+const NORMALIZED_TARGET = /(?:\/(?!\.|%2e)[\w\-.~%!$&()*+,;=:@]*)+(?:\?[\w\-.~%!$&()*+,;=:@/?[\]]*)?$/iy;
+/** Captures the path as it is written in a URL that has no fragment. */
 const SENT_PATH = /^https?:\/\/[^/?#]*(\/[^?#]*)(?:\?[^#]*)?$/;
 
 /** How a request has reached the site. */
 export interface Delivery {
-  /** Whether a proxy says that the client has used TLS. */
+  /** Whether a proxy reports that the client has used TLS. */
   readonly isHttps: boolean;
-  /** Whether its server knows only its own `Request`, so that the mere spelling of a host or a query is no reason for a copy. */
+  /**
+   * Whether the request comes from a runtime's server that recognizes only its own `Request` object. The request is
+   * then not copied merely to normalize the spelling of its host or query.
+   */
   readonly isNative: boolean;
 }
 
-/** Gives the requests of one site their URLs. */
+/** Creates the requests for the application of one site, with normalized URLs. */
 export class AppRequests {
-  readonly #names: Pick<Cors, "isOwnHost">;
-  /** The last origin that was checked. Most requests have the same, which saves parsing their URLs. */
-  #origin = "http://localhost";
+  readonly #hosts: Pick<Cors, "isOwnHost">;
+  /** The last origin that was checked. Most requests have the same origin, so their URLs need no parsing. */
+  #lastOrigin = "http://localhost";
 
-  constructor(names: Pick<Cors, "isOwnHost">) {
-    this.#names = names;
+  constructor(hosts: Pick<Cors, "isOwnHost">) {
+    this.#hosts = hosts;
   }
 
   /**
-   * Returns the request for the application. That is another server's own `Request` if its URL needs no change.
+   * Returns the request for the application. Another server's `Request` is returned as it is if its URL needs no
+   * change.
    *
-   * @param sent Its header `Host` is a name of the site.
+   * @param request A request whose `Host` header is a name of the site.
    * @throws {TypeError} If a `Request` cannot have this method or URL.
    */
-  of(sent: BareRequest, how: Delivery): Request {
-    if (!isWebRequest(sent)) return webRequestOf(sent, this.#usualUrl(sent, sentUrlOf(sent), how));
-    const url = this.#usualUrl(sent, sent.url, how);
-    return url === sent.url ? sent : rebuilt(sent, { url });
+  of(request: BareRequest, delivery: Delivery): Request {
+    if (!isWebRequest(request)) {
+      return webRequestOf(request, this.#normalizedUrl(request, sentUrlOf(request), delivery));
+    }
+    const url = this.#normalizedUrl(request, request.url, delivery);
+    return url === request.url ? request : rebuilt(request, { url });
   }
 
-  /** Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the dots, and the door would go on after `#`. */
-  #usualUrl(sent: BareRequest, sentUrl: string, { isHttps, isNative }: Delivery): string {
-    PLAIN_TARGET.lastIndex = this.#origin.length;
-    if (!isHttps && sentUrl.startsWith(this.#origin) && PLAIN_TARGET.test(sentUrl)) return sentUrl;
+  /**
+   * Normalizes the URL of a request. Some servers leave `/a/../admin` or `/a#/b` in the URL. Hono would not resolve the
+   * dots, and the entry point would read the path beyond `#`.
+   */
+  #normalizedUrl(request: BareRequest, sentUrl: string, { isHttps, isNative }: Delivery): string {
+    NORMALIZED_TARGET.lastIndex = this.#lastOrigin.length;
+    if (!isHttps && sentUrl.startsWith(this.#lastOrigin) && NORMALIZED_TARGET.test(sentUrl)) return sentUrl;
     const parsed = new URL(sentUrl);
     const { protocol, host, pathname, search } = parsed;
-    // A request line may have a whole URL, with any host.
-    const isListed = this.#names.isOwnHost(host);
-    if (isListed) this.#origin = parsed.origin;
-    const isOwn = isListed || host === sent.headers.get("host");
-    if (isNative && isOwn && !isHttps && SENT_PATH.exec(sentUrl)?.[1] === pathname) return sentUrl;
-    const url = isOwn ? parsed : new URL(`${protocol}//${pageHeaders(sent).get("host")}${pathname}${search}`);
+    // Check the URL's host too, because a request line may contain an absolute URL with any host.
+    const isListed = this.#hosts.isOwnHost(host);
+    if (isListed) this.#lastOrigin = parsed.origin;
+    const isSiteHost = isListed || host === request.headers.get("host");
+    if (isNative && isSiteHost && !isHttps && SENT_PATH.exec(sentUrl)?.[1] === pathname) return sentUrl;
+    const url = isSiteHost
+      ? parsed
+      : new URL(`${protocol}//${pageHeaders(request).get("host")}${pathname}${search}`);
     if (sentUrl.includes("#")) url.hash = "";
     if (isHttps) url.protocol = "https:";
     return url.href;
   }
 }
 
-/** Whether another server has made a request. Not `instanceof`: a server may have a class `Request` of its own. */
+/**
+ * Whether a request is a web `Request` from another server. It avoids `instanceof`, because a server may have its own
+ * `Request` class.
+ */
 export function isWebRequest(request: BareRequest): request is Request {
   return "clone" in request;
 }
 
-/** Whether the outermost of some trusted proxies reports that the client has used TLS. */
+/** Whether the outermost trusted proxy reports that the client has used TLS. */
 export function isForwardedHttps({ headers }: BareRequest, trustedProxies: number): boolean {
-  // Most proxies replace this header, and some add to it.
+  // Fall back to the first value, because most proxies replace this header and only some append to it.
   const schemes = headers.get("x-forwarded-proto")?.split(",") ?? [];
   return /^\s*(?:https|wss)\s*$/i.test(schemes.at(-trustedProxies) ?? schemes[0] ?? "");
 }

@@ -1,5 +1,5 @@
 /**
- * The preset that `web` selects. It is the same at a public port, at a gateway and on the edge.
+ * Assembles the site that the option `web` defines. It is the same at a public port, at a gateway and on the edge.
  *
  * @module
  */
@@ -42,7 +42,7 @@ import { Middleware, type MiddlewareOptions, type SiteResponse } from "./middlew
 import { WEB_TIMEOUT, type WebOptions } from "./options.ts";
 import { basePathOf, surprises } from "./surprises.ts";
 
-/** What a process adds to the settings of a site. */
+/** The options that a process adds to the settings of a site. */
 export interface SiteOptions
   extends
     Pick<DispatcherOptions, "backend" | "admission" | "clock" | "limits" | "handlers" | "reconnectStreams">,
@@ -50,19 +50,22 @@ export interface SiteOptions
     Pick<MiddlewareOptions, "log" | "stopping" | "trustedProxies" | "waitUntil" | "process">,
     Pick<SiteDoorOptions, "stats" | "isReady">,
     CorsOptions {
-  /** Lets a request wait before the application runs. @default {it runs at once} */
+  /** Queues a request before the application runs. @default {it runs at once} */
   readonly inTurn?: InTurn | undefined;
 }
 
-/** Calls `respond` when the thread has time for a request, or resolves to the reason why the request is refused. */
+/**
+ * Queues a request, and calls `respond` when the thread has time for it. Resolves with an error instead if the queue
+ * refuses the request.
+ */
 export type InTurn = (
   request: BareRequest,
   target: ExposedMethod | undefined,
   respond: () => Promise<SiteResponse>,
 ) => Promise<SiteResponse | MuonError>;
 
-const HEALTH = "/healthz";
-const HEALTHY: BareAnswer = {
+const HEALTH_PATH = "/healthz";
+const HEALTHY_RESPONSE: BareAnswer = {
   status: 200,
   headers: { "content-type": "application/json", "cache-control": "no-store" },
   body: '{"status":"ok"}',
@@ -72,17 +75,17 @@ const HEALTHY: BareAnswer = {
 export class Site {
   readonly dispatcher: Dispatcher;
   /** Responds with a web `Response`. */
-  readonly respond: (request: BareRequest, arrival: SiteArrival) => Promise<SiteResponse>;
-  readonly #answerWithoutApp: (request: BareRequest, arrival: SiteArrival) => Answer;
+  readonly respond: (request: BareRequest, requestContext: SiteArrival) => Promise<SiteResponse>;
+  readonly #respondWithoutApp: (request: BareRequest, requestContext: SiteArrival) => Answer;
   readonly #options: SiteOptions;
   readonly #settings: DispatchSettings;
   readonly #middleware: Middleware | undefined;
-  readonly #ownRoutes: readonly AppRoute[];
-  readonly #ownPaths: readonly string[];
+  readonly #appRoutes: readonly AppRoute[];
+  readonly #appPaths: readonly string[];
   readonly #basePath: string;
   readonly #warned = new Set<string>();
 
-  /** @throws {TypeError} If the application has got a route after `defineWeb`. */
+  /** @throws {TypeError} If a route was added to the application after `defineWeb`. */
   constructor(web: WebOptions, options: SiteOptions) {
     const { app, metadata, errors, prefix, forwardedProto, timeout = WEB_TIMEOUT } = web;
     this.#options = options;
@@ -111,7 +114,8 @@ export class Site {
       isWeb: true,
       prefix,
       refusesConflicts: app !== undefined,
-      // A middleware may still change the headers.
+      // With an application, downloads are checked after the middleware instead, because a middleware may still change
+      // the headers.
       checkDownload: app === undefined ? checkDownload : undefined,
       readsQueryToken: true,
       reconnectStreams: options.reconnectStreams ?? true,
@@ -120,46 +124,46 @@ export class Site {
     const settings = this.#settings = dispatcher.settings;
     this.#middleware = app &&
       new Middleware({ ...options, ...settings, dispatcher, app, metadata, forwardedProto, checkDownload });
-    this.#ownRoutes = app?.routes ?? [];
+    this.#appRoutes = app?.routes ?? [];
     this.#basePath = app === undefined ? "/" : basePathOf(app);
-    this.#ownPaths = pathsOf(this.#ownRoutes);
-    const isProbe = (request: BareRequest, arrival: SiteArrival): boolean =>
-      pathOf(request) === HEALTH || this.#asksForReadiness(request, arrival);
-    const observed = <R>(
-      respond: (request: BareRequest, arrival: SiteArrival) => R,
+    this.#appPaths = pathsOf(this.#appRoutes);
+    const isProbe = (request: BareRequest, requestContext: SiteArrival): boolean =>
+      pathOf(request) === HEALTH_PATH || this.#isReadinessProbe(request, requestContext);
+    const withMonitoring = <R>(
+      respond: (request: BareRequest, requestContext: SiteArrival) => R,
       statusOf: (result: Awaited<R>) => number,
-    ): (request: BareRequest, arrival: SiteArrival) => R | Promise<Awaited<R>> =>
+    ): (request: BareRequest, requestContext: SiteArrival) => R | Promise<Awaited<R>> =>
       recording(options.requests, counting(respond, { stats: options.stats, isProbe, statusOf }), statusOf);
-    this.respond = observed(
-      (request, arrival) =>
-        this.#asksForReadiness(request, arrival)
-          ? this.#readiness(request, arrival)
-          : this.#respond(request, arrival),
+    this.respond = withMonitoring(
+      (request, requestContext) =>
+        this.#isReadinessProbe(request, requestContext)
+          ? this.#respondToReadiness(request, requestContext)
+          : this.#respond(request, requestContext),
       ({ response, upgrade }) => (upgrade ?? response).status,
     );
-    this.#answerWithoutApp = observed(
-      (request, arrival): Answer =>
-        this.#asksForReadiness(request, arrival)
-          ? this.#readiness(request, arrival).then(({ response }) => answerOf(response))
-          : this.#health(request) ?? dispatcher.answer(request, arrival),
+    this.#respondWithoutApp = withMonitoring(
+      (request, requestContext): Answer =>
+        this.#isReadinessProbe(request, requestContext)
+          ? this.#respondToReadiness(request, requestContext).then(({ response }) => answerOf(response))
+          : this.#healthResponse(request) ?? dispatcher.answer(request, requestContext),
       ({ status }) => status,
     );
   }
 
-  /** Warns once about each pattern of the application that does not do to the current methods what it seems to do. */
+  /** Warns once about each pattern of the application that hides one of the current methods, or only seems to guard it. */
   checkRoutes(): void {
     const { backend, log } = this.#options;
     const { router } = this.#settings;
-    const app = { routes: this.#ownRoutes, basePath: this.#basePath };
+    const app = { routes: this.#appRoutes, basePath: this.#basePath };
     for (const { message, route, pattern, key } of surprises(app, backend.routes.methods, router)) {
       if (!this.#warned.has(key)) log.warn(message, { route, pattern });
       this.#warned.add(key);
     }
   }
 
-  /** All that the site serves now, as `GET /orders/:id`. */
+  /** All routes that the site currently serves, in the format `GET /orders/:id`. */
   get paths(): readonly string[] {
-    return [...new Set([...this.#ownPaths, ...this.dispatcher.paths, `GET ${HEALTH}`])];
+    return [...new Set([...this.#appPaths, ...this.dispatcher.paths, `GET ${HEALTH_PATH}`])];
   }
 
   /** Whether a route of a method or of the application has exactly this path. */
@@ -167,17 +171,17 @@ export class Site {
     const { router } = this.#settings;
     const route = router.routeAt("GET", path)?.target.route;
     return route !== undefined && withPrefix(router.prefix, route.path) === path ||
-      this.#ownPaths.some((own) => own.endsWith(` ${path}`));
+      this.#appPaths.some((appPath) => appPath.endsWith(` ${path}`));
   }
 
   /** Responds to a request. Without an application, this needs neither a web `Request` nor a promise. */
-  answer(request: BareRequest, arrival: SiteArrival): Answer {
-    if (this.#middleware === undefined) return this.#answerWithoutApp(request, arrival);
-    return this.respond(request, arrival).then(({ response, upgrade, whole }) => {
-      const answer = answerOf(response, whole);
+  answer(request: BareRequest, requestContext: SiteArrival): Answer {
+    if (this.#middleware === undefined) return this.#respondWithoutApp(request, requestContext);
+    return this.respond(request, requestContext).then(({ response, upgrade, whole }) => {
+      const bareResponse = answerOf(response, whole);
       return upgrade === undefined
-        ? answer
-        : { ...upgrade, headers: answer.headers, cookies: answer.cookies! };
+        ? bareResponse
+        : { ...upgrade, headers: bareResponse.headers, cookies: bareResponse.cookies! };
     });
   }
 
@@ -193,74 +197,89 @@ export class Site {
     return connection.upgrade({ headers: response.headers, open: upgrade.opened });
   }
 
-  #respond(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
+  #respond(request: BareRequest, requestContext: SiteArrival): Promise<SiteResponse> {
     const { dispatcher } = this;
-    const answer = this.#health(request) ??
+    const bareResponse = this.#healthResponse(request) ??
       (this.#middleware === undefined
-        ? dispatcher.answer(request, arrival)
+        ? dispatcher.answer(request, requestContext)
         : refuseHost(request, this.#settings));
-    if (answer !== undefined) return siteResponseOf(answer);
-    // Read now: Deno forgets the headers of a request that a route has upgraded.
+    if (bareResponse !== undefined) return siteResponseOf(bareResponse);
+    // Read the headers now, because Deno discards the headers of a request once a route has upgraded it.
     const origin = request.headers.get("origin");
-    const sent = pageHeaders(request);
-    if (origin === null || this.#settings.cors.pageOf(request.method, sent) !== "allowed") {
-      return this.#throughMiddleware(request, arrival);
+    const requestHeaders = pageHeaders(request);
+    if (origin === null || this.#settings.cors.pageOf(request.method, requestHeaders) !== "allowed") {
+      return this.#throughMiddleware(request, requestContext);
     }
-    // A preflight has no credentials, so it would not pass a guard.
-    if (request.method === "OPTIONS" && sent.get("access-control-request-method") !== null) {
-      return siteResponseOf(dispatcher.answer(request, arrival));
+    // Let an allowed page's preflight skip the middleware, because a preflight has no credentials and would not pass a
+    // guard.
+    if (request.method === "OPTIONS" && requestHeaders.get("access-control-request-method") !== null) {
+      return siteResponseOf(dispatcher.answer(request, requestContext));
     }
-    const cors = this.#settings.cors.headers(origin, sent)!;
-    return this.#throughMiddleware(request, arrival)
+    const cors = this.#settings.cors.headers(origin, requestHeaders)!;
+    return this.#throughMiddleware(request, requestContext)
       .then((result) => ({ ...result, response: withCors(result.response, cors) }));
   }
 
-  #throughMiddleware(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
-    const { inTurn } = this.#options;
+  #throughMiddleware(request: BareRequest, requestContext: SiteArrival): Promise<SiteResponse> {
+    const { inTurn: runQueued } = this.#options;
     const { router, errorAnswer } = this.#settings;
     const routeAt = router.routeFinder();
-    const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, arrival, routeAt);
-    if (inTurn === undefined) return respond();
+    const respond = (): Promise<SiteResponse> => this.#middleware!.respond(request, requestContext, routeAt);
+    if (runQueued === undefined) return respond();
     const target = router.match(request, routeAt)?.target ?? router.namedAt(pathOf(request));
-    return inTurn(request, target, respond).then((result) => {
+    return runQueued(request, target, respond).then((result) => {
       if (!(result instanceof MuonError)) return result;
-      const answer = refuse(request, result);
-      return { response: responseOf(errorAnswer?.(answer, request) ?? answer) };
+      const bareResponse = refuse(request, result);
+      return { response: responseOf(errorAnswer?.(bareResponse, request) ?? bareResponse) };
     });
   }
 
-  #asksForReadiness(request: BareRequest, { isReady, isUpgrade }: SiteArrival): boolean {
+  #isReadinessProbe(request: BareRequest, { isReady, isUpgrade }: SiteArrival): boolean {
     return isReady !== undefined && !isUpgrade &&
       asksForReadiness({ method: request.method, path: pathOf(request) }) &&
       !this.declares(READINESS);
   }
 
-  /** A load balancer may ask by any name, but only the site's own names reach the program. */
-  async #readiness(request: BareRequest, arrival: SiteArrival): Promise<SiteResponse> {
+  /**
+   * Responds to a readiness probe. A load balancer may use any host name, but the probe is offered to the program only
+   * if it has one of the site's names.
+   */
+  async #respondToReadiness(request: BareRequest, requestContext: SiteArrival): Promise<SiteResponse> {
     const serve = (unserved: () => void): Promise<SiteResponse> =>
-      this.#respond(request, { ...arrival, unserved });
-    const own = refuseHost(request, this.#settings) === undefined
+      this.#respond(request, { ...requestContext, unserved });
+    const programResponse = refuseHost(request, this.#settings) === undefined
       ? await ownResponseToProbe(serve, ({ response }) => response)
       : undefined;
-    return own ?? { response: responseOf(readinessAnswer(request.method, arrival.isReady!())) };
+    return programResponse ??
+      { response: responseOf(readinessAnswer(request.method, requestContext.isReady!())) };
   }
 
-  /** A load balancer has no password, and may ask by any name. */
-  #health(request: BareRequest): BareAnswer | undefined {
-    if (pathOf(request) !== HEALTH || this.declares(HEALTH)) return undefined;
-    return request.method === "GET" ? HEALTHY : request.method === "HEAD" ? headAnswer(HEALTHY) : undefined;
+  /**
+   * Responds to `/healthz` before the middleware and the host check, because a load balancer has no credentials and may
+   * use any host name.
+   */
+  #healthResponse(request: BareRequest): BareAnswer | undefined {
+    if (pathOf(request) !== HEALTH_PATH || this.declares(HEALTH_PATH)) return undefined;
+    return request.method === "GET"
+      ? HEALTHY_RESPONSE
+      : request.method === "HEAD"
+      ? headAnswer(HEALTHY_RESPONSE)
+      : undefined;
   }
 }
 
 async function siteResponseOf(pending: Answer): Promise<SiteResponse> {
-  const answer = await pending;
-  // A `Response` cannot have the status 101.
-  return answer.status === 101
-    ? { response: responseOf({ ...answer, status: 204 }), upgrade: answer }
-    : { response: responseOf(answer) };
+  const bareResponse = await pending;
+  // Represent an upgrade as 204, because a `Response` cannot have the status 101.
+  return bareResponse.status === 101
+    ? { response: responseOf({ ...bareResponse, status: 204 }), upgrade: bareResponse }
+    : { response: responseOf(bareResponse) };
 }
 
-/** Lets an allowed page read what the application itself has responded, unless that has a policy of its own. */
+/**
+ * Adds CORS headers so that an allowed page can read the application's own response, unless that response already has a
+ * CORS policy.
+ */
 function withCors(response: Response, cors: BareAnswer["headers"]): Response {
   if (response.status === 101 || response.headers.has("access-control-allow-origin")) return response;
   const copy = new Response(response.body, response);

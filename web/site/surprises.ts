@@ -1,5 +1,6 @@
 /**
- * Finds the patterns of a site's application that hide a method, only seem to guard it, or keep the typed client from it.
+ * Finds the patterns of a site's application that hide a method, only seem to guard it, or block the typed client from
+ * reaching it.
  *
  * @module
  */
@@ -10,7 +11,7 @@ import { withPrefix } from "../routing/prefix.ts";
 import { type ExposedMethod, namePathOf } from "../routing/routes.ts";
 import type { HonoApp } from "./options.ts";
 
-/** A warning about a pattern of the application, and the route of a method. */
+/** A warning about how a pattern of the application affects the route of a method. */
 export interface Surprise {
   readonly message: string;
   readonly route: string;
@@ -19,66 +20,88 @@ export interface Surprise {
   readonly key: string;
 }
 
-const HIDDEN =
+const HIDDEN_ROUTE_WARNING =
   "a route of the app hides this method's route; use app.notFound for a page that catches other paths";
-const UNGUARDED = "a middleware on this method's name does not run; put the middleware on the method's route";
-const OUTSIDE =
+const UNGUARDED_METHOD_WARNING =
+  "a middleware on this method's name does not run; put the middleware on the method's route";
+const OUTSIDE_BASE_PATH_WARNING =
   "methods are not below the basePath of the app, so its middleware does not cover them; set the option prefix of defineWeb";
-const MOVED =
+const MOVED_BY_PREFIX_WARNING =
   "the option prefix has moved this method's route past a middleware; if that guards the method, add the prefix to its pattern";
-const LIST_TAKEN =
+const ROUTE_LIST_HIDDEN_WARNING =
   "a route of the app takes the request in which a typed client asks for the routes; give the client a contract, or let this route pass";
-const LIST_WITHOUT_CORS =
+const ROUTE_LIST_CORS_WARNING =
   "a middleware for CORS covers a method, but not the request in which a typed client asks for the routes; " +
   "give the client a contract, or let the middleware cover this route, too";
 
-/** Returns the warnings for an application's routes in front of methods. */
+/** Returns the warnings about the routes and middleware of an application that runs in front of these methods. */
 export function surprises(
-  { routes: own, basePath }: { readonly routes: readonly AppRoute[]; readonly basePath: string },
+  { routes: appRoutes, basePath }: { readonly routes: readonly AppRoute[]; readonly basePath: string },
   methods: readonly ExposedMethod[],
   { prefix, servesTypedCalls }: { readonly prefix: string; readonly servesTypedCalls: boolean },
 ): readonly Surprise[] {
   const nameOf = (method: ExposedMethod): string => `POST ${prefix}${namePathOf(method)}`;
-  const routeOf = (method: ExposedMethod, below: string = prefix): string =>
-    `${method.route?.method ?? "POST"} ${withPrefix(below, method.route?.path ?? namePathOf(method))}`;
+  const routeOf = (method: ExposedMethod, routePrefix: string = prefix): string =>
+    `${method.route?.method ?? "POST"} ${withPrefix(routePrefix, method.route?.path ?? namePathOf(method))}`;
   const routed = methods.filter(({ route }) => route !== undefined).map((method) => ({
     route: routeOf(method),
     name: nameOf(method),
   }));
-  const wildcards = own.filter((one) => !isMiddleware(one) && one.path.includes("*"));
-  // `/users/*` may be meant for routes, and match the names of the service `users` by chance.
-  const used = new Set(routed.flatMap(({ route }) => middlewareFor(route, own)));
-  const unused = own.filter(({ path }) => !used.has(path));
-  const outside = basePath !== "/" && own.some(isMiddleware)
+  const wildcards = appRoutes.filter((appRoute) => !isMiddleware(appRoute) && appRoute.path.includes("*"));
+  // Do not warn about a middleware that covers some route. `/users/*` may be meant for routes, and match the method
+  // names of the service `users` only by chance.
+  const usedPatterns = new Set(routed.flatMap(({ route }) => middlewareFor(route, appRoutes)));
+  const unusedEntries = appRoutes.filter(({ path }) => !usedPatterns.has(path));
+  const routeOutsideBasePath = basePath !== "/" && appRoutes.some(isMiddleware)
     ? methods.map((method) => routeOf(method)).find((route) => !isBelow(route, basePath))
     : undefined;
-  const moved = prefix === "" ? [] : methods.flatMap((method) => {
+  const prefixWarnings = prefix === "" ? [] : methods.flatMap((method) => {
     const route = routeOf(method);
-    return leftBehind(own, { declared: routeOf(method, ""), route, prefix })
-      .map((pattern) => ({ message: MOVED, route, pattern, key: MOVED + route + pattern }));
+    return patternsMissingPrefix(appRoutes, { declared: routeOf(method, ""), route, prefix })
+      .map((pattern) => ({
+        message: MOVED_BY_PREFIX_WARNING,
+        route,
+        pattern,
+        key: MOVED_BY_PREFIX_WARNING + route + pattern,
+      }));
   });
   return [
-    ...moved,
-    ...servesTypedCalls ? aroundList(own, methods.map((method) => routeOf(method)), prefix) : [],
-    ...outside === undefined ? [] : [{ message: OUTSIDE, route: outside, pattern: basePath, key: OUTSIDE }],
+    ...prefixWarnings,
+    ...servesTypedCalls ? routeListWarnings(appRoutes, methods.map((method) => routeOf(method)), prefix) : [],
+    ...routeOutsideBasePath === undefined ? [] : [{
+      message: OUTSIDE_BASE_PATH_WARNING,
+      route: routeOutsideBasePath,
+      pattern: basePath,
+      key: OUTSIDE_BASE_PATH_WARNING,
+    }],
     ...routed.flatMap(({ route, name }) => [
-      ...patternsFor(route, wildcards).map((pattern) => ({ message: HIDDEN, route, pattern })),
-      ...middlewareFor(name, unused).map((pattern) => ({ message: UNGUARDED, route, pattern })),
-    ]).map((surprise) => ({ ...surprise, key: surprise.route + surprise.pattern })),
+      ...patternsFor(route, wildcards).map((pattern) => ({ message: HIDDEN_ROUTE_WARNING, route, pattern })),
+      ...middlewareFor(name, unusedEntries).map((pattern) => ({
+        message: UNGUARDED_METHOD_WARNING,
+        route,
+        pattern,
+      })),
+    ]).map((warning) => ({ ...warning, key: warning.route + warning.pattern })),
   ];
 }
 
-/** Returns the patterns of the middleware that covers a route as it is declared, and has no counterpart where it is served. */
-function leftBehind(
-  own: readonly AppRoute[],
+/**
+ * Returns the patterns of the middleware that matches a route without the prefix, and has no counterpart at the
+ * prefixed path where the route is served.
+ */
+function patternsMissingPrefix(
+  appRoutes: readonly AppRoute[],
   { declared, route, prefix }: { readonly declared: string; readonly route: string; readonly prefix: string },
 ): readonly string[] {
-  // A middleware that never calls `next` need not take it.
-  const guards = own.filter((one) => one.method === "ALL" || isMiddleware(one));
-  const covering = guards.filter((one) => mayCover(one, route));
+  // Also count entries for `ALL` as guards, because a middleware that never calls `next` need not declare that
+  // parameter.
+  const guards = appRoutes.filter((appRoute) => appRoute.method === "ALL" || isMiddleware(appRoute));
+  const covering = guards.filter((appRoute) => mayCover(appRoute, route));
   const hasCounterpart = ({ path, handler }: AppRoute): boolean =>
-    covering.some((one) => one.handler === handler || one.path === withPrefix(prefix, path));
-  return guards.filter((one) => mayCover(one, declared) && !hasCounterpart(one)).map(({ path }) => path);
+    covering.some((appRoute) => appRoute.handler === handler || appRoute.path === withPrefix(prefix, path));
+  return guards.filter((appRoute) => mayCover(appRoute, declared) && !hasCounterpart(appRoute)).map((
+    { path },
+  ) => path);
 }
 
 /** Whether an entry matches some requests of a route, as `/users/root` and `/users/:id{\d+}` do for `/users/:id`. */
@@ -91,28 +114,32 @@ function mayCover(entry: AppRoute, route: string): boolean {
   return patternsFor(route, [entry]).length + patternsFor(request.join("/"), [{ ...entry, path }]).length > 0;
 }
 
-/** Returns the warnings about the request for the routes, which a client makes with the option `routes`. */
-function aroundList(
-  own: readonly AppRoute[],
+/** Returns the warnings about the request for the list of routes, which a client makes with the option `routes`. */
+function routeListWarnings(
+  appRoutes: readonly AppRoute[],
   served: readonly string[],
   prefix: string,
 ): readonly Surprise[] {
   const route = `GET ${prefix}${ROUTES_PATH}`;
-  // To call a middleware would be the only other way to learn what it does.
-  const forCors = own.filter(({ handler }) => /access-control-allow-origin/i.test(`${handler}`));
-  const uncovered = middlewareFor(route, forCors).length > 0
+  // Recognize a CORS middleware by its source text. The only other way to learn what a middleware does would be to call
+  // it.
+  const corsMiddleware = appRoutes.filter(({ handler }) => /access-control-allow-origin/i.test(`${handler}`));
+  const uncovered = middlewareFor(route, corsMiddleware).length > 0
     ? []
-    : served.flatMap((one) => middlewareFor(one, forCors));
+    : served.flatMap((entry) => middlewareFor(entry, corsMiddleware));
   return [
-    ...patternsFor(route, own.filter((one) => !isMiddleware(one))).map((pattern) => ({
-      message: LIST_TAKEN,
+    ...patternsFor(route, appRoutes.filter((entry) => !isMiddleware(entry))).map((pattern) => ({
+      message: ROUTE_LIST_HIDDEN_WARNING,
       pattern,
     })),
-    ...uncovered.map((pattern) => ({ message: LIST_WITHOUT_CORS, pattern })),
+    ...uncovered.map((pattern) => ({ message: ROUTE_LIST_CORS_WARNING, pattern })),
   ].map(({ message, pattern }) => ({ message, route, pattern, key: message + pattern }));
 }
 
-/** Returns what `basePath` has given to an application, or `/`. Hono has no public way to ask, and only a warning needs it. */
+/**
+ * Returns the `basePath` of an application, or `/`. It reads a private field, because Hono has no public API for it and
+ * only a warning depends on it.
+ */
 export function basePathOf(app: HonoApp): string {
   const { _basePath: basePath } = app as { readonly _basePath?: unknown };
   return typeof basePath === "string" ? basePath : "/";

@@ -1,5 +1,5 @@
 /**
- * Gives the refusals of a site the form that the typed client reads.
+ * Converts the refusals of a site's middleware to the format that the typed client reads.
  *
  * @module
  */
@@ -11,13 +11,13 @@ import { MuonError } from "../../runtime/model/errors.ts";
 import type { BareRequest } from "../../runtime/system/host.ts";
 import { withoutBodyHeaders } from "../routing/passage.ts";
 
-/** How far the call of a typed client has come. Once it is `refused`, the door takes it no more. */
+/** How far a call of the typed client has progressed. Once its stage is `refused`, the entry point no longer accepts it. */
 export interface CallProgress {
   stage: "in middleware" | "at the door" | "refused";
 }
 
 /**
- * Returns a response as an error of muon. A redirect usually leads to a login page.
+ * Converts a middleware's response to a muon error. A redirect becomes 401, because it usually leads to a login page.
  *
  * @param path The path of the request.
  */
@@ -26,33 +26,36 @@ export async function forTypedClient(
   path: string,
   call: CallProgress,
 ): Promise<Response> {
-  // A route of the application has passed the call on, and another door has responded.
+  // Keep the response if a route of the application has forwarded the call, and another muon entry point has responded.
   if (call.stage === "in middleware" && response.status >= 400 && response.headers.has(TYPED_CALL_HEADER)) {
     return response;
   }
   const code = response.status < 400 ? 401 : response.status;
-  // Only these statuses are refusals. After a failure, as of a timeout or a proxy, the call may still run somewhere.
+  // Only a status below 500, or 503, is a certain refusal. After another failure, such as a timeout or a proxy error,
+  // the call may still run somewhere.
   if (call.stage === "in middleware" && (code < 500 || code === 503)) call.stage = "refused";
   const notProcessed = call.stage === "in middleware" ? undefined : call.stage === "refused";
   const isText = /^(?:text\/plain|application\/json|$)/.test(response.headers.get("content-type") ?? "") &&
     !response.headers.has("content-encoding");
   const text = isText ? await response.text() : await response.body?.cancel() ?? "";
   const status = code === 413 ? "resource_exhausted" : statusOf(code);
-  const why = text.slice(0, 1_000) || `a middleware has responded with ${response.status}`;
-  // The caller has not written this request, and would look for the cause at its method.
+  const reason = text.slice(0, 1_000) || `a middleware has responded with ${response.status}`;
+  // Name the request for the routes in the error. The caller did not write this request, and would otherwise look for
+  // the cause in the called method.
   const detail = path.endsWith(ROUTES_PATH)
-    ? `a middleware has refused GET ${path.slice(0, 200)}: ${why}`
-    : why;
-  const error = errorIn(text) ?? new MuonError(status, detail, { id: "muon.api", code }).toJSON();
+    ? `a middleware has refused GET ${path.slice(0, 200)}: ${reason}`
+    : reason;
+  const error = parseMuonError(text) ?? new MuonError(status, detail, { id: "muon.api", code }).toJSON();
   const headers = withoutBodyHeaders(response.headers);
   headers.append("vary", TYPED_CALL_HEADER);
-  // A live page waits for a login check that has failed.
+  // Let the client retry after a server failure, so that a page with an open stream waits until a failed login check
+  // works again.
   const repeat = notProcessed !== false && code >= 500 ? "later" : undefined;
   return Response.json({ ...error, notProcessed, repeat }, { status: code, headers });
 }
 
-/** A middleware may have asked another method, and pass its error on. */
-function errorIn(text: string): object | undefined {
+/** Parses a muon error in a response body. A middleware may have called another method, and pass on its error. */
+function parseMuonError(text: string): object | undefined {
   try {
     const error = JSON.parse(text);
     return STATUSES.includes(error.status) && typeof error.detail === "string" ? error : undefined;
@@ -61,7 +64,10 @@ function errorIn(text: string): object | undefined {
   }
 }
 
-/** Lets the page of a typed call read a refusal that has not passed the middleware. Its preflight has allowed the page. */
+/**
+ * Returns the CORS headers that let the page of a typed call read a refusal that has not passed through the middleware.
+ * This is safe because the call's preflight has already allowed the page.
+ */
 export function corsFor({ headers }: BareRequest): Readonly<Record<string, string>> | undefined {
   const origin = headers.get("origin");
   return origin === null
