@@ -1,5 +1,5 @@
 /**
- * The files of a Worker's static assets.
+ * Serves the static assets of a Cloudflare Worker.
  *
  * @module
  */
@@ -10,15 +10,18 @@ import { refusal } from "../../runtime/rest/errors.ts";
 import type { BareAnswer, BareRequest } from "../../runtime/system/host.ts";
 import type { Folder } from "./folder.ts";
 
-/** The binding of assets. */
+/** The Worker's binding for its static assets. */
 interface Assets {
   fetch(url: string, init: RequestInit): Promise<Response>;
 }
 
-/** Cloudflare's header for a file without a rule in `_headers`. A file behind a middleware's guard is not public. */
-const DEFAULT_CACHING = "public, max-age=0, must-revalidate";
-/** What `html_handling` adds to the path of a page, or removes. */
-const PAGE_ENDING = /(?:\/index)?(?:\.html|\/)?$/;
+/**
+ * Cloudflare's `Cache-Control` for a file without a rule in `_headers`. muon removes it, because a file behind a
+ * middleware's guard is not public.
+ */
+const DEFAULT_CACHE_CONTROL = "public, max-age=0, must-revalidate";
+/** Matches the suffix that Cloudflare's `html_handling` adds to the path of a page, or removes from it. */
+const PAGE_SUFFIX = /(?:\/index)?(?:\.html|\/)?$/;
 
 /** Whether Vite has built this Worker for development. The binding then leads to Vite's server. */
 export function isUnderVite(): boolean {
@@ -27,8 +30,9 @@ export function isUnderVite(): boolean {
 }
 
 /**
- * Returns the folder behind a binding. muon chooses the file of a path, so the binding must not choose another. A rule in
- * `_redirects` applies to the path of the request, and not to the other files that muon tries for that path.
+ * Returns the folder behind an assets binding. muon chooses the file for a path, so the binding must not choose another
+ * file. A rule in `_redirects` applies to the path of the request, and not to the other files that muon tries for that
+ * path.
  */
 export function assetsFolder(binding: string): Folder {
   const advice =
@@ -37,20 +41,22 @@ export function assetsFolder(binding: string): Folder {
     const assets = environment?.[binding] as Assets | undefined;
     if (assets === undefined) throw refusal("internal", advice);
     const file = withSingleSlashes(`/${names.join("/")}`);
-    const asked = withSingleSlashes(path);
-    const isAsked = file === decoded(asked).replace(/\/$/, "/index.html");
-    // Most paths are spelled as their file, and need only one request to the binding.
-    const mayHideRule = isAsked && asked !== file.split("/").map(encodeURIComponent).join("/");
-    const redirect = mayHideRule ? await redirectOf(assets, asked, request) : undefined;
+    const requestedPath = withSingleSlashes(path);
+    const isRequestedFile = file === decodePath(requestedPath).replace(/\/$/, "/index.html");
+    // Check for a redirect rule separately only if the path is spelled differently from its file. Most paths are not,
+    // and so need only one request to the binding.
+    const mayHideRule = isRequestedFile &&
+      requestedPath !== file.split("/").map(encodeURIComponent).join("/");
+    const redirect = mayHideRule ? await redirectOf(assets, requestedPath, request) : undefined;
     if (redirect !== undefined) return redirect;
 
     const response = await fetchAsset(assets, names.filter((name) => name !== ""), request);
     if (response.status === 404) return await response.body?.cancel() ?? undefined;
     if (response.headers.has("location")) {
       await response.body?.cancel();
-      if (isAsked && !mayHideRule) return withoutBody(response);
+      if (isRequestedFile && !mayHideRule) return withoutBody(response);
       const target = builtInTarget(response);
-      if (target?.replace(PAGE_ENDING, "") !== file.replace(PAGE_ENDING, "")) return undefined;
+      if (target?.replace(PAGE_SUFFIX, "") !== file.replace(PAGE_SUFFIX, "")) return undefined;
       throw refusal("internal", advice);
     }
     const { status } = response;
@@ -58,18 +64,19 @@ export function assetsFolder(binding: string): Folder {
       "accept-ranges": "bytes",
       ...Object.fromEntries(response.headers),
     };
-    if (headers["cache-control"] === DEFAULT_CACHING) delete headers["cache-control"];
-    // The binding does not tell the size, which a range needs. An asset has at most 25 MiB.
+    if (headers["cache-control"] === DEFAULT_CACHE_CONTROL) delete headers["cache-control"];
+    // Read the whole body for a range or a `HEAD`, because the binding does not report the size. An asset has at most
+    // 25 MiB.
     const needsSize = request.headers.get("range") !== null || request.method === "HEAD";
     const body = needsSize ? new Uint8Array(await response.arrayBuffer()) : response.body;
-    const answer = status === 200
+    const fileResponse = status === 200
       ? withConditions(request, { status, headers, body })
       : { status, headers, body };
-    return answer.status === 200 ? withRange(request, answer) : answer;
+    return fileResponse.status === 200 ? withRange(request, fileResponse) : fileResponse;
   };
 }
 
-/** Returns the redirect that a rule in `_redirects` has for a path. */
+/** Returns the redirect that a rule in `_redirects` defines for a path. */
 async function redirectOf(
   assets: Assets,
   path: string,
@@ -79,14 +86,14 @@ async function redirectOf(
   url.pathname = path;
   const response = await assets.fetch(url.href, { method: "HEAD", redirect: "manual" });
   await response.body?.cancel();
-  // Cloudflare also redirects to its own spelling of a file's name.
-  const isRule = response.headers.has("location") && builtInTarget(response) !== decoded(path);
+  // A redirect to the same decoded path is not a rule: Cloudflare also redirects to its own spelling of a file's name.
+  const isRule = response.headers.has("location") && builtInTarget(response) !== decodePath(path);
   return isRule ? withoutBody(response) : undefined;
 }
 
-/** Returns the decoded path of a redirect that Cloudflare may have made without a rule. */
+/** Returns the decoded target path of a redirect that Cloudflare may have made by itself, without a rule. */
 function builtInTarget({ status, headers }: Response): string | undefined {
-  return status === 307 ? decoded(headers.get("location")!.split("?", 1)[0]!) : undefined;
+  return status === 307 ? decodePath(headers.get("location")!.split("?", 1)[0]!) : undefined;
 }
 
 function withoutBody({ status, headers }: Response): BareAnswer {
@@ -97,7 +104,7 @@ function withSingleSlashes(path: string): string {
   return path.replaceAll(/\/+/g, "/");
 }
 
-function decoded(path: string): string {
+function decodePath(path: string): string {
   try {
     return decodeURIComponent(path);
   } catch {
@@ -108,16 +115,18 @@ function decoded(path: string): string {
 async function fetchAsset(assets: Assets, names: readonly string[], request: BareRequest): Promise<Response> {
   const url = new URL(request.url);
   if (isUnderVite()) {
-    // Vite decodes neither `%40` nor `%24`, and tells a style sheet from its module by these headers.
+    // Use `encodeURI`, because Vite decodes neither `%40` nor `%24`. Forward the two headers by which Vite tells a
+    // style sheet from its module.
     url.pathname = names.map(encodeURI).join("/");
     const headers = ["accept", "sec-fetch-dest"].map((
       name,
     ): [string, string] => [name, request.headers.get(name) ?? ""]);
     const response = await assets.fetch(url.href, { headers, redirect: "manual" });
-    // A build for development may also be deployed, and Cloudflare redirects to its own spelling.
+    // After a redirect, try again with Cloudflare's spelling, because a development build may also be deployed to
+    // Cloudflare.
     if (!response.headers.has("location")) return response;
   }
   url.pathname = names.map(encodeURIComponent).join("/");
-  // With the headers of a navigation, the binding could choose another file.
+  // Send none of the client's headers, because with the headers of a navigation the binding could choose another file.
   return await assets.fetch(url.href, { redirect: "manual" });
 }

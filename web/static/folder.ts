@@ -1,5 +1,5 @@
 /**
- * What `staticFiles` needs of the place that has the files.
+ * The interface between `staticFiles` and a source of files.
  *
  * @module
  */
@@ -7,11 +7,14 @@
 import type { BareAnswer } from "../../runtime/system/host.ts";
 import type { Unrouted } from "../routing/handler.ts";
 
-/** Hidden files such as `.env`, `..`, and the characters with which a name could become a path. */
+/**
+ * Matches the path segments that are never served: hidden files such as `.env`, `..`, and names with characters that
+ * could turn them into a path.
+ */
 export const FORBIDDEN_NAME: RegExp = /^\.(?!well-known$)|[/\\:\0]/;
 
 /**
- * Responds with the file that has these names in its path, under the request's conditions and range. `undefined`: there
- * is no such file.
+ * Responds with the file whose path has these segments, and applies the request's conditional and range headers.
+ * Returns `undefined` if there is no such file.
  */
-export type Folder = (names: readonly string[], asked: Unrouted) => Promise<BareAnswer | undefined>;
+export type Folder = (names: readonly string[], unrouted: Unrouted) => Promise<BareAnswer | undefined>;

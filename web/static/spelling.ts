@@ -1,6 +1,7 @@
 /**
- * Gives the path of a file one spelling, so that a guard for `/@team/*` cannot be passed with `/%40team/plan.txt`. Other
- * spellings are redirected, because pages link to them: a bundler may write `%40` for `@`.
+ * Gives the path of a file one canonical spelling, so that a guard for `/@team/*` cannot be bypassed with
+ * `/%40team/plan.txt`. Other spellings are redirected instead of refused, because pages link to them: a bundler may
+ * write `%40` for `@`.
  *
  * @module
  */
@@ -11,15 +12,18 @@ import { pathOfUrl } from "../../runtime/system/request_path.ts";
 import type { Unrouted } from "../routing/handler.ts";
 
 const ESCAPE = /%[\da-f]{2}/gi;
-/** Hono does not decode the reserved characters among these, and its first releases decode nothing. */
+/**
+ * Matches the characters that the canonical spelling never percent-encodes. Encoded, they could slip past a guard: Hono
+ * does not decode the reserved characters among them, and its first releases decode nothing.
+ */
 const NEVER_ESCAPED = /[\w.$&+,;=@-]/;
 
-/** Whether a request for a file must have the file's one spelling. */
+/** Whether a request for a file must use the canonical spelling of the file's path. */
 export function needsOneSpelling({ isWeb = false, anySpelling = false }: Unrouted): boolean {
   return isWeb && !anySpelling;
 }
 
-/** Returns a path without the escapes that hide a character from a guard. */
+/** Returns the canonical spelling of a path, without the percent escapes that would hide a character from a guard. */
 export function spellingOf(path: string): string {
   return path.replace(ESCAPE, (escape) => {
     const character = String.fromCharCode(Number.parseInt(escape.slice(1), 16));
@@ -27,12 +31,12 @@ export function spellingOf(path: string): string {
   });
 }
 
-/** Redirects a request to another path. A relative location also works behind a proxy with a prefix. */
+/** Redirects a request to another path. The location is relative, so that it also works behind a proxy with a prefix. */
 export function redirectTo(
-  spelled: string,
+  targetPath: string,
   { request, path }: Pick<Unrouted, "request" | "path">,
 ): BareAnswer {
   const root = "../".repeat(path.split("/").length - 2) || "./";
   const query = (request.path ?? pathOfUrl(request.url)).slice(pathOf(request).length);
-  return { status: 302, headers: { location: root + spelled.slice(1) + query }, body: null };
+  return { status: 302, headers: { location: root + targetPath.slice(1) + query }, body: null };
 }

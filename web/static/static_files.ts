@@ -19,7 +19,10 @@ import { needsOneSpelling, redirectTo, spellingOf } from "./spelling.ts";
 
 /** Options of {@link staticFiles}. */
 export interface StaticFilesOptions {
-  /** The page in the folder that a browser gets when it opens a path without a file, as `index.html`. @default {none} */
+  /**
+   * The page in the folder that a browser gets when it opens a path that has no file, such as `index.html`.
+   * @default {none}
+   */
   readonly fallback?: string | undefined;
   /** On workerd, which has no folders: the binding of the Worker's assets. @default {"ASSETS"} */
   readonly binding?: string | undefined;
@@ -31,8 +34,11 @@ const INDEX = "index.html";
 const VITE_PATH = /^\/(?:@(?:fs|id)|node_modules)\//;
 const FORBIDDEN_UNDER_VITE = /^\.\.?$|[/\\\0]/;
 
-/** They replace the policies for muon's own pages, which would block an application's fonts, forms and login popups. */
-const HEADERS: Readonly<Record<string, string>> = {
+/**
+ * The default headers of static files. They replace the stricter policies of muon's own pages, which would block an
+ * application's fonts, forms and login popups.
+ */
+const STATIC_FILE_HEADERS: Readonly<Record<string, string>> = {
   "cache-control": "no-cache",
   "content-security-policy": "frame-ancestors 'self'",
   "cross-origin-opener-policy": "same-origin-allow-popups",
@@ -41,8 +47,8 @@ const HEADERS: Readonly<Record<string, string>> = {
 };
 
 /**
- * Creates a handler that serves the files of a folder to everybody, without asking `authorize`. It leaves out hidden
- * files, and links that lead out of the folder.
+ * Creates a handler that serves the files of a folder to everybody, without calling `authorize`. It does not serve
+ * hidden files, or symbolic links that lead out of the folder.
  *
  * @throws {TypeError} If the folder or the fallback does not exist, except under `muon dev`.
  *
@@ -58,11 +64,11 @@ export function staticFiles(
   warnOfNames(options, { names: ["fallback", "binding"], of: "staticFiles" });
   const { fallback, binding = "ASSETS" } = options;
   const isWorkerd = globalThis.navigator?.userAgent === "Cloudflare-Workers";
-  const fallbackNames = fallback === undefined ? undefined : namesIn(fallback);
-  const isPending = !isWorkerd && folder !== "" && mayComeLater(folder, ...fallbackNames ?? []);
-  if (!isWorkerd && !isPending) checkFolder(folder);
+  const fallbackNames = fallback === undefined ? undefined : segmentsOf(fallback);
+  const isNotBuiltYet = !isWorkerd && folder !== "" && mayComeLater(folder, ...fallbackNames ?? []);
+  if (!isWorkerd && !isNotBuiltYet) checkFolder(folder);
   const hasFallback = fallbackNames &&
-    (isWorkerd || isPending || statsOf(folder, ...fallbackNames)?.isFile());
+    (isWorkerd || isNotBuiltYet || statsOf(folder, ...fallbackNames)?.isFile());
   if (fallback !== undefined && !hasFallback) {
     throw new TypeError(
       `The fallback must be a file in ${folder}, as ${INDEX}: current value is ${JSON.stringify(fallback)}`,
@@ -70,63 +76,71 @@ export function staticFiles(
   }
   const files = isWorkerd ? assetsFolder(binding) : diskFolder(folder);
   return withPaths(
-    [`GET /* (files of ${folder}${isPending ? ", which is not built yet" : ""})`],
-    async (asked) => {
-      const { request: { method, headers }, upgrade } = asked;
+    [`GET /* (files of ${folder}${isNotBuiltYet ? ", which is not built yet" : ""})`],
+    async (unrouted) => {
+      const { request: { method, headers }, upgrade } = unrouted;
       if (upgrade || (method !== "GET" && method !== "HEAD")) return undefined;
-      const own = await fileAtOneSpelling(files, asked);
-      const takesFallback = own === undefined && fallbackNames &&
+      const requestedFile = await fileOrCanonicalRedirect(files, unrouted);
+      const takesFallback = requestedFile === undefined && fallbackNames &&
         headers.get("accept")?.includes("text/html");
-      // The name of the fallback is not in the request, so its spelling does not matter.
-      const file = takesFallback ? await files(fallbackNames, { ...asked, anySpelling: true }) : own;
+      // Accept any spelling of the fallback's name, because that name does not come from the request.
+      const file = takesFallback
+        ? await files(fallbackNames, { ...unrouted, anySpelling: true })
+        : requestedFile;
       if (file === undefined) return undefined;
-      const answer = withDefaults(
+      const response = withDefaults(
         takesFallback ? { ...file, headers: { ...file.headers, vary: "accept" } } : file,
-        HEADERS,
+        STATIC_FILE_HEADERS,
       );
-      return method === "HEAD" ? headAnswer(answer) : answer;
+      return method === "HEAD" ? headAnswer(response) : response;
     },
   );
 }
 
-async function fileAtOneSpelling(files: Folder, asked: Unrouted): Promise<BareAnswer | undefined> {
-  const file = await fileAt(files, asked);
-  // The guards have seen this path, whatever a wrapper has made of it.
-  const path = pathOf(asked.request);
-  const spelled = spellingOf(path);
-  if (file === undefined || !needsOneSpelling(asked) || spelled === path) return file;
+async function fileOrCanonicalRedirect(files: Folder, unrouted: Unrouted): Promise<BareAnswer | undefined> {
+  const file = await fileAt(files, unrouted);
+  // Check the request's own path, because that is the path that the guards have seen, even if a wrapper has changed
+  // `path`.
+  const path = pathOf(unrouted.request);
+  const canonicalPath = spellingOf(path);
+  if (file === undefined || !needsOneSpelling(unrouted) || canonicalPath === path) return file;
   if (file.body instanceof ReadableStream) await file.body.cancel();
-  return redirectTo(spelled, { request: asked.request, path });
+  return redirectTo(canonicalPath, { request: unrouted.request, path });
 }
 
 /** For `/about`, tries `about`, `about/index.html` and `about.html`. */
-async function fileAt(files: Folder, asked: Unrouted): Promise<BareAnswer | undefined> {
-  const { path } = asked;
-  const names = namesIn(path);
+async function fileAt(files: Folder, unrouted: Unrouted): Promise<BareAnswer | undefined> {
+  const { path } = unrouted;
+  const names = segmentsOf(path);
   if (names === undefined) return undefined;
-  if (path.endsWith("/")) return await files([...names, INDEX], asked);
-  const file = await files(names, asked);
+  if (path.endsWith("/")) return await files([...names, INDEX], unrouted);
+  const file = await files(names, unrouted);
   if (file !== undefined) return file;
-  const index = await files([...names, INDEX], asked);
-  // The links of an index page need the final slash.
+  const index = await files([...names, INDEX], unrouted);
+  // Redirect to the path with a final slash, which the relative links of an index page need.
   if (index !== undefined) {
-    return { ...emptyAnswer(index, 302), headers: { location: withEnding("/", asked) } };
+    return { ...emptyAnswer(index, 302), headers: { location: locationWithSuffix("/", unrouted) } };
   }
   const pageNames = names.with(-1, `${names.at(-1)}.html`);
-  if (asked.isWeb) return await files(pageNames, asked);
-  // A wrapper has chosen another file, to which no redirect of this path leads.
-  if (!pathOf(asked.request).endsWith(path.slice(path.lastIndexOf("/")))) return undefined;
-  // Without `web`, a handler or a proxy may guard the page by its one path, and a later handler may serve this path.
-  offerLastResort(asked, async () => {
-    const page = await files(pageNames, asked);
+  if (unrouted.isWeb) return await files(pageNames, unrouted);
+  // Offer no redirect if a wrapper has changed the file name, because no redirect of the request's path would lead to
+  // that file.
+  if (!pathOf(unrouted.request).endsWith(path.slice(path.lastIndexOf("/")))) return undefined;
+  // Without `web`, only redirect to the `.html` path, and only as a last resort. A handler or a proxy may guard the
+  // page by that exact path, and a later handler may serve the requested path.
+  offerLastResort(unrouted, async () => {
+    const page = await files(pageNames, unrouted);
     return page &&
-      { ...emptyAnswer(page, 302), headers: { ...HEADERS, location: withEnding(".html", asked) } };
+      {
+        ...emptyAnswer(page, 302),
+        headers: { ...STATIC_FILE_HEADERS, location: locationWithSuffix(".html", unrouted) },
+      };
   });
   return undefined;
 }
 
-/** Returns the decoded names in the path of a URL; `undefined` if one of them is malformed or is not served. */
-function namesIn(path: string): readonly string[] | undefined {
+/** Returns the decoded segments of a URL's path; `undefined` if a segment is malformed or forbidden. */
+function segmentsOf(path: string): readonly string[] | undefined {
   try {
     const names = path.split("/").map(decodeURIComponent);
     const forbidden = isUnderVite() && VITE_PATH.test(path) ? FORBIDDEN_UNDER_VITE : FORBIDDEN_NAME;
@@ -136,8 +150,11 @@ function namesIn(path: string): readonly string[] | undefined {
   }
 }
 
-/** Returns the location of a path with an ending. A relative location also works behind a proxy with a prefix. */
-function withEnding(ending: string, { request, path }: Unrouted): string {
+/**
+ * Returns the redirect location for the request's path with a suffix. The location is relative, so that it also works
+ * behind a proxy with a prefix.
+ */
+function locationWithSuffix(suffix: string, { request, path }: Unrouted): string {
   const query = (request.path ?? pathOfUrl(request.url)).slice(pathOf(request).length);
-  return `./${path.split("/").at(-1)}${ending}${query}`;
+  return `./${path.split("/").at(-1)}${suffix}${query}`;
 }
