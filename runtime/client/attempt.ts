@@ -36,15 +36,15 @@ import { countUnanswered } from "./unanswered_calls.ts";
 
 /** The call that an {@link Attempt} belongs to. */
 export interface AttemptedCall {
-  /** The input. Interceptors can replace it before it is sent. */
+  /** The input of the call. Interceptors can replace the input before it is sent. */
   readonly passed: PassedInput;
-  /** The metadata. The attempt adds the trace. */
+  /** The metadata of the call. The attempt adds the trace context to it. */
   metadata: Metadata;
   /** Ids of the nodes on which the call has failed. */
   readonly tried: readonly string[] | undefined;
-  /** Latest end of the call, in ms on the steady clock. */
+  /** The deadline of the call, in ms on the steady clock. */
   readonly deadline: number | undefined;
-  /** Whether the call ends itself at its deadline. */
+  /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
   readonly timed: boolean;
   /** Aborted when the call ends early. */
   readonly signal: AbortSignal;
@@ -52,32 +52,41 @@ export interface AttemptedCall {
   readonly ended: MuonError | undefined;
   /** Whether the call would be retried if its connection broke now. */
   readonly mayRunAgain: boolean;
-  /** The attempt that the call has left at a busy node, if any. */
+  /** The earlier attempt that stayed open at a busy node when the call moved to another node, if there is one. */
   readonly movedFrom: Attempt | undefined;
-  /** Called when the current attempt is about to fail, but stays open at its node. `response` is its late response. */
+  /**
+   * Called just before the current attempt is reported as failed although it stays open at its node. `response` settles
+   * if that node still responds.
+   */
   keepOpen(response: Promise<unknown>): void;
-  /** Called when a provisional route has been replaced. Throws if the call must not be sent to this node. */
+  /**
+   * Called when a provisional route (one with default options) has been replaced by the options that the node declares.
+   * Throws if the call must not be sent to this node.
+   */
   routed(): void;
-  /** Receives the output after {@link Attempt.send}. */
+  /** Receives the output of an attempt that was started with {@link Attempt.send}. */
   succeeded(output: unknown): void;
-  /** Receives the error after {@link Attempt.send}. */
+  /** Receives the error of an attempt that was started with {@link Attempt.send}. */
   failed(error: MuonError): void;
 }
 
-/** Why a call leaves a silent connection. */
-const WHY_STRANDED: Readonly<Record<Finding, string>> = {
+/** For each diagnosis of a silent connection, the reason that the error message gives for abandoning it. */
+const SILENCE_REASONS: Readonly<Record<Finding, string>> = {
   gone: "its host accepts no connections",
   cut_off: "the node reads nothing from it",
   unknown: "the registry has removed the node",
 };
 
-/** An attempt at a node that was picked for it. */
+/** One attempt of a call, at the node that was picked for this attempt. */
 export class Attempt implements ReplySink, CalledMethod {
-  /** The node. */
+  /** The node that receives the attempt. */
   readonly node: Node;
   /** The record of the service that the node runs. */
   readonly record: ServiceRecord;
-  /** What the node's record says about the endpoint, or else the node itself. */
+  /**
+   * The endpoint's name and options. They come from the node's registry record, or from the node itself if the record
+   * lists no methods.
+   */
   route: Route;
   /** The response, if it is a stream. */
   answers: Answers | undefined = undefined;
@@ -85,37 +94,46 @@ export class Attempt implements ReplySink, CalledMethod {
   header: Metadata = Metadata.EMPTY;
   /** The trailer of a single response. */
   trailer: Metadata = Metadata.EMPTY;
-  /** Whether the input was sent and is a stream, which can be read only once. */
+  /**
+   * Whether the input is a stream and sending it has begun. A stream can be read only once, so the call cannot be
+   * retried.
+   */
   inputUsed = false;
-  /** Whether that stream has not ended yet. */
+  /** Whether the input stream is still being sent. */
   isSendingInput = false;
   /** When the response arrived, in ms on the steady clock. */
   answered: number | undefined = undefined;
-  /** Whether the attempt was given up at a silent connection. */
+  /** Whether the attempt was abandoned because its connection was silent. */
   isStranded = false;
   /** Whether the attempt was sent over gRPC. */
   isGrpc = false;
   readonly #plan: CallPlan;
   readonly #call: AttemptedCall;
-  readonly #began: number;
-  /** Learns the outcome, once. */
+  readonly #startedAt: number;
+  /** The selector's choice of the node. It receives the outcome of the attempt once, and is then cleared. */
   #pick: Pick | undefined;
   #encoding: CallEncoding | undefined = undefined;
-  /** Not part of the call's metadata, so that a retry does not send them to another node. */
+  /**
+   * The credentials for this node. They are stored apart from the call's metadata, so that a retry does not send them
+   * to another node.
+   */
   #credentials: Metadata | undefined = undefined;
   #handle: CallHandle | undefined = undefined;
-  /** Ends the count of this attempt among the calls that fill its connection. */
-  #uncount: ((error?: MuonError) => void) | undefined = undefined;
-  /** Settles with the response, if `run` waits for it. */
+  /** Removes this attempt from the count of calls that wait for a response on a crowded connection. */
+  #removeFromPendingCount: ((error?: MuonError) => void) | undefined = undefined;
+  /**
+   * Settles with the response. It exists only if `run` waits for the response, or if the attempt stays open after it
+   * has failed.
+   */
   #response: PromiseWithResolvers<unknown> | undefined = undefined;
 
-  /** @param options `pick`: the node. `began`: now, in ms on the steady clock. */
+  /** @param options `pick`: the selector's choice of the node. `began`: the current time, in ms on the steady clock. */
   constructor(plan: CallPlan, call: AttemptedCall, options: { readonly pick: Pick; readonly began: number }) {
     const { pick, began } = options;
     this.#plan = plan;
     this.#call = call;
     this.#pick = pick;
-    this.#began = began;
+    this.#startedAt = began;
     this.node = pick.candidate.node;
     this.record = pick.candidate.service;
     this.route = plan.target.route(pick.candidate.service);
@@ -145,18 +163,24 @@ export class Attempt implements ReplySink, CalledMethod {
     return (this.route.kind ?? "unary") !== "unary" || this.#call.passed.isStream;
   }
 
-  /** The connection for the call, unless one has to be opened. */
+  /** An open connection for the call, or `undefined` if a connection has to be opened first. */
   get connection(): Connection | undefined {
     if (isNear(this.#pick)) return undefined;
     return this.#plan.client.connections.open(this.#peer, this.#transport, this);
   }
 
-  /** Whether the call may be sent now: neither this call nor an earlier one waits for the options of a method. */
+  /**
+   * Whether the call may be sent now. It may not while this call or an earlier one waits for the node to declare its
+   * method options.
+   */
   isReady(connection: Connection): boolean {
     return this.#completeRoute(connection) && !this.#plan.client.methods.lineAt(connection)?.calls;
   }
 
-  /** Replaces a provisional route by what the node declares. Returns `false` while that response is due. */
+  /**
+   * Replaces a provisional route with the method options that the node declares. Returns `false` while the node's
+   * response is still pending.
+   */
   #completeRoute(connection: Connection): boolean {
     if (this.route.provisional !== true) return true;
     const { client, target } = this.#plan;
@@ -172,32 +196,35 @@ export class Attempt implements ReplySink, CalledMethod {
     const call = this.#call;
     let connection = this.connection ?? await untilAborted(this.#connect(), call.signal);
     for (let isReady = this.isReady(connection); !isReady; isReady = this.#completeRoute(connection)) {
-      this.#leaveIfSilent(connection);
-      const line = this.#plan.client.methods.lineAt(connection)!;
-      line.calls++;
+      this.#throwIfSilent(connection);
+      const waitingCalls = this.#plan.client.methods.lineAt(connection)!;
+      waitingCalls.calls++;
       try {
-        await untilAborted(line.answered, call.signal);
+        await untilAborted(waitingCalls.answered, call.signal);
       } finally {
-        // No `await` may come between this and the sending, or a new call could pass.
-        line.calls--;
+        // There must be no `await` between this decrement and sending the call. Otherwise a newer call could overtake
+        // this call.
+        waitingCalls.calls--;
       }
     }
     const { options, target: { service } } = this.#plan;
     if (options?.credentials !== undefined) {
-      const asked = Promise.resolve(options.credentials({ service, address: this.#peer.address }));
-      this.#credentials = Metadata.from(await untilAborted(asked, call.signal));
+      const pendingCredentials = Promise.resolve(
+        options.credentials({ service, address: this.#peer.address }),
+      );
+      this.#credentials = Metadata.from(await untilAborted(pendingCredentials, call.signal));
     }
-    // Other calls may have filled the connection while this one waited. So the last choice is made without an `await`
-    // between it and the sending.
+    // Choose the connection again, because other calls may have filled it while this call waited. There is no `await`
+    // between the final choice and sending the call.
     while (call.ended === undefined && isCrowded(connection) && !isNear(this.#pick)) {
-      const chosen = this.connection;
-      connection = chosen ?? await this.#connect();
-      if (chosen !== undefined) break;
+      const openConnection = this.connection;
+      connection = openConnection ?? await this.#connect();
+      if (openConnection !== undefined) break;
     }
     if (call.ended !== undefined) throw call.ended;
     const timeout = call.deadline === undefined ? Infinity : Math.ceil(call.deadline - this.#now());
     if (call.passed.isStream) {
-      return await this.#exchange(connection, {
+      return await this.#sendInputStream(connection, {
         input: call.passed.current() as AsyncIterable<unknown>,
         timeout,
       });
@@ -208,15 +235,16 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   /**
-   * Sends a single input. The call gets the response later.
+   * Sends an input that is not a stream, and returns without waiting. The response is passed to the call when it
+   * arrives.
    *
-   * @param timeout Time that is left, in ms.
+   * @param timeout Time until the call's deadline, in ms.
    */
   send(connection: Connection, timeout: number): void {
-    const head = this.#head(connection, timeout);
+    const head = this.#createRequestHeader(connection, timeout);
     const input = this.#call.passed.bytesFor(this.#encoding!);
-    this.#uncount?.();
-    this.#uncount = isCrowded(connection)
+    this.#removeFromPendingCount?.();
+    this.#removeFromPendingCount = isCrowded(connection)
       ? countUnanswered(connection, this, this.#plan.client.system.clock)
       : undefined;
     this.#handle = connection.unary(head, input, this);
@@ -235,72 +263,79 @@ export class Attempt implements ReplySink, CalledMethod {
     this.trailer = trailer;
     let output: unknown;
     try {
-      output = stream === undefined ? this.#encoding!.marshal.decode(body!) : this.#read(stream);
+      output = stream === undefined
+        ? this.#encoding!.marshal.decode(body!)
+        : this.#decodeResponseStream(stream);
     } catch (error) {
-      return this.#failed(unreadable(error));
+      return this.#reportFailure(unreadable(error));
     }
     if (this.#response === undefined) this.#call.succeeded(output);
     else this.#response.resolve(output);
   }
 
   fail(error: MuonError): void {
-    this.#keepTrace(this.#handle);
+    this.#storeTraceparent(this.#handle);
     this.#handle = undefined;
-    this.#failed(error);
+    this.#reportFailure(error);
   }
 
   /**
-   * Fails the attempt if the next one would do better. Otherwise the call waits, because a cut may heal.
+   * Called while the connection is silent. Fails the attempt if a new attempt has a better chance. Otherwise the call
+   * keeps waiting, because a network partition may heal.
    *
-   * A registry also drops a node that is only busy, perhaps with this very call. So an attempt at a live host stays open,
-   * and the call blocks at most one further node.
+   * A registry also removes a node that is only busy, perhaps with this very call. So if the host is alive, the failed
+   * attempt stays open and its response can still be used. A call does this only once, so it blocks at most one more
+   * node.
    */
   stranded(finding: Finding, mayHaveRun: boolean): void {
-    const isLost = finding === "gone" || (this.#pick?.isRemoved === true && !this.#nodeStops);
-    if (finding !== "cut_off" && !(isLost && this.#mayLeave())) return;
-    const mayAnswer = mayHaveRun && !this.#plan.client.endsWhenGone;
-    const staysOpen = mayAnswer && finding === "unknown";
-    if (mayAnswer && !this.#call.mayRunAgain) return;
+    const isNodeLost = finding === "gone" || (this.#pick?.isRemoved === true && !this.#isNodeStopping);
+    if (finding !== "cut_off" && !(isNodeLost && this.#mayAbandonNode())) return;
+    const mayStillRespond = mayHaveRun && !this.#plan.client.endsWhenGone;
+    const staysOpen = mayStillRespond && finding === "unknown";
+    if (mayStillRespond && !this.#call.mayRunAgain) return;
     if (staysOpen && (this.#call.movedFrom ?? this) !== this) return;
     this.isStranded = true;
-    const detail = `the connection to ${this.#peer.address} is silent, and ${WHY_STRANDED[finding]}`;
+    const detail = `the connection to ${this.#peer.address} is silent, and ${SILENCE_REASONS[finding]}`;
     const error = new MuonError("unavailable", detail, { id: "muon.client", notProcessed: !mayHaveRun });
     if (!staysOpen) return this.#handle?.cancel(error);
-    const late = Promise.withResolvers<unknown>();
-    this.#call.keepOpen(late.promise);
-    this.#failed(error);
-    this.#response = late;
+    const lateResponse = Promise.withResolvers<unknown>();
+    this.#call.keepOpen(lateResponse.promise);
+    this.#reportFailure(error);
+    this.#response = lateResponse;
   }
 
-  /** Ends the attempt on both sides. */
+  /** Cancels the attempt, in this client and on the server. */
   cancel(error: MuonError): void {
     this.#handle?.cancel(error);
     this.answers?.cancel(error);
     this.end(error);
   }
 
-  /** Tells the selector how the attempt ended. */
+  /** Reports the outcome and duration of the attempt to the selector. */
   end(error?: MuonError): void {
     const pick = this.#pick;
     this.#pick = undefined;
-    this.#uncount?.(error);
-    this.#uncount = undefined;
+    this.#removeFromPendingCount?.(error);
+    this.#removeFromPendingCount = undefined;
     const at = this.answered ??= this.#now();
-    const duration = at - this.#began;
-    if (error !== undefined) return pick?.done({ error, duration, at, stops: this.#nodeStops });
+    const duration = at - this.#startedAt;
+    if (error !== undefined) return pick?.done({ error, duration, at, stops: this.#isNodeStopping });
     if (this.answers === undefined) return pick?.done({ error, duration, at });
-    // The node is busy with the call until the stream ends.
+    // Report the outcome only when the response stream ends, because the node is busy with the call until then.
     this.answers.trailer.then(
       () => pick?.done({ duration }),
-      (error) => pick?.done({ error: MuonError.from(error), duration, stops: this.#nodeStops }),
+      (error) => pick?.done({ error: MuonError.from(error), duration, stops: this.#isNodeStopping }),
     );
   }
 
-  get #nodeStops(): boolean {
+  get #isNodeStopping(): boolean {
     return this.#plan.client.connections.stops(this.node);
   }
 
-  /** The node to connect to. A program behind `muon sidecar` has no `Debug` endpoints: its sidecar serves them. */
+  /**
+   * The node to connect to. For `Debug` endpoints of a program behind `muon sidecar`, this is the sidecar, which serves
+   * them in place of the program.
+   */
   get #peer(): Node {
     const { node } = this;
     const { sidecar } = node.metadata;
@@ -323,8 +358,8 @@ export class Attempt implements ReplySink, CalledMethod {
       method: this,
       signal,
       elsewhere: () => {
-        this.#avoid();
-        return this.#mayLeave();
+        this.#avoidSilentNode();
+        return this.#mayAbandonNode();
       },
     });
     const { options, target } = this.#plan;
@@ -334,15 +369,21 @@ export class Attempt implements ReplySink, CalledMethod {
     return connecting.catch((error) => Promise.reject(withGrpcAdvice(error, this.node.address)));
   }
 
-  /** Whether the call need not wait for this node. */
-  #mayLeave(): boolean {
+  /**
+   * Whether the call may stop waiting for this node: another node is known, or the client has the option
+   * `endsWhenGone`.
+   */
+  #mayAbandonNode(): boolean {
     if (this.#plan.client.endsWhenGone) return true;
     const { tried = [] } = this.#call;
     return knowsAnother(this.#plan, [...tried, this.node.id]);
   }
 
-  /** Lets calls prefer other nodes until this one answers. Returns whether another pick may do better. */
-  #avoid(): boolean {
+  /**
+   * Makes the selector prefer other nodes while this node is silent. Returns whether picking again may find a better
+   * node.
+   */
+  #avoidSilentNode(): boolean {
     const { client: { connections }, options } = this.#plan;
     const isSilent = options?.ejection === false
       ? undefined
@@ -350,11 +391,13 @@ export class Attempt implements ReplySink, CalledMethod {
     return isSilent !== undefined && this.#pick?.avoid?.(isSilent) === true;
   }
 
-  #leaveIfSilent(connection: Connection): void {
-    if (connection.silent === true && this.#avoid() && this.#mayLeave()) throw renewalError("muon.client");
+  #throwIfSilent(connection: Connection): void {
+    if (connection.silent === true && this.#avoidSilentNode() && this.#mayAbandonNode()) {
+      throw renewalError("muon.client");
+    }
   }
 
-  #head(connection: Connection, timeout: number): RequestHeader {
+  #createRequestHeader(connection: Connection, timeout: number): RequestHeader {
     const { client, options, target } = this.#plan;
     const call = this.#call;
     if (timeout <= 0) {
@@ -363,14 +406,15 @@ export class Attempt implements ReplySink, CalledMethod {
         notProcessed: true,
       });
     }
-    this.#leaveIfSilent(connection);
+    this.#throwIfSilent(connection);
     const { contentType } = this.#encoding = encodingOf(this.#plan, connection);
     this.isGrpc = connection.isGrpc === true;
     this.#plan.span?.sending(this.isGrpc, this.route.endpoint);
     if (connection.derivesTrace !== true) call.metadata = call.metadata.traced(client.traces);
-    // Without the trace in its metadata, calls of different traces can share one request header.
-    const beside = connection.derivesTrace === true && !call.passed.isStream;
-    const metadata = beside ? call.metadata.bare : call.metadata;
+    // If the connection derives the trace context itself, leave it out of the metadata. Calls of different traces can
+    // then share one request header.
+    const omitsTrace = connection.derivesTrace === true && !call.passed.isStream;
+    const metadata = omitsTrace ? call.metadata.bare : call.metadata;
     return target.head(this.route, {
       contentType,
       timeout: timeout === Infinity ? 0 : timeout,
@@ -380,28 +424,28 @@ export class Attempt implements ReplySink, CalledMethod {
   }
 
   /** Sends a stream of inputs and returns the response. */
-  async #exchange(
+  async #sendInputStream(
     connection: Connection,
     { input, timeout }: { readonly input: AsyncIterable<unknown>; readonly timeout: number },
   ): Promise<unknown> {
-    const head = this.#head(connection, timeout);
+    const head = this.#createRequestHeader(connection, timeout);
     const exchange = connection.open(head, this.#call.signal);
     if (exchange.started !== undefined) await exchange.started;
     this.inputUsed = this.isSendingInput = true;
-    let broken: MuonError | undefined;
+    let inputError: MuonError | undefined;
     void pump(input, {
       exchange,
       marshal: this.#encoding!.marshal,
       endpoint: this.#plan.target.endpoint,
       failed: (error) => {
-        broken = MuonError.from(error, { status: "canceled", id: "muon.client" });
-        exchange.cancel(broken);
+        inputError = MuonError.from(error, { status: "canceled", id: "muon.client" });
+        exchange.cancel(inputError);
       },
       ended: () => this.isSendingInput = false,
     });
     try {
       const streaming = await exchange.streaming;
-      const answers = this.#read(exchange);
+      const answers = this.#decodeResponseStream(exchange);
       if (streaming) return answers;
       let value: unknown;
       for await (const item of answers) value = item;
@@ -410,30 +454,33 @@ export class Attempt implements ReplySink, CalledMethod {
       this.answers = undefined;
       return value;
     } catch (error) {
-      throw broken ?? error;
+      throw inputError ?? error;
     }
   }
 
   /** Decodes a response stream. */
-  #read(exchange: ClientStream): Answers {
+  #decodeResponseStream(exchange: ClientStream): Answers {
     const { client: { callers, calls }, target, site } = this.#plan;
-    if (calls.verbose) this.#keepTrace(exchange);
+    if (calls.verbose) this.#storeTraceparent(exchange);
     const where = whereOf(target, this.node);
-    const reading = { marshal: this.#encoding!.marshal, signal: this.#plan.options?.signal };
-    return this.answers = decodeAnswers(exchange, reading, (thrown, job) => {
+    const decodeOptions = { marshal: this.#encoding!.marshal, signal: this.#plan.options?.signal };
+    return this.answers = decodeAnswers(exchange, decodeOptions, (thrown, job) => {
       const error = errorForCaller(thrown, { where, callers, site });
       if (callers === "await") addAwaiting(error, job);
       return ofCall(error);
     });
   }
 
-  #failed(error: MuonError): void {
+  #reportFailure(error: MuonError): void {
     if (this.#response === undefined) this.#call.failed(error);
     else this.#response.reject(error);
   }
 
-  /** Keeps the trace in the call's metadata, so that a retry over another connection belongs to the same trace. */
-  #keepTrace(sent: { readonly traceparent?: string | undefined } | undefined): void {
+  /**
+   * Stores the sent `traceparent` in the call's metadata, so that a retry over another connection belongs to the same
+   * trace.
+   */
+  #storeTraceparent(sent: { readonly traceparent?: string | undefined } | undefined): void {
     const traceparent = sent?.traceparent;
     if (traceparent !== undefined) this.#call.metadata = this.#call.metadata.traced({ traceparent });
   }

@@ -12,31 +12,37 @@ import type { Pick, Selector } from "../selector/selector.ts";
 import { untilAborted } from "../util/async.ts";
 import { pickOfAddress } from "./direct_address.ts";
 
-/** Most selectors that are kept. With more, the oldest is closed, and created again if it is needed. */
-const MAX_NAMES = 1_000;
+/**
+ * Maximum number of cached selectors. At the limit, the oldest selector is closed. It is created again when a call
+ * needs it.
+ */
+const MAX_SELECTORS = 1_000;
 
-/** A selector over the addresses of one name. Disposing it ends its lookups. */
+/** A selector over the IP addresses of one DNS name. Disposing it stops its DNS lookups. */
 export interface NameSelector extends AsyncDisposable {
   /** Picks among the addresses. */
   readonly selector: Selector;
 }
 
-/** Loads the function that creates the selector for a node at `name:port`. */
+/** Loads the factory of name selectors. The factory takes a node whose address is `name:port`. */
 export type LoadNameSelector = () => Promise<(named: Node) => NameSelector>;
 
-/** The selectors of a client's balanced addresses. Each method takes the options of a call with such an address. */
+/**
+ * Holds one selector for each load-balanced address that a client calls. Each method takes the options of a call to
+ * such an address.
+ */
 export class BalancedAddresses implements AsyncDisposable {
-  readonly #load: LoadNameSelector;
-  readonly #names = new Map<string, NameSelector>();
-  #closed = false;
+  readonly #loadFactory: LoadNameSelector;
+  readonly #selectorsByAddress = new Map<string, NameSelector>();
+  #isClosed = false;
 
   constructor(load: LoadNameSelector) {
-    this.#load = load;
+    this.#loadFactory = load;
   }
 
   /** Returns the selector of an address that has been called before. */
   selector(options: CallOptions): Selector | undefined {
-    return this.#names.get(keyOf(options))?.selector;
+    return this.#selectorsByAddress.get(keyOf(options))?.selector;
   }
 
   /** Picks a node. Returns `undefined` if the name has to be looked up first. */
@@ -52,8 +58,8 @@ export class BalancedAddresses implements AsyncDisposable {
    */
   async pickLater(options: CallOptions, call: PickContext, signal: AbortSignal): Promise<Pick> {
     const { node } = pickOfAddress(options.address!, options.transport, options.authority).candidate;
-    const create = await untilAborted(this.#load(), signal);
-    if (this.#closed) throw unavailable("The client is closed");
+    const create = await untilAborted(this.#loadFactory(), signal);
+    if (this.#isClosed) throw unavailable("The client is closed");
     const selector = this.selector(options) ?? this.#add(keyOf(options), create(node));
     await selector.ready(call.service, { signal });
     if (selector.candidates(call.service).length > 0) return selector.pick(call);
@@ -62,19 +68,19 @@ export class BalancedAddresses implements AsyncDisposable {
     );
   }
 
-  #add(key: string, created: NameSelector): Selector {
-    if (this.#names.size >= MAX_NAMES) {
-      const [oldestKey, oldest] = this.#names.entries().next().value!;
-      this.#names.delete(oldestKey);
+  #add(key: string, nameSelector: NameSelector): Selector {
+    if (this.#selectorsByAddress.size >= MAX_SELECTORS) {
+      const [oldestKey, oldest] = this.#selectorsByAddress.entries().next().value!;
+      this.#selectorsByAddress.delete(oldestKey);
       void oldest[Symbol.asyncDispose]();
     }
-    this.#names.set(key, created);
-    return created.selector;
+    this.#selectorsByAddress.set(key, nameSelector);
+    return nameSelector.selector;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#closed = true;
-    await Promise.all([...this.#names.values()].map((name) => name[Symbol.asyncDispose]()));
+    this.#isClosed = true;
+    await Promise.all([...this.#selectorsByAddress.values()].map((name) => name[Symbol.asyncDispose]()));
   }
 }
 

@@ -31,17 +31,20 @@ import { isReopened, type ReopenedStream } from "./reopened_stream.ts";
 import { FailedAttempts, judgeRetry, mayRetry } from "./retries.ts";
 import { choosesNode, type Route, whereOf } from "./target.ts";
 
-/** The call that {@link CallAttempts} works for. The interceptors of each attempt get it. */
+/**
+ * The call for which {@link CallAttempts} makes attempts. It is also the invocation that the interceptors of each
+ * attempt receive.
+ */
 export interface RetriedCall extends Invocation {
   /** The number of the current attempt, from 1. */
   attempt: number;
-  /** The input. */
+  /** The input of the call. */
   readonly passed: PassedInput;
-  /** The deadline and the signals. */
+  /** The deadline of the call, and the signals that cancel it. */
   readonly life: CallLifetime;
   /** Sends the input to the picked node, and returns the response. */
   send(): Promise<unknown>;
-  /** Calls an endless method again, because a stop has ended its stream before the first item. */
+  /** Calls a method with the option `endless` again, because a shutdown has ended its stream before the first item. */
   reopen(): ReopenedStream;
   /** Receives the output of the attempt that has succeeded. */
   resolve(output: unknown): void;
@@ -49,13 +52,13 @@ export interface RetriedCall extends Invocation {
   reject(error: unknown): void;
 }
 
-/** An attempt that waits at a busy node, while the call goes on at other nodes. */
+/** An attempt that still waits for a busy node, while the call tries other nodes. */
 interface OpenAttempt {
   readonly attempt: Attempt;
   readonly response: Promise<unknown>;
-  /** Aborted when its handler has answered, or the call has ended. */
+  /** Aborted when the handler of this attempt has responded, or when the call has ended. */
   readonly signal: AbortSignal;
-  /** Whether the call has come back to it. */
+  /** Whether the call has made this attempt its current attempt again. */
   isResumed: boolean;
 }
 
@@ -63,21 +66,21 @@ interface OpenAttempt {
 export class CallAttempts implements AttemptedCall {
   /** The current attempt, once its node is picked. */
   current: Attempt | undefined = undefined;
-  /** What the record of the last picked node says about the endpoint. */
+  /** The endpoint's name and options, according to the node that was picked last. */
   route: Route | undefined = undefined;
   movedFrom: Attempt | undefined = undefined;
   readonly #plan: CallPlan;
   readonly #call: RetriedCall;
-  readonly #life: CallLifetime;
-  #failed: FailedAttempts | undefined = undefined;
-  #open: OpenAttempt | undefined = undefined;
-  /** Whether the call has the default timeout only because no node has declared the endpoint yet. */
-  #awaitsTimeout = false;
+  readonly #lifetime: CallLifetime;
+  #failedAttempts: FailedAttempts | undefined = undefined;
+  #openAttempt: OpenAttempt | undefined = undefined;
+  /** Whether the call uses the default timeout only because no node has declared the endpoint's options yet. */
+  #hasProvisionalTimeout = false;
 
   constructor(plan: CallPlan, call: RetriedCall) {
     this.#plan = plan;
     this.#call = call;
-    this.#life = call.life;
+    this.#lifetime = call.life;
   }
 
   get passed(): PassedInput {
@@ -93,33 +96,34 @@ export class CallAttempts implements AttemptedCall {
   }
 
   get signal(): AbortSignal {
-    return this.#open?.signal ?? this.#life.signal;
+    return this.#openAttempt?.signal ?? this.#lifetime.signal;
   }
 
   get deadline(): number | undefined {
-    return this.#life.deadline;
+    return this.#lifetime.deadline;
   }
 
   get timed(): boolean {
-    return this.#life.watched;
+    return this.#lifetime.watched;
   }
 
   get ended(): MuonError | undefined {
-    return this.#life.error;
+    return this.#lifetime.error;
   }
 
   get tried(): readonly string[] | undefined {
-    return this.#failed?.nodes;
+    return this.#failedAttempts?.nodes;
   }
 
   get mayRunAgain(): boolean {
     const { client: { policy }, options, target } = this.#plan;
     const { endpoint, idempotent } = this.route!;
-    if (!idempotent && !this.#isKeyed) return false;
-    return (this.#failed?.retries ?? 0) < (options?.retries ?? policy.call(target.service, endpoint).retries);
+    if (!idempotent && !this.#usesIdempotencyKey) return false;
+    return (this.#failedAttempts?.retries ?? 0) <
+      (options?.retries ?? policy.call(target.service, endpoint).retries);
   }
 
-  /** The call, for statistics and logs. */
+  /** A summary of the call, for statistics and logs. */
   get made(): MadeCall {
     const { service, attempt, node, metadata, parent } = this.#call;
     const { endpoint, listed } = this.route ?? { endpoint: this.#call.endpoint, listed: false };
@@ -129,16 +133,16 @@ export class CallAttempts implements AttemptedCall {
       endpoint,
       from: parent?.service,
       listed,
-      began: this.#life.began,
+      began: this.#lifetime.began,
       attempt,
       node,
       traceparent,
     };
   }
 
-  /** Where the call has gone, for its error. */
+  /** The endpoint, the node and the earlier attempts of the call, for the field `where` of its error. */
   get where(): Where {
-    const attempts = this.#failed?.attempts ?? [];
+    const attempts = this.#failedAttempts?.attempts ?? [];
     return {
       ...whereOf(this.#plan.target, this.current?.node),
       ...(attempts.length === 0 ? {} : { attempts }),
@@ -146,35 +150,38 @@ export class CallAttempts implements AttemptedCall {
   }
 
   /**
-   * Makes attempts until one succeeds or no retry is allowed. Most calls take a short path: if the node is known and
-   * connected, the input is sent before this returns, and the attempt calls `succeeded` or `failed` later. That needs no
-   * promise and no timer.
+   * Makes attempts until one succeeds or no retry is allowed. Most calls take a fast path that needs no promise and no
+   * timer: if the node is known and connected, the input is sent before this method returns, and the attempt calls
+   * `succeeded` or `failed` later.
    *
    * @param now The time in ms on the steady clock.
    */
   start(now: number): void {
-    this.current = this.movedFrom = this.#failed = undefined;
+    this.current = this.movedFrom = this.#failedAttempts = undefined;
     this.#call.attempt = 1;
     try {
-      const pick = this.#isPlain() ? pickNow(this.#plan, undefined) : undefined;
+      const pick = this.#canUseFastPath() ? pickNow(this.#plan, undefined) : undefined;
       if (pick !== undefined) {
-        const attempt = this.#begin(pick, now);
+        const attempt = this.#beginAttempt(pick, now);
         const { connection } = attempt;
         if (connection !== undefined && attempt.isReady(connection)) {
-          return attempt.send(connection, this.#life.left(now));
+          return attempt.send(connection, this.#lifetime.left(now));
         }
       }
     } catch (error) {
       return this.failed(error);
     }
     if (this.current === undefined) this.limit(this.#plan.target.endpoint);
-    this.#life.watch();
-    this.#settle(this.#try().catch((error) => this.#retry(error)));
+    this.#lifetime.watch();
+    this.#settle(this.#runAttempt().catch((error) => this.#retry(error)));
     this.passed.keep();
   }
 
-  /** Whether the call has a single input, and no code of the user picks its nodes or runs around its attempts. */
-  #isPlain(): boolean {
+  /**
+   * Whether the call may take the fast path: its input is not a stream, and no user code picks its nodes or runs around
+   * its attempts.
+   */
+  #canUseFastPath(): boolean {
     const { client: { aroundAttempt, near, choosers }, options } = this.#plan;
     return aroundAttempt === undefined && near === undefined && !choosers && !this.passed.isStream &&
       (options === undefined ||
@@ -182,9 +189,9 @@ export class CallAttempts implements AttemptedCall {
   }
 
   /** Makes one attempt. */
-  async #try(): Promise<unknown> {
+  async #runAttempt(): Promise<unknown> {
     const { aroundAttempt } = this.#plan.client;
-    const attempt = this.current ?? this.#begin(
+    const attempt = this.current ?? this.#beginAttempt(
       pickNow(this.#plan, this.tried) ?? await pickLater(this.#plan, this.tried, this),
       this.#now(),
     );
@@ -193,12 +200,17 @@ export class CallAttempts implements AttemptedCall {
     return output;
   }
 
-  /** Sends the input of the current attempt, and returns the first answer that the call gets. */
+  /**
+   * Sends the input of the current attempt, and returns the response. If an earlier attempt is still open, returns the
+   * response that arrives first.
+   */
   send(): Promise<unknown> {
-    return this.#open === undefined ? this.current!.run() : this.#sendBeside(this.#open);
+    return this.#openAttempt === undefined
+      ? this.current!.run()
+      : this.#raceWithOpenAttempt(this.#openAttempt);
   }
 
-  async #sendBeside(open: OpenAttempt): Promise<unknown> {
+  async #raceWithOpenAttempt(open: OpenAttempt): Promise<unknown> {
     const attempt = this.current!;
     if (attempt !== open.attempt) {
       try {
@@ -210,20 +222,21 @@ export class CallAttempts implements AttemptedCall {
       }
     }
     this.#resume(open);
-    this.#open = undefined;
+    this.#openAttempt = undefined;
     return await open.response;
   }
 
   keepOpen(response: Promise<unknown>): void {
-    const answered = new AbortController();
-    const signal = AbortSignal.any([this.#life.signal, answered.signal]);
+    const responded = new AbortController();
+    const signal = AbortSignal.any([this.#lifetime.signal, responded.signal]);
     const attempt = this.movedFrom = this.current!;
-    const open = this.#open = { attempt, response, signal, isResumed: false };
-    response.then(() => answered.abort(canceled()), (error: MuonError) => {
-      // A handler that was frozen often fails only because of that, as when its own calls have timed out.
+    const open = this.#openAttempt = { attempt, response, signal, isResumed: false };
+    response.then(() => responded.abort(canceled()), (error: MuonError) => {
+      // Accept the late error only if the handler blames the caller, and otherwise drop the open attempt. A handler
+      // that was frozen often fails only because of the freeze, for example because its own calls have timed out.
       if (error.answered && !error.notProcessed && CALLER_ERRORS.has(error.status)) {
-        answered.abort(canceled());
-      } else if (this.#open === open) this.#open = undefined;
+        responded.abort(canceled());
+      } else if (this.#openAttempt === open) this.#openAttempt = undefined;
     });
   }
 
@@ -233,45 +246,52 @@ export class CallAttempts implements AttemptedCall {
     this.route = open.attempt.route;
   }
 
-  /** Ends the attempts that have not ended, on both sides. */
+  /** Cancels all attempts that are still running, in this client and on their servers. */
   cancel(error: MuonError): void {
     this.current?.cancel(error);
-    this.#open?.attempt.cancel(error);
+    this.#openAttempt?.attempt.cancel(error);
   }
 
-  #begin(pick: Pick, now: number): Attempt {
+  #beginAttempt(pick: Pick, now: number): Attempt {
     const attempt = this.current = new Attempt(this.#plan, this, { pick, began: now });
     const { endpoint, timeout, provisional = false } = this.route = attempt.route;
     if (this.#call.attempt === 1) {
       this.limit(endpoint, timeout);
-      this.#awaitsTimeout = provisional;
+      this.#hasProvisionalTimeout = provisional;
     }
-    if (!provisional) this.#followRoute(attempt);
+    if (!provisional) this.#applyEndpointOptions(attempt);
     return attempt;
   }
 
-  /** The node of the current attempt has declared the endpoint's options, or does not tell them. */
+  /**
+   * Called when the node of the current attempt has declared the endpoint's options, or has failed to. Applies those
+   * options to the call.
+   */
   routed(): void {
     const attempt = this.current!;
     const { endpoint, timeout } = this.route = attempt.route;
-    if (this.#awaitsTimeout && (timeout !== undefined || endpoint !== this.#plan.target.endpoint)) {
+    if (this.#hasProvisionalTimeout && (timeout !== undefined || endpoint !== this.#plan.target.endpoint)) {
       this.limit(endpoint, timeout);
     }
-    if (attempt.route.listed) this.#awaitsTimeout = false;
-    this.#followRoute(attempt);
+    if (attempt.route.listed) this.#hasProvisionalTimeout = false;
+    this.#applyEndpointOptions(attempt);
   }
 
-  /** Does what the endpoint's options ask of a caller. */
-  #followRoute(attempt: Attempt): void {
-    if (attempt.route.endless && !this.passed.isStream) this.#life.endAtStop();
+  /**
+   * Applies the endpoint's options to the call: an endless stream ends at shutdown, and an endpoint that takes an
+   * idempotency key gets one.
+   */
+  #applyEndpointOptions(attempt: Attempt): void {
+    if (attempt.route.endless && !this.passed.isStream) this.#lifetime.endAtStop();
     if (attempt.route.keyed) {
       if (!attempt.route.requiresKey && !this.metadata.has(IDEMPOTENCY_KEY)) {
         this.setKey(uuid(this.#plan.client.system.entropy));
       }
-    } else if (this.#failed?.doubt !== undefined) {
-      // This version of the service would ignore the key, and run the call a second time.
+    } else if (this.#failedAttempts?.doubt !== undefined) {
+      // Fail with the earlier error, because that attempt may have run. This version of the service would ignore the
+      // idempotency key and run the call a second time.
       attempt.end(canceled());
-      throw this.#failed.doubt;
+      throw this.#failedAttempts.doubt;
     }
   }
 
@@ -280,37 +300,45 @@ export class CallAttempts implements AttemptedCall {
     this.metadata = this.metadata.with({ [IDEMPOTENCY_KEY]: key });
   }
 
-  get #isKeyed(): boolean {
+  get #usesIdempotencyKey(): boolean {
     return this.route?.keyed === true && this.metadata.has(IDEMPOTENCY_KEY);
   }
 
-  /** Sets the timeout: that of the call's options, else that of the endpoint's definition, else that of the policy. */
-  limit(endpoint: string, defined?: number): void {
+  /**
+   * Sets the call's timeout. It comes from the call's options if they have one, otherwise from the endpoint's
+   * definition, otherwise from the policy.
+   */
+  limit(endpoint: string, definedTimeout?: number): void {
     const { options } = this.#plan;
-    this.#life.limit(options?.totalTimeout ?? options?.timeout ?? defined ?? this.#policyTimeout(endpoint));
+    this.#lifetime.limit(
+      options?.totalTimeout ?? options?.timeout ?? definedTimeout ?? this.#policyTimeout(endpoint),
+    );
   }
 
-  /** With the edition, the deadline of the method that makes this call replaces muon's default. */
+  /**
+   * Returns the policy's timeout. If the edition enables `inheritedDeadline`, the deadline of the handler that makes
+   * this call replaces muon's default timeout, and the result is `Infinity`.
+   */
   #policyTimeout(endpoint: string): number {
     const { client: { policy }, parent, target } = this.#plan;
-    const inherits = parent?.deadline !== undefined && parent.invocation?.kind !== "event" &&
+    const inheritsDeadline = parent?.deadline !== undefined && parent.invocation?.kind !== "event" &&
       applies("inheritedDeadline", parent) && hasDefaultTimeout(policy);
-    return inherits ? Infinity : policy.call(target.service, endpoint).timeout;
+    return inheritsDeadline ? Infinity : policy.call(target.service, endpoint).timeout;
   }
 
-  /** The attempt on the short path has succeeded. */
+  /** Called when an attempt on the fast path has succeeded. */
   succeeded(output: unknown): void {
     this.current!.end();
     this.#call.resolve(output);
   }
 
-  /** The attempt on the short path has failed. */
+  /** Called when an attempt on the fast path has failed. Retries the call if that is allowed. */
   failed(error: unknown): void {
-    if (this.ended === undefined) this.#life.watch();
+    if (this.ended === undefined) this.#lifetime.watch();
     this.#settle(this.#retry(error));
   }
 
-  /** Repeats a failed attempt while that is allowed and may help. Throws the error of the last attempt. */
+  /** Retries after a failed attempt, as long as a retry is allowed and may help. Throws the error of the last attempt. */
   async #retry(thrown: unknown): Promise<unknown> {
     for (;;) {
       if (isEndOfEndless(thrown) && isReopened(this.#plan, this) && this.ended === undefined) {
@@ -321,16 +349,17 @@ export class CallAttempts implements AttemptedCall {
       try {
         await this.#beforeRetry(error);
         this.current = undefined;
-      } catch (last) {
-        // The open attempt has answered meanwhile, or is all that is left.
-        const open = this.#open;
+      } catch (finalError) {
+        // No retry follows. Go back to the attempt that stayed open, if it has responded in the meantime or is the
+        // call's last chance.
+        const open = this.#openAttempt;
         const mayResume = open?.isResumed === false && (open.signal.aborted || mayRetry(error, true));
-        if (!mayResume || this.ended !== undefined) throw last;
+        if (!mayResume || this.ended !== undefined) throw finalError;
         this.#resume(open);
       }
       this.#call.attempt++;
       try {
-        return await this.#try();
+        return await this.#runAttempt();
       } catch (error) {
         thrown = error;
       }
@@ -343,59 +372,71 @@ export class CallAttempts implements AttemptedCall {
     const attempt = this.current;
     // An attempt's interceptor may have changed the input for the next attempt.
     if (aroundAttempt !== undefined) this.passed.takeBack();
-    // The attempt may have failed before it has encoded the input.
+    // Capture the input for the retry, because the attempt may have failed before it encoded the input.
     if (givenReason(error) !== "unencodable") this.passed.keep();
-    const moves = isRenewal(error);
-    // The selector holds nothing against a node whose call was canceled.
-    attempt?.end(moves ? canceled() : error);
+    const movesToNewConnection = isRenewal(error);
+    // Report a move to another connection as `canceled`, because the selector does not count a canceled call against
+    // the node.
+    attempt?.end(movesToNewConnection ? canceled() : error);
     if (error.status === "unauthenticated") await options?.credentials?.refused?.();
-    const direct = hasOneNode(this.#plan);
-    const goesElsewhere = attempt !== undefined && this.#leavesProgram(attempt, error);
-    const verdict = goesElsewhere ? "anywhere" : judgeRetry(error, {
+    const hasFixedNode = hasOneNode(this.#plan);
+    const isReroutedAfter404 = attempt !== undefined && this.#rerouteAfterSidecar404(attempt, error);
+    const verdict = isReroutedAfter404 ? "anywhere" : judgeRetry(error, {
       idempotent: this.route?.idempotent === true,
-      keyed: this.#isKeyed,
-      direct,
+      keyed: this.#usesIdempotencyKey,
+      direct: hasFixedNode,
       likeGrpc: attempt?.isGrpc === true && applies("grpcRetries", parent),
     });
     if (
-      // Without a node, a retry does not help, unless an earlier attempt had one: its replacement may still register.
-      (attempt === undefined && this.#failed === undefined) ||
-      this.ended !== undefined || attempt?.inputUsed === true || this.#life.left(this.#now()) <= 0 ||
+      // If no node was found, a retry does not help. The exception is a call whose earlier attempt had a node, because
+      // a replacement for that node may still register.
+      (attempt === undefined && this.#failedAttempts === undefined) ||
+      this.ended !== undefined || attempt?.inputUsed === true || this.#lifetime.left(this.#now()) <= 0 ||
       verdict === "never"
-    ) throw this.#final(error);
-    // It is no retry: each connection has served other calls, and the deadline ends this one.
-    if (moves) return;
-    const failed = this.#failed ??= new FailedAttempts();
+    ) throw this.#finalError(error);
+    // A move to a new connection does not count as a retry. Each connection has served other calls before it was
+    // renewed, and the deadline limits the number of moves.
+    if (movesToNewConnection) return;
+    const failed = this.#failedAttempts ??= new FailedAttempts();
     if (verdict === "with its key") failed.doubt = error;
-    if (goesElsewhere) failed.notFound = error;
-    const { retries, ...pauses } = policy.call(target.service, this.route?.endpoint ?? target.endpoint);
-    const refused = isRefused(error) || goesElsewhere;
+    if (isReroutedAfter404) failed.notFound = error;
+    const { retries, ...backoffPolicy } = policy.call(
+      target.service,
+      this.route?.endpoint ?? target.endpoint,
+    );
+    const wasRefused = isRefused(error) || isReroutedAfter404;
     // Each node may refuse a call once without using up the call's retries.
-    const free = attempt !== undefined && failed.add(attempt.node, error) && refused && !direct &&
+    const isFreeRetry = attempt !== undefined && failed.add(attempt.node, error) && wasRefused &&
+      !hasFixedNode &&
       knowsAnother(this.#plan, failed.nodes);
-    const allowed = free || failed.retries < (options?.retries ?? retries);
-    if (!allowed || !calls.retry(this.made, error, attempt?.isStranded || goesElsewhere)) {
+    const isAllowed = isFreeRetry || failed.retries < (options?.retries ?? retries);
+    if (!isAllowed || !calls.retry(this.made, error, attempt?.isStranded || isReroutedAfter404)) {
       if (attempt !== undefined) failed.attempts.pop();
-      throw this.#final(error);
+      throw this.#finalError(error);
     }
-    if (free) return;
+    if (isFreeRetry) return;
     const pause = Promise.withResolvers<void>();
-    const wait = backoff(pauses, ++failed.retries, system.random.next());
-    // The caller still waits for the response, so the process must not end in the meantime.
-    system.clock.after(wait, pause.resolve, { background: false });
+    const delay = backoff(backoffPolicy, ++failed.retries, system.random.next());
+    // The timer must keep the process alive, because the caller still waits for the response.
+    system.clock.after(delay, pause.resolve, { background: false });
     await untilAborted(pause.promise, this.signal);
     // After a refusal, the registry is read again before the retry, because it may know other nodes by now.
-    const selector = refused ? selectorOf(this.#plan) : undefined;
+    const selector = wasRefused ? selectorOf(this.#plan) : undefined;
     if (selector !== undefined) await untilAborted(selector.refresh(target.service), this.signal);
   }
 
   /**
-   * A 404 of a program behind the sidecar comes from a handler that has run, or from a version that lacks the method. Keeps
-   * the call from the nodes where a repeat is useless or harmful, and returns whether another node is left.
+   * Handles a 404 from a program behind the sidecar, which comes either from a handler that has run or from a version
+   * that lacks the method. Excludes the nodes where a retry would be useless or harmful, and returns whether another
+   * node is left.
    */
-  #leavesProgram({ node, record: { version, endpoints }, route }: Attempt, error: MuonError): boolean {
+  #rerouteAfterSidecar404(
+    { node, record: { version, endpoints }, route }: Attempt,
+    error: MuonError,
+  ): boolean {
     if (givenReason(error) !== "plain_not_found" || !("sidecar" in node.metadata)) return false;
-    // Without a version or described methods, nothing tells the releases of a program apart, so each node may differ.
+    // Try each node if the endpoint is idempotent, or if the program declares neither a version nor this method. In the
+    // second case its releases cannot be told apart, so each node may run a different release.
     const triesEachNode = route.idempotent ||
       (version === DEFAULT_VERSION && !endpoints.some(({ name }) => name === route.endpoint));
     const filter: Filter = {
@@ -408,16 +449,18 @@ export class CallAttempts implements AttemptedCall {
   }
 
   /** Returns the call's error after its last attempt has failed. */
-  #final(error: MuonError): MuonError {
-    // Another program now uses the address of a former node. A caller who used the service's name only needs to know
-    // that the service is unavailable.
+  #finalError(error: MuonError): MuonError {
+    // Report a misdirected call as `unavailable`: another program now uses the address of a former node. A caller that
+    // used the service's name needs to know only that the service is unavailable.
     const failure = this.#plan.options?.address === undefined && isMisdirected(error)
       ? new MuonError("unavailable", error.detail, { id: error.id, notProcessed: true, cause: error })
       : error;
-    // The last attempt did not run, but an earlier one may have.
-    return (failure.notProcessed ? this.#failed?.doubt ?? this.#failed?.notFound ?? failure : failure).at(
-      this.where,
-    );
+    // If the last attempt did not run but an earlier attempt may have, return the error of the earlier attempt.
+    return (failure.notProcessed
+      ? this.#failedAttempts?.doubt ?? this.#failedAttempts?.notFound ?? failure
+      : failure).at(
+        this.where,
+      );
   }
 
   #settle(attempts: Promise<unknown>): void {
@@ -431,8 +474,8 @@ export class CallAttempts implements AttemptedCall {
   }
 
   #closeOpenAttempt(): void {
-    this.#open?.attempt.cancel(canceled());
-    this.#open = undefined;
+    this.#openAttempt?.attempt.cancel(canceled());
+    this.#openAttempt = undefined;
   }
 
   #now(): number {

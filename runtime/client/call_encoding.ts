@@ -9,48 +9,60 @@ import { onDroppedKey } from "../codec/dropped_keys.ts";
 import type { Connection } from "../transport/transport.ts";
 import type { CallPlan } from "./client_core.ts";
 
-/** The content type of an attempt, and its marshal. */
+/** The content type of an attempt, and the encoder and decoder for that content type. */
 export interface CallEncoding {
-  /** As it is sent. */
+  /** The content type as it is sent in the request. */
   readonly contentType: string;
   /** Encodes the input and decodes the output. */
   readonly marshal: Marshal;
 }
 
 /**
- * Returns the encoding for one connection. CBOR is packed if the other side has offered that.
+ * Returns the encoding of a call on one connection. Packed CBOR replaces plain CBOR if the server has offered it.
  *
  * @throws {MuonError} If there is no codec for the content type.
  */
 export function encodingOf(plan: CallPlan, connection: Connection): CallEncoding {
-  const encoding = choose(plan, connection);
+  const encoding = chooseEncoding(plan, connection);
   if (plan.options?.contentType === undefined) plan.target.lastEncoding = encoding;
   return encoding;
 }
 
 /** Returns the encoding that a call will probably have, before its connection is known. */
 export function expectedEncoding(plan: CallPlan): CallEncoding {
-  const last = plan.options?.contentType === undefined ? plan.target.lastEncoding : undefined;
-  if (last === undefined) return choose(plan, {});
-  if (!plan.target.takesMessages) return last;
-  // The encoder of a message depends on the edition of the caller.
-  return choose(plan, { contentType: isPacked(last.contentType) ? CBOR : last.contentType });
+  const lastEncoding = plan.options?.contentType === undefined ? plan.target.lastEncoding : undefined;
+  if (lastEncoding === undefined) return chooseEncoding(plan, {});
+  if (!plan.target.takesMessages) return lastEncoding;
+  // Choose the encoder again, because for Protobuf messages it depends on the edition of the caller.
+  return chooseEncoding(plan, {
+    contentType: isPacked(lastEncoding.contentType) ? CBOR : lastEncoding.contentType,
+  });
 }
 
-/** Whether an attempt can send an input that was encoded in another way. Plain CBOR is also valid as packed CBOR. */
-export function carries({ contentType }: CallEncoding, { contentType: written }: CallEncoding): boolean {
-  return contentType === written || isPacked(contentType) && (written === CBOR || isPacked(written));
+/**
+ * Whether an attempt with the first encoding can send, unchanged, bytes that were written with the second encoding.
+ * Plain CBOR is also valid as packed CBOR.
+ */
+export function carries({ contentType }: CallEncoding, { contentType: writtenType }: CallEncoding): boolean {
+  return contentType === writtenType ||
+    isPacked(contentType) && (writtenType === CBOR || isPacked(writtenType));
 }
 
-/** Whether an attempt can send an input that was encoded in another way, once it is unpacked. */
+/**
+ * Whether an attempt with the first encoding can send bytes of the second encoding after unpacking them, from packed
+ * CBOR to plain CBOR.
+ */
 export function carriesUnpacked(
   { contentType }: CallEncoding,
-  { contentType: written }: CallEncoding,
+  { contentType: writtenType }: CallEncoding,
 ): boolean {
-  return contentType === CBOR && isPacked(written);
+  return contentType === CBOR && isPacked(writtenType);
 }
 
-/** Returns a marshal that decodes the inputs of an encoding. Its own marshal decodes outputs. */
+/**
+ * Returns a marshal that decodes inputs that were written with an encoding. The encoding's own marshal cannot do that,
+ * because it decodes outputs.
+ */
 export function inputReaderOf(
   { client: { codecs }, target }: CallPlan,
   { contentType }: CallEncoding,
@@ -66,22 +78,28 @@ function isPacked(contentType: string): boolean {
   return contentType === PACKED_CBOR || contentType === PACKED_CBOR_FOR_JSON;
 }
 
-function choose(plan: CallPlan, connection: Pick<Connection, "contentType" | "packing">): CallEncoding {
+function chooseEncoding(
+  plan: CallPlan,
+  connection: Pick<Connection, "contentType" | "packing">,
+): CallEncoding {
   const { client, options, target } = plan;
   const contentType = options?.contentType ?? client.contentType ?? target.contentType ??
     connection.contentType ?? CBOR;
-  const report = target.takesMessages ? onDroppedKey(plan.parent, client.log) : undefined;
-  const marshal = target.marshal(contentType, client.codecs, report);
+  const reportDroppedKey = target.takesMessages ? onDroppedKey(plan.parent, client.log) : undefined;
+  const marshal = target.marshal(contentType, client.codecs, reportDroppedKey);
   const { packer } = client.codecs;
   const limits = contentType === CBOR ? connection.packing : undefined;
   if (packer === undefined || limits === undefined) return { contentType, marshal };
-  return takesJson(plan) && packer.readsAnyJson
+  return acceptsJsonOutput(plan) && packer.readsAnyJson
     ? { contentType: PACKED_CBOR_FOR_JSON, marshal: packer.marshal(marshal, limits, "reads") }
     : { contentType: PACKED_CBOR, marshal: packer.marshal(marshal, limits) };
 }
 
-/** Interceptors may look at the output, so they always get a value. */
-function takesJson({ client, options }: CallPlan): boolean {
+/**
+ * Whether the caller accepts the output as JSON instead of a decoded value. This is never so with interceptors, because
+ * they may inspect the output.
+ */
+function acceptsJsonOutput({ client, options }: CallPlan): boolean {
   return options !== undefined && TAKES_JSON in options && client.aroundCall === undefined &&
     client.aroundAttempt === undefined;
 }

@@ -16,21 +16,21 @@ import { SignalCalls } from "./signal_calls.ts";
 export interface EndableCall {
   /** Called when the deadline has passed. */
   expire(): void;
-  /** Called when a signal is aborted, or at the end of a stop. */
+  /** Called when a signal is aborted, or at the end of the client's shutdown. */
   cancel(error: MuonError): void;
-  /** Called when the client begins to stop, after {@link CallLifetime.endAtStop}. */
+  /** Called when the client begins to shut down, if {@link CallLifetime.endAtStop} was called before. */
   disconnect(): void;
 }
 
-/** The time that a call has, and the signals that cancel it. */
+/** The deadline of a call, and the signals that cancel the call. */
 export class CallLifetime extends WheelTimer {
   /** When the call began, in ms on the steady clock. */
   readonly began: number;
   /** Time from the beginning to the deadline, in ms. */
   timeout = Infinity;
-  /** Latest end of the call, in ms on the steady clock; `undefined`: none. */
+  /** The deadline, in ms on the steady clock, or `undefined` if the call has none. */
   deadline: number | undefined = undefined;
-  /** Whether the call watches its deadline itself. Otherwise the connection does. */
+  /** Whether the call has its own timer for its deadline. Otherwise the connection enforces the deadline. */
   watched = false;
   /** Why the call ended early, if it did. */
   error: MuonError | undefined = undefined;
@@ -54,10 +54,13 @@ export class CallLifetime extends WheelTimer {
     return this.#controller.signal;
   }
 
-  /** Sets the timeout, in ms from the beginning. The deadline of the call whose handler makes this one can shorten it. */
+  /**
+   * Sets the timeout, in ms from the beginning of the call. If a handler makes this call, the timeout is capped at that
+   * handler's deadline.
+   */
   limit(timeout: number): void {
-    const latest = this.#plan.parent?.deadline;
-    if (latest !== undefined) timeout = Math.min(timeout, Math.ceil(latest - this.began));
+    const parentDeadline = this.#plan.parent?.deadline;
+    if (parentDeadline !== undefined) timeout = Math.min(timeout, Math.ceil(parentDeadline - this.began));
     if (timeout === this.timeout) return;
     this.timeout = timeout === Infinity ? timeout : Math.min(timeout, MAX_DELAY);
     this.deadline = timeout === Infinity ? undefined : this.began + this.timeout;
@@ -67,18 +70,21 @@ export class CallLifetime extends WheelTimer {
   /** Returns the time until the deadline, in ms. */
   left(now: number): number {
     if (this.deadline === undefined) return Infinity;
-    // A call that did not wait has its full timeout left, so the next call can reuse the request header.
+    // If no time has passed, return exactly the full timeout, so that the next call can reuse the request header.
     return now === this.began ? this.timeout : Math.ceil(this.deadline - now);
   }
 
-  /** Ends the call at its deadline, also if it waits for something other than the response. */
+  /** Starts a timer that ends the call at its deadline, even while the call waits for something other than the response. */
   watch(): void {
     this.watched = true;
     if (this.deadline === undefined) this.#plan.client.wheel.cancel(this);
     else this.#plan.client.wheel.set(this, this.deadline);
   }
 
-  /** Lets signals cancel the call: the caller's own, and that of the call whose handler makes this one. */
+  /**
+   * Subscribes to the signals that cancel the call: the signal in its options, and the signal of the handler that makes
+   * the call.
+   */
   listen(): void {
     const { options, parent } = this.#plan;
     const signal = options?.signal;
@@ -91,17 +97,17 @@ export class CallLifetime extends WheelTimer {
     if (parent !== undefined) (parent.calls ??= new SignalCalls(parent.signal)).add(this);
   }
 
-  /** Lets the stop of the client end the call, which would never end by itself. */
+  /** Registers an endless call, so that the client's shutdown ends it. Such a call would never end by itself. */
   endAtStop(): void {
     if (this.error === undefined) this.#plan.client.endless.add(this.#call);
   }
 
-  /** The response has begun: the deadline no longer applies. */
+  /** Stops the deadline timer. Call it when the response has begun, because the deadline then no longer applies. */
   unwatch(): void {
     this.#plan.client.wheel.cancel(this);
   }
 
-  /** The call is over. */
+  /** Stops the timer and unsubscribes from the signals. Call it when the call is over. */
   end(): void {
     const { options, parent, client: { wheel, endless } } = this.#plan;
     wheel.cancel(this);
@@ -110,7 +116,7 @@ export class CallLifetime extends WheelTimer {
     parent?.calls?.delete(this);
   }
 
-  /** Notes why the call ends early. Returns `false` if that is known already. */
+  /** Records why the call ends early, and aborts its signal. Returns `false` if a reason is already recorded. */
   abort(error: MuonError): boolean {
     if (this.error !== undefined) return false;
     this.error = error;
@@ -118,12 +124,12 @@ export class CallLifetime extends WheelTimer {
     return true;
   }
 
-  /** Called by the timer. */
+  /** Called by the timer wheel at the deadline. */
   fire(): void {
     this.#call.expire();
   }
 
-  /** Called by the signals. */
+  /** Called when one of the call's signals is aborted. */
   handleEvent(event: Event): void {
     this.#call.cancel(canceled((event.target as AbortSignal).reason));
   }

@@ -25,16 +25,20 @@ import { transportOfAddress, withoutScheme } from "./direct_address.ts";
 
 /** What {@link spanOf} needs to know about a call. */
 export interface StartedCall extends Pick<CallPlan, "target" | "options" | "parent"> {
-  /** The service that makes it. */
+  /** The service that makes the call. */
   readonly caller: HasEdition | undefined;
 }
 
 /** Opens the span of a call. Returns `undefined` if its trace is not sampled. */
 export function spanOf(recorder: SpanRecorder, call: StartedCall): CallSpan | undefined {
   const { options, parent } = call;
-  const own = options?.metadata === undefined ? undefined : traceparentOf(options.metadata);
-  const sampled = recorder.samples(own === undefined ? parent && parent.span !== undefined : isSampled(own));
-  return sampled && !isDebug(call.target.endpoint) ? new CallSpan(recorder, call, own) : undefined;
+  const ownTraceparent = options?.metadata === undefined ? undefined : traceparentOf(options.metadata);
+  const shouldRecord = recorder.samples(
+    ownTraceparent === undefined ? parent && parent.span !== undefined : isSampled(ownTraceparent),
+  );
+  return shouldRecord && !isDebug(call.target.endpoint)
+    ? new CallSpan(recorder, call, ownTraceparent)
+    : undefined;
 }
 
 /** The span of a call, with all its attempts. */
@@ -46,29 +50,34 @@ export class CallSpan {
   #decision: Decision | undefined;
   #grpc: OverGrpc["grpc"];
 
-  constructor(recorder: SpanRecorder, call: StartedCall, own: string | undefined) {
+  constructor(recorder: SpanRecorder, call: StartedCall, ownTraceparent: string | undefined) {
     const { target, options, parent } = this.#call = call;
     const { service, endpoint } = target;
-    const begun: SpanStart = parent?.invocation === undefined
+    const spanStart: SpanStart = parent?.invocation === undefined
       ? { kind: "client", service, endpoint }
       : { kind: "client", service, endpoint, from: parent.invocation.service };
-    const above = own ?? validTraceparent(parent?.forwarded.get(TRACEPARENT));
+    const parentTraceparent = ownTraceparent ?? validTraceparent(parent?.forwarded.get(TRACEPARENT));
     const metadata = Metadata.from(options?.metadata);
-    const all = parent === undefined ? metadata : parent.forwarded.with(metadata);
-    // A sampler sees only what is known now. With the registry, the protocol is known later.
+    const mergedMetadata = parent === undefined ? metadata : parent.forwarded.with(metadata);
+    // A sampler sees only the attributes that are known when the span opens. For a call through the registry, the
+    // protocol is not known until later.
     const isGrpc = (options?.transport ?? transportOfAddress(options?.address)) === "grpc";
     const grpc = isGrpc ? this.#grpcNames(endpoint) : undefined;
-    this.#span = recorder.open(grpc === undefined ? begun : { ...begun, grpc }, above, all);
+    this.#span = recorder.open(
+      grpc === undefined ? spanStart : { ...spanStart, grpc },
+      parentTraceparent,
+      mergedMetadata,
+    );
     this.options = { ...options, metadata: withinSpan(metadata, this.#span) };
   }
 
-  /** Gets how the node of an attempt was picked. */
+  /** Receives the selector's explanation of how it picked the node of an attempt. */
   readonly explain = (decision: Decision): void => {
     this.#decision = decision;
     this.options.explain?.(decision);
   };
 
-  /** Learns whether an attempt uses gRPC, and the endpoint's name on the wire. */
+  /** Records whether an attempt uses gRPC, and the endpoint's name on the wire. */
   sending(isGrpc: boolean, endpoint: string): void {
     this.#grpc = isGrpc ? this.#grpcNames(endpoint) : undefined;
   }
@@ -88,12 +97,12 @@ export class CallSpan {
       return this.#span.end({ node: decision.picked, decision });
     }
     const { node = decision?.picked, attempts } = error?.where ?? {};
-    const declared = error && declaredOf(error)?.type;
+    const declaredErrorType = error && declaredOf(error)?.type;
     this.#span.end({
-      ...(error === undefined || declared !== undefined
+      ...(error === undefined || declaredErrorType !== undefined
         ? {}
         : { status: error.status, detail: error.detail }),
-      ...(declared === undefined ? {} : { detail: declared }),
+      ...(declaredErrorType === undefined ? {} : { detail: declaredErrorType }),
       ...(node === undefined ? {} : { node }),
       ...(attempts === undefined ? {} : { attempts }),
       ...(decision === undefined ? {} : { decision }),
@@ -102,8 +111,8 @@ export class CallSpan {
   }
 }
 
-/** The valid `traceparent` in a call's own metadata. */
+/** Returns the `traceparent` in a call's own metadata, or `undefined` if it is missing or invalid. */
 function traceparentOf(metadata: MetadataInit): string | undefined {
-  const plain = !(metadata instanceof Metadata) && !(Symbol.iterator in metadata);
-  return validTraceparent(plain ? metadata[TRACEPARENT] : Metadata.from(metadata).get(TRACEPARENT));
+  const isPlainObject = !(metadata instanceof Metadata) && !(Symbol.iterator in metadata);
+  return validTraceparent(isPlainObject ? metadata[TRACEPARENT] : Metadata.from(metadata).get(TRACEPARENT));
 }

@@ -8,13 +8,13 @@
 import { isOfCall, MuonError, type Where } from "../model/errors.ts";
 import type { Platform } from "../system/platform.ts";
 
-/** A place in the code, described by its stack. */
+/** A location in the code, described by its stack trace. */
 export interface Site {
   /** The stack, in the runtime's own format. */
   readonly stack?: string | undefined;
 }
 
-/** An extension of `Error` by V8. */
+/** V8's non-standard `Error.captureStackTrace`. Other engines may lack it. */
 const { captureStackTrace } = Error as {
   readonly captureStackTrace?: (target: object, job?: unknown) => void;
 };
@@ -23,7 +23,8 @@ const { captureStackTrace } = Error as {
  * Converts an error into the one that the caller gets.
  *
  * @param thrown The error.
- * @param call `where` the call went, how the platform finds its `callers`, and the `site` of its code, if it is known.
+ * @param call `where`: the endpoint and node that were called. `callers`: how the platform can find the calling code.
+ *   `site`: the location of the calling code, if it is known.
  */
 export function errorForCaller(
   thrown: unknown,
@@ -40,35 +41,36 @@ export function errorForCaller(
 }
 
 /**
- * Removes the stack frames of an error that muon created. Errors of user code, such as an interceptor, keep their
- * frames. So do errors of other calls that user code made in the meantime.
+ * Removes the stack frames of an error that muon created. Errors from user code, such as an interceptor, keep their
+ * frames. So do the errors of other calls that user code made in the meantime.
  *
  * @param error The error to change.
  * @param thrown The original error, of which `error` is a copy.
  */
 function dropOwnFrames(error: MuonError, thrown: unknown): void {
   if (isOfCall(thrown) || !(error.answered || error.id.startsWith("muon."))) return;
-  error.stack = headOf(error);
+  error.stack = stackHeaderOf(error);
 }
 
 /**
- * Adds the frames of the code that awaits a promise. Call this in a job of that promise, or of a promise that it
- * follows, before anything else waits for it. V8 knows the awaiting code then, and successful calls cost nothing.
+ * Adds the stack frames of the code that awaits a promise to an error. Call this from a reaction job (a `then`
+ * callback) of that promise, or of a promise that it follows, before anything else waits for it. At that point V8 knows
+ * the awaiting code, and successful calls cost nothing.
  *
  * @param error The error to change.
- * @param job The function that runs in the job. It is left out of the stack.
+ * @param job The callback that runs as the job. It is left out of the stack.
  */
 export function addAwaiting(error: MuonError, job: unknown): void {
   // If the error has no frames, V8 can capture them itself. It then formats the stack only when it is read, and shows
   // the line of code if the error is not caught.
-  if (error.stack === headOf(error)) return captureStackTrace?.(error, job);
+  if (error.stack === stackHeaderOf(error)) return captureStackTrace?.(error, job);
   addFrames(error, siteOf(job));
 }
 
-/** Returns the place in the code that called a function. */
-export function siteOf(called: unknown): Site {
+/** Returns the location in the code from which a function was called. */
+export function siteOf(calledFunction: unknown): Site {
   const site: Site = {};
-  captureStackTrace?.(site, called);
+  captureStackTrace?.(site, calledFunction);
   return site;
 }
 
@@ -78,6 +80,6 @@ function addFrames(error: MuonError, site: Site): void {
   error.stack = [error.stack, ...frames].join("\n");
 }
 
-function headOf({ name, message }: MuonError): string {
+function stackHeaderOf({ name, message }: MuonError): string {
   return `${name}: ${message}`;
 }

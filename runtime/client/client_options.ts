@@ -11,7 +11,9 @@ import { unknownName } from "../util/suggest.ts";
 import { withoutNull } from "../util/without_null.ts";
 import { CALL_OPTIONS, checkOptions } from "./target.ts";
 
-const NAMES = ["version", ...CALL_OPTIONS].filter((name) => name !== "signal" && name !== "idempotencyKey");
+const CLIENT_OPTION_NAMES = ["version", ...CALL_OPTIONS].filter((name) =>
+  name !== "signal" && name !== "idempotencyKey"
+);
 
 /**
  * Checks the options of a client. Returns the options for its calls, or `undefined` if there are none.
@@ -29,8 +31,8 @@ export function callDefaults(options: ClientOptions | undefined): CallOptions | 
   if (Object.hasOwn(options, "idempotencyKey")) {
     throw new TypeError(`Unknown client option "idempotencyKey": give each call its own`);
   }
-  const unknown = unknownName(options, { names: NAMES });
-  if (unknown !== undefined) throw new TypeError(`Unknown client option ${unknown}`);
+  const unknownOption = unknownName(options, { names: CLIENT_OPTION_NAMES });
+  if (unknownOption !== undefined) throw new TypeError(`Unknown client option ${unknownOption}`);
   const { version, metadata, ...rest } = withoutNull(options);
   checkOptions(rest);
   const filters = [...version === undefined ? [] : [byVersion(version)], ...rest.filters ?? []];
@@ -45,24 +47,24 @@ export function callDefaults(options: ClientOptions | undefined): CallOptions | 
  * Merges the options of a call with those of its client. The call's own options take precedence. Metadata is merged key
  * by key. The filters and weights of both apply.
  */
-export function withDefaults(defaults: CallOptions, own: CallOptions | undefined): CallOptions {
-  if (!isGiven(own)) return defaults;
+export function withDefaults(defaults: CallOptions, callOptions: CallOptions | undefined): CallOptions {
+  if (!isGiven(callOptions)) return defaults;
   const merged: Record<string, unknown> = { ...defaults };
-  for (const [name, value] of Object.entries(own)) {
+  for (const [name, value] of Object.entries(callOptions)) {
     if (isGiven(value)) merged[name] = value;
   }
-  if (defaults.metadata !== undefined && isGiven(own.metadata)) {
-    merged.metadata = Metadata.from(defaults.metadata).with(own.metadata);
+  if (defaults.metadata !== undefined && isGiven(callOptions.metadata)) {
+    merged.metadata = Metadata.from(defaults.metadata).with(callOptions.metadata);
   }
   for (const name of ["filters", "weights"] as const) {
-    if (defaults[name] !== undefined && isGiven(own[name])) {
-      merged[name] = [...defaults[name], ...own[name]];
+    if (defaults[name] !== undefined && isGiven(callOptions[name])) {
+      merged[name] = [...defaults[name], ...callOptions[name]];
     }
   }
   return merged;
 }
 
-/** `null`, for example from JSON, counts as not set. */
+/** Whether an option is set. `null`, for example from JSON, counts as not set. */
 function isGiven<T>(value: T | undefined): value is NonNullable<T> {
   return value !== undefined && value !== null;
 }

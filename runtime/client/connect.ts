@@ -1,5 +1,6 @@
 /**
- * A connect to one address, with its own time limit. Calls wait for it, but they do not own it.
+ * Opens a connection to one address, with its own time limit. Calls wait for the connection, but the end of a call does
+ * not cancel connecting.
  *
  * @module
  */
@@ -8,37 +9,48 @@ import { MuonError } from "../model/errors.ts";
 import type { Clock, Timer } from "../system/clock.ts";
 import type { Connection } from "../transport/transport.ts";
 
-/** Time after which a connect fails, in ms. Linux gives a connect about as long. */
+/** Time after which connecting fails, in ms. Linux waits about as long for a TCP connection. */
 export const CONNECT_LIMIT = 120_000;
-/** Time after which a further attempt begins beside the first one, in ms. */
+/** Interval at which a new connection attempt starts in parallel to the first attempt, in ms. */
 export const CONNECT_AGAIN = 4_000;
-/** Time between two checks of a connect, in ms. Call {@link Connect.want} at least this often while a call waits. */
+/**
+ * Interval at which a {@link Connect} checks its time limits, in ms. Call {@link Connect.want} at least this often
+ * while a call waits.
+ */
 export const CONNECT_TICK = 500;
-/** Number of checks without a call of {@link Connect.want} after which a connect that must not linger ends. */
-const UNWANTED = 3;
+/**
+ * Number of checks without a call of {@link Connect.want} after which connecting is aborted, unless the option
+ * `lingers` is set.
+ */
+const MAX_UNWANTED_TICKS = 3;
 
-/** Time that a host has to accept a bare connection, in ms. A call that has asked has the result at its next check. */
-const KNOCK_TIME = 400;
+/**
+ * Time within which a host must accept a bare TCP connection to count as alive, in ms. It is shorter than
+ * {@link CONNECT_TICK}, so a call that starts the probe has the result at its next check.
+ */
+const HOST_PROBE_TIMEOUT = 400;
 
 /** Options of a {@link Connect}. */
 export interface ConnectOptions {
   /** The clock. */
   readonly clock: Clock;
   /**
-   * Whether the connect goes on until its time limit. If not, it ends about a second after it was last wanted: no runtime
-   * lets a process exit during a connect.
+   * Whether connecting continues until its time limit even if no call waits. Otherwise it is aborted about a second
+   * after the last call of {@link Connect.want}, because no runtime lets a process exit while it is connecting.
    */
   readonly lingers: boolean;
-  /** Whether a further attempt may begin now. */
+  /** Returns whether another connection attempt may start now. */
   readonly repeats: () => boolean;
-  /** Opens a bare TCP connection to the address, and closes it. @default {that is not possible} */
+  /** Probes the host: opens a bare TCP connection to the address, and closes it. @default {the host cannot be probed} */
   readonly knock?: ((signal: AbortSignal) => Promise<void>) | undefined;
 }
 
 /**
- * Opens a connection. An attempt can hang for good, as at a host that has been replaced, and the kernel waits longer and
- * longer for a host that is silent. So every few seconds a fresh attempt replaces the one before it. Only the first
- * attempt stays, because a node that is slow to answer may need all of the time, and only its failure counts.
+ * Opens a connection, and starts a fresh attempt every few seconds. An attempt can hang forever, for example if the
+ * host has been replaced, and the kernel waits longer and longer between its retries to a silent host.
+ *
+ * Each fresh attempt replaces the previous one, except for the first attempt. The first keeps running, because a slow
+ * node may need the whole time limit. Only a failure of the first attempt fails the connection.
  */
 export class Connect {
   /** The connection of the attempt that succeeds first. */
@@ -47,16 +59,22 @@ export class Connect {
   readonly #options: ConnectOptions;
   readonly #result = Promise.withResolvers<Connection>();
   readonly #attempts = new Set<AbortController>();
-  #latest: AbortController | undefined;
+  #latestAttempt: AbortController | undefined;
   #timer: Timer;
-  /** Time is counted in checks, so that the time in which this process was blocked does not count. */
+  /**
+   * Number of checks so far. Time is measured in checks, so that time during which this process was blocked does not
+   * count.
+   */
   #ticks = 0;
-  #wantedAt = 0;
+  #lastWantedTick = 0;
   #isOver = false;
-  /** Until when the host counts as alive, in ms on the steady clock; `undefined` until somebody asks. */
+  /**
+   * Time until which the host counts as alive, in ms on the steady clock. It is `undefined` until the first call of
+   * {@link Connect.mayBeBusy}.
+   */
   #aliveUntil: number | undefined;
 
-  /** @param dial Makes one attempt. */
+  /** @param dial Makes one connection attempt. */
   constructor(dial: (signal: AbortSignal) => Promise<Connection>, options: ConnectOptions) {
     this.#dial = dial;
     this.#options = options;
@@ -64,25 +82,28 @@ export class Connect {
     // The waiting calls report a failure. If none is left, the failure must not count as an unhandled rejection.
     this.connection.catch(() => {});
     this.#timer = options.clock.after(CONNECT_TICK, () => this.#tick());
-    this.#attempt((error) => this.abort(error));
+    this.#startAttempt((error) => this.abort(error));
   }
 
-  /** Whether the connect has succeeded or failed. */
+  /** Whether connecting has succeeded or failed. */
   get isOver(): boolean {
     return this.#isOver;
   }
 
-  /** Says that the connection is still wanted. */
+  /** Records that a call still waits for the connection. */
   want(): void {
-    this.#wantedAt = this.#ticks;
+    this.#lastWantedTick = this.#ticks;
   }
 
-  /** Whether the connect may wait only for a busy node. The first question checks if the host accepts connections. */
+  /**
+   * Whether connecting may be slow only because the node is busy. The first call starts a probe of whether the host
+   * accepts TCP connections.
+   */
   mayBeBusy(): boolean {
     const { clock, knock } = this.#options;
     if (knock === undefined) return false;
     if (this.#aliveUntil === undefined) {
-      this.#aliveUntil = clock.now() + KNOCK_TIME;
+      this.#aliveUntil = clock.now() + HOST_PROBE_TIMEOUT;
       const controller = new AbortController();
       this.#attempts.add(controller);
       knock(controller.signal).then(() => this.#aliveUntil = Infinity, () => {});
@@ -90,13 +111,13 @@ export class Connect {
     return clock.now() < this.#aliveUntil;
   }
 
-  /** Ends the connect with an error, unless it is over. */
+  /** Stops connecting and rejects with an error, unless connecting has already succeeded or failed. */
   abort(error: unknown): void {
     this.#result.reject(error);
     this.#end();
   }
 
-  #attempt(failed: (error: unknown) => void): AbortController {
+  #startAttempt(onFailure: (error: unknown) => void): AbortController {
     const controller = new AbortController();
     this.#attempts.add(controller);
     this.#dial(controller.signal).then(async (connection) => {
@@ -104,21 +125,21 @@ export class Connect {
       this.#attempts.delete(controller);
       this.#result.resolve(connection);
       this.#end();
-    }).catch(failed);
+    }).catch(onFailure);
     return controller;
   }
 
   #tick(): void {
     const { clock, lingers, repeats } = this.#options;
     const elapsed = ++this.#ticks * CONNECT_TICK;
-    if (elapsed >= CONNECT_LIMIT || (!lingers && this.#ticks - this.#wantedAt >= UNWANTED)) {
+    if (elapsed >= CONNECT_LIMIT || (!lingers && this.#ticks - this.#lastWantedTick >= MAX_UNWANTED_TICKS)) {
       return this.abort(noConnectionWithin(elapsed));
     }
     this.#timer = clock.after(CONNECT_TICK, () => this.#tick());
     if (elapsed % CONNECT_AGAIN !== 0 || !repeats()) return;
-    if (this.#latest !== undefined) this.#attempts.delete(this.#latest);
-    this.#latest?.abort();
-    this.#latest = this.#attempt(() => {});
+    if (this.#latestAttempt !== undefined) this.#attempts.delete(this.#latestAttempt);
+    this.#latestAttempt?.abort();
+    this.#latestAttempt = this.#startAttempt(() => {});
   }
 
   #end(): void {
@@ -129,7 +150,7 @@ export class Connect {
   }
 }
 
-/** Returns the error of a call that has waited this many ms for a connection in vain. */
+/** Returns the error for a call that has waited `ms` milliseconds without getting a connection. */
 export function noConnectionWithin(ms: number): MuonError {
   return new MuonError("unavailable", `No connection within ${ms} ms`, {
     id: "muon.client",

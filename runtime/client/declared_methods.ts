@@ -1,5 +1,6 @@
 /**
- * Asks a node for the options of its methods, where no record has them: with DNS, and for calls by address.
+ * Queries a node for the options of its methods when no registry record has them: with DNS discovery, and for calls by
+ * address.
  *
  * @module
  */
@@ -18,58 +19,65 @@ import type { Connection, RequestHeader } from "../transport/transport.ts";
 import { looseText, utf8 } from "../util/bytes.ts";
 import type { WantedNamespaces } from "./wanted_namespaces.ts";
 
-/** Longest wait for a response, in ms. The methods of a node that refuses or does not respond have the default options. */
-const TIMEOUT = 2_000;
-/** Time until the next question, in ms, by the outcome of the last one. */
-const AGAIN = { declared: 30_000, refused: 300_000, silent: 1_000 };
-/** Most results that are kept by address; with more, all are dropped. */
+/** Timeout of the query, in ms. If a node refuses the query or does not respond, its methods have the default options. */
+const DESCRIBE_TIMEOUT = 2_000;
+/** Time until a node is queried again, in ms, by the outcome of the last query. */
+const REQUERY_DELAYS = { declared: 30_000, refused: 300_000, silent: 1_000 };
+/** Maximum number of cached results. At the limit, the whole cache is cleared. */
 const MAX_RESULTS = 10_000;
 
-/** What a node has said about a service. */
-interface Declared {
-  /** Has the methods; `undefined` if the node has not told them. */
+/** The result of querying a node for the methods of a service. */
+interface DescribeResult {
+  /** A record with the methods, or `undefined` if the node has not declared them. */
   readonly record: ServiceRecord | undefined;
-  /** When to ask again, in ms on the steady clock. */
+  /** When to query the node again, in ms on the steady clock. */
   readonly next: number;
 }
 
-/** What nodes have said, by service and address. On the edge, it outlives a request. */
-export type DeclaredResults = Map<string, Declared>;
+/** The cached results of queries, by service and address. On the edge, this cache outlives a request. */
+export type DeclaredResults = Map<string, DescribeResult>;
 
 /** Options of {@link DeclaredMethods}. */
 export interface DeclaredMethodsOptions {
-  /** Results that also hold for new connections, because each lasts only for a request. @default {each connection asks} */
+  /**
+   * A cache whose results also apply to new connections. It is for the edge, where a connection lasts only for one
+   * request. @default {each connection is queried}
+   */
   readonly shared?: DeclaredResults | undefined;
-  /** A node of another namespace has another service of the same name. @default {any node may respond} */
+  /**
+   * Returns the namespaces to which the query is restricted. A node in another namespace may run a different service of
+   * the same name. @default {any node may respond}
+   */
   readonly namespacesFor?: WantedNamespaces;
 }
 
-/** What is known on one connection. */
-interface Known {
-  declared: Declared;
-  /** The first question, while calls wait for it. */
+/** What is known about the methods of one service on one connection. */
+interface ServiceQueryState {
+  declared: DescribeResult;
+  /** The first query on the connection, while it is pending and calls wait for it. */
   awaited: Promise<void> | undefined;
 }
 
-/** The first questions of a connection, and the calls that wait for their responses. */
+/** The first method queries on a connection, and the number of calls that wait for their responses. */
 export interface WaitingLine {
-  /** Resolves when all questions so far have their responses. */
+  /** Resolves when all queries so far have their responses. */
   answered: Promise<unknown>;
-  /** Number of calls that wait. While it is above 0, each further call waits, too, so that calls keep their order. */
+  /** Number of waiting calls. While it is above 0, each new call waits too, so that calls stay in order. */
   calls: number;
 }
 
 /**
- * Asks once on each connection, because a new release may run at the same address. The question goes straight to the
- * connection, so interceptors, credentials, metrics and logs do not see it.
+ * Queries nodes for their method options, and caches the results. Each new connection is queried again, because a new
+ * release may run at the same address. The query goes straight to the connection, so interceptors, credentials, metrics
+ * and logs do not see it.
  */
 export class DeclaredMethods {
   readonly #clock: Clock;
   readonly #namespacesFor: WantedNamespaces | undefined;
   readonly #results: DeclaredResults;
   readonly #outlivesConnections: boolean;
-  readonly #known = new WeakMap<Connection, Map<string, Known>>();
-  readonly #lines = new WeakMap<Connection, WaitingLine>();
+  readonly #statesByConnection = new WeakMap<Connection, Map<string, ServiceQueryState>>();
+  readonly #waitingCalls = new WeakMap<Connection, WaitingLine>();
 
   constructor(clock: Clock, { shared, namespacesFor }: DeclaredMethodsOptions = {}) {
     this.#namespacesFor = namespacesFor;
@@ -79,64 +87,70 @@ export class DeclaredMethods {
   }
 
   /**
-   * Returns a record with the methods of a service, or `undefined` if the node does not tell them. Returns a promise while
-   * the first response is due: ask again after it. It never rejects.
+   * Returns a record with the methods of a service, or `undefined` if the node does not declare them. While the first
+   * query is pending, returns a promise that never rejects: call this method again after it has resolved.
    */
   of(connection: Connection, node: Node, service: string): ServiceRecord | Promise<void> | undefined {
     if (connection.isMuon !== true) return undefined;
-    let services = this.#known.get(connection);
-    if (services === undefined) this.#known.set(connection, services = new Map());
-    let known = services.get(service);
-    if (known === undefined) {
+    let services = this.#statesByConnection.get(connection);
+    if (services === undefined) this.#statesByConnection.set(connection, services = new Map());
+    let state = services.get(service);
+    if (state === undefined) {
       if (services.size >= MAX_RESULTS) services.clear();
-      services.set(service, known = this.#begin(connection, node, service));
+      services.set(service, state = this.#createState(connection, node, service));
     }
-    if (known.awaited !== undefined) return known.awaited;
-    const { record, next } = known.declared;
-    if (next !== Infinity && this.#clock.now() >= next) void this.#ask(known, { connection, node, service });
+    if (state.awaited !== undefined) return state.awaited;
+    const { record, next } = state.declared;
+    if (next !== Infinity && this.#clock.now() >= next) {
+      void this.#queryNode(state, { connection, node, service });
+    }
     return record;
   }
 
-  /** Returns the line of a connection on which a call has had to wait. */
+  /** Returns the waiting calls of a connection, or `undefined` if no call has had to wait on that connection. */
   lineAt(connection: Connection): WaitingLine | undefined {
-    return this.#lines.get(connection);
+    return this.#waitingCalls.get(connection);
   }
 
-  #begin(connection: Connection, node: Node, service: string): Known {
-    const known: Known = { declared: { record: undefined, next: -Infinity }, awaited: undefined };
-    const last = this.#results.get(keyOf(node, service));
-    if (this.#outlivesConnections && last !== undefined && this.#clock.now() < last.next) {
-      known.declared = last;
-    } // No call waits a second time for a node that has not told its methods.
-    else if (last === undefined || last.record !== undefined) {
-      known.awaited = this.#ask(known, { connection, node, service }).then(() => {
-        known.awaited = undefined;
+  #createState(connection: Connection, node: Node, service: string): ServiceQueryState {
+    const state: ServiceQueryState = { declared: { record: undefined, next: -Infinity }, awaited: undefined };
+    const cachedResult = this.#results.get(keyOf(node, service));
+    if (this.#outlivesConnections && cachedResult !== undefined && this.#clock.now() < cachedResult.next) {
+      state.declared = cachedResult;
+    } // Make calls wait for the query, unless an earlier query to this address returned no methods.
+    else if (cachedResult === undefined || cachedResult.record !== undefined) {
+      state.awaited = this.#queryNode(state, { connection, node, service }).then(() => {
+        state.awaited = undefined;
       });
-      const line = this.#lines.get(connection) ?? { answered: known.awaited, calls: 0 };
-      line.answered = Promise.all([line.answered, known.awaited]).then(() => {});
-      this.#lines.set(connection, line);
+      const waiting = this.#waitingCalls.get(connection) ?? { answered: state.awaited, calls: 0 };
+      waiting.answered = Promise.all([waiting.answered, state.awaited]).then(() => {});
+      this.#waitingCalls.set(connection, waiting);
     }
-    return known;
+    return state;
   }
 
-  async #ask(
-    known: Known,
+  async #queryNode(
+    state: ServiceQueryState,
     { connection, node, service }: {
       readonly connection: Connection;
       readonly node: Node;
       readonly service: string;
     },
   ): Promise<void> {
-    const before = known.declared.record;
-    known.declared = { record: before, next: Infinity };
+    const previousRecord = state.declared.record;
+    state.declared = { record: previousRecord, next: Infinity };
     const { record, error } = await describe(connection, service, this.#namespacesFor?.(node));
     const isSilent = error?.status === "unavailable" || error?.status === "deadline_exceeded";
-    const again = isSilent ? AGAIN.silent : record === undefined ? AGAIN.refused : AGAIN.declared;
-    const declared = { record: isSilent ? before : record, next: this.#clock.now() + again };
-    known.declared = !isSilent && connection.reachesOneProcess === true
+    const requeryDelay = isSilent
+      ? REQUERY_DELAYS.silent
+      : record === undefined
+      ? REQUERY_DELAYS.refused
+      : REQUERY_DELAYS.declared;
+    const declared = { record: isSilent ? previousRecord : record, next: this.#clock.now() + requeryDelay };
+    state.declared = !isSilent && connection.reachesOneProcess === true
       ? { record, next: Infinity }
       : declared;
-    // A broken connection says nothing about the next process at its address.
+    // Do not cache the result of a broken connection, because it says nothing about the next process at that address.
     if (error?.status === "unavailable") return;
     if (this.#results.size >= MAX_RESULTS) this.#results.clear();
     this.#results.set(keyOf(node, service), declared);
@@ -159,7 +173,7 @@ function describe(
     endpoint: `${RESERVED_HANDLER}.Describe`,
     metadata: Metadata.from({ [ONLY_OPTIONS]: "true" }),
     contentType: "application/json",
-    timeout: TIMEOUT,
+    timeout: DESCRIBE_TIMEOUT,
     idempotent: true,
     kind: "unary",
   };
@@ -167,10 +181,11 @@ function describe(
     const handle = connection.unary(head, utf8("{}"), {
       reply(body, _trailer, stream) {
         stream?.cancel();
-        resolve({ record: body && recordIn(body, service) });
+        resolve({ record: body && parseRecord(body, service) });
       },
       stranded(finding) {
-        // The calls that wait for the response can then go to another node.
+        // Cancel the query if the connection is known to be dead, so that the calls that wait for it can go to another
+        // node.
         if (finding === "unknown") return;
         handle.cancel(new MuonError("unavailable", "The connection is silent", { id: "muon.client" }));
       },
@@ -179,13 +194,13 @@ function describe(
   });
 }
 
-function recordIn(body: Uint8Array, name: string): ServiceRecord | undefined {
+function parseRecord(body: Uint8Array, name: string): ServiceRecord | undefined {
   try {
     const methods: readonly MethodOptions[] = JSON.parse(looseText(body)).endpoints;
     const endpoints = methods.filter((method) => typeof method.name === "string").map(endpointRecordOf);
     return { name, version: "", metadata: {}, endpoints, nodes: [] };
   } catch {
-    // A program in another language may return anything.
+    // Treat an unreadable description as none, because a program in another language may return anything.
     return undefined;
   }
 }

@@ -1,5 +1,5 @@
 /**
- * The lifetime of a detached context: its own deadline, and the work that a stop waits for.
+ * The lifetime of a detached context: its own deadline, and the work that the service's shutdown waits for.
  *
  * @module
  */
@@ -14,22 +14,25 @@ import { SignalCalls } from "./signal_calls.ts";
 /** How long a detached context lasts by default, in ms. */
 export const DETACH_TIMEOUT = 5_000;
 
-/** The results of {@link counted}. */
+/** The proxies that {@link counted} has returned. */
 const countedResources = new WeakSet<object>();
 
 /** Options of {@link Detachment}. */
 export interface DetachmentOptions {
   /** Time until the deadline, in ms. */
   readonly timeout: number | undefined;
-  /** Keeps the service running. */
+  /** Makes the service's shutdown wait until `work` has settled. */
   readonly waitUntil: (work: Promise<void>) => void;
-  /** Whether its mesh has closed. @default {never} */
+  /** Returns whether the mesh of the context has closed. @default {never} */
   readonly isOrphaned?: () => boolean;
 }
 
-/** Counts the calls of a detached context, and its other work. Unused, it counts as busy: its work is still to come. */
+/**
+ * Tracks the running calls and other work of a detached context, so that shutdown waits for them. A context that has
+ * not been used yet counts as busy, because its work is still to come.
+ */
 export class Detachment extends SignalCalls {
-  /** Its deadline, in ms on the steady clock. */
+  /** The deadline of the context, in ms on the steady clock. */
   readonly deadline: number;
   /** Aborted at the deadline. */
   readonly signal: AbortSignal;
@@ -37,8 +40,8 @@ export class Detachment extends SignalCalls {
   readonly #waitUntil: (work: Promise<void>) => void;
   readonly #running = new Set<unknown>();
   readonly #timer: Timer;
-  #idle: (() => void) | undefined;
-  #hasUnseenWork = false;
+  #resolveIdle: (() => void) | undefined;
+  #hasUntrackedWork = false;
   #isFinished = false;
 
   /** @throws {RangeError} If the timeout is not valid. */
@@ -59,80 +62,92 @@ export class Detachment extends SignalCalls {
     this.deadline = clock.now() + timeout;
     this.#platform = platform;
     this.#waitUntil = waitUntil;
-    this.#hold();
+    this.#blockShutdown();
     const expire = (): void => {
-      leftovers?.delete(free);
+      leftovers?.delete(replaceTimerIfOrphaned);
       const detail = `The detached context has lasted its ${timeout} ms`;
       expiry.abort(new MuonError("deadline_exceeded", detail, { id: "muon.server" }));
-      this.#release();
+      this.#unblockShutdown();
     };
-    const free = (): void => {
+    const replaceTimerIfOrphaned = (): void => {
       if (!isOrphaned?.()) return;
       this.#timer.cancel();
-      // The program's own work may still wait for the signal.
+      // Still abort the signal at the deadline, with a timer that outlasts the mesh, because the program's own work may
+      // wait for that signal.
       clock.after(Math.max(0, this.deadline - clock.now()), expire, { [LEFTOVERS]: true } as TimerOptions);
     };
-    const leftovers = leftoversOf(clock)?.add(free);
+    const leftovers = leftoversOf(clock)?.add(replaceTimerIfOrphaned);
     const timer = clock.after(timeout, expire);
-    this.#timer = { cancel: () => (leftovers?.delete(free), timer.cancel()) };
+    this.#timer = { cancel: () => (leftovers?.delete(replaceTimerIfOrphaned), timer.cancel()) };
   }
 
   override add(call: EventListenerObject): void {
     super.add(call);
     this.#running.add(call);
-    this.#hold();
+    this.#blockShutdown();
   }
 
   override delete(call: EventListenerObject): void {
     super.delete(call);
-    this.#ended(call);
+    this.#onWorkEnded(call);
   }
 
-  /** Counts some work until it has ended. */
+  /** If `work` is a promise, makes shutdown wait until it has settled. Returns `work`. */
   during<T>(work: T): T {
     if (!isPromise(work) || this.signal.aborted) return work;
     this.#running.add(work);
-    this.#hold();
-    work.then(() => this.#ended(work), () => this.#ended(work));
+    this.#blockShutdown();
+    work.then(() => this.#onWorkEnded(work), () => this.#onWorkEnded(work));
     return work;
   }
 
-  /** Notes what `bind` of a resource has returned. Unless it is {@link counted}, it may be at work until the deadline. */
+  /**
+   * Records the object that a resource's `bind` has returned. Its work is visible only if it comes from
+   * {@link counted}. For any other object, shutdown waits until the deadline.
+   */
   handOut(bound: unknown): void {
-    const mayWork = Object(bound) === bound && !countedResources.has(bound as object);
-    if (!mayWork || this.#isFinished || this.signal.aborted) return;
-    this.#hasUnseenWork = true;
-    this.#hold();
+    const isUntracked = Object(bound) === bound && !countedResources.has(bound as object);
+    if (!isUntracked || this.#isFinished || this.signal.aborted) return;
+    this.#hasUntrackedWork = true;
+    this.#blockShutdown();
   }
 
-  /** Says that no more work is to come. Unless some still runs, nothing waits for the deadline any more. */
+  /**
+   * Declares that no more work will start. If no work is running, cancels the deadline timer and lets shutdown
+   * continue.
+   */
   finish(): void {
     this.#isFinished = true;
-    this.#hasUnseenWork = false;
+    this.#hasUntrackedWork = false;
     if (this.#running.size > 0) return;
     this.#timer.cancel();
-    this.#release();
+    this.#unblockShutdown();
   }
 
-  #hold(): void {
-    if (this.#idle === undefined) this.#waitUntil(new Promise((resolve) => this.#idle = resolve));
+  #blockShutdown(): void {
+    if (this.#resolveIdle === undefined) {
+      this.#waitUntil(new Promise((resolve) => this.#resolveIdle = resolve));
+    }
   }
 
-  #ended(work: unknown): void {
+  #onWorkEnded(work: unknown): void {
     if (!this.#running.delete(work) || this.#running.size > 0) return;
-    // The code that has awaited it may start more.
-    this.#platform.endOfTurn(() => this.#running.size === 0 && !this.#hasUnseenWork && this.#release());
+    // Wait until the end of this tick of the event loop, because the code that awaited the work may start more work.
+    this.#platform.endOfTurn(() =>
+      this.#running.size === 0 && !this.#hasUntrackedWork && this.#unblockShutdown()
+    );
   }
 
-  #release(): void {
-    this.#idle?.();
-    this.#idle = undefined;
+  #unblockShutdown(): void {
+    this.#resolveIdle?.();
+    this.#resolveIdle = undefined;
   }
 }
 
 /**
- * Makes a stop wait for the methods of a resource that is bound to a detached context. Use it only in the `bind` of muon's
- * own resources: it calls `then` of whatever a method returns, which would start a user's lazy query.
+ * Wraps a resource that is bound to a detached context, so that shutdown waits for calls of its methods. Use it only in
+ * the `bind` of muon's own resources: it calls `then` on whatever a method returns, which would start a user's lazy
+ * query.
  */
 export function counted<T extends object>(bound: T, context: Context): T {
   const { calls } = context as Context & { readonly calls?: SignalCalls };

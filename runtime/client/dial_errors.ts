@@ -8,7 +8,10 @@ import { givenReason, messageOf, MuonError, withReason } from "../model/errors.t
 import type { Node } from "../model/record/record.ts";
 import type { Transport } from "../transport/transport.ts";
 
-/** Rejects with the error for the calls that wait for the connection, given what {@link Transport.dial} has thrown. */
+/**
+ * Converts what {@link Transport.dial} has thrown into the error for the calls that wait for the connection, and
+ * rejects with that error.
+ */
 export async function explainDialError(
   error: unknown,
   { node, transport, signal }: {
@@ -26,8 +29,8 @@ export async function explainDialError(
       cause: error,
     });
   }
-  // A record says whether the node uses TLS. An address that a caller passed may lack its scheme, so check whether the
-  // node expects TLS.
+  // Check whether the node expects TLS, because an address that a caller passed may lack its scheme. A node from the
+  // registry needs no check: its record says whether it uses TLS.
   if (
     node.metadata.secure !== undefined || !mayWantTls(error) || !await wantsTls(transport, { node, signal })
   ) {
@@ -42,15 +45,15 @@ export async function explainDialError(
 }
 
 /**
- * Adds advice to the error of a WebSocket that a client of a `.proto` file could not open. Its server is likely to speak
- * only gRPC, which an address without a scheme does not choose. Returns any other error as it is.
+ * Adds a hint about gRPC to the error of a WebSocket that the client of a `.proto` file could not open. The server
+ * probably speaks only gRPC, but an address without a scheme does not select gRPC. Returns any other error unchanged.
  */
 export function withGrpcAdvice(error: unknown, address: string): unknown {
   if (!(error instanceof MuonError) || error.id !== "muon.platform") return error;
   const { status, detail, id, where, notProcessed } = error;
-  const advised = `${detail}; for a server of gRPC, call grpc://${address}, or grpcs:// with TLS`;
+  const detailWithAdvice = `${detail}; for a server of gRPC, call grpc://${address}, or grpcs:// with TLS`;
   return withReason(
-    new MuonError(status, advised, { id, where, notProcessed, cause: error }),
+    new MuonError(status, detailWithAdvice, { id, where, notProcessed, cause: error }),
     givenReason(error),
   );
 }
@@ -74,8 +77,8 @@ async function wantsTls(
   { node, signal }: { readonly node: Node; readonly signal: AbortSignal },
 ): Promise<boolean> {
   try {
-    const secure = { ...node, metadata: { ...node.metadata, secure: "true" } };
-    const connection = await transport.dial(secure, { signal });
+    const secureNode = { ...node, metadata: { ...node.metadata, secure: "true" } };
+    const connection = await transport.dial(secureNode, { signal });
     await connection[Symbol.asyncDispose]();
     return true;
   } catch (error) {

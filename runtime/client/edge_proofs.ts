@@ -1,5 +1,5 @@
 /**
- * Proves a caller to services on the edge.
+ * Authenticates a caller to services on the edge, with a header that proves that the caller knows the shared secret.
  *
  * @module
  */
@@ -12,14 +12,15 @@ import { isHostPort } from "../system/host_port.ts";
 import type { DialOptions } from "../transport/transport.ts";
 import { DIRECT } from "./direct_address.ts";
 
-/** How long a proof is used again, in ms. The rest of its life is left for clocks that differ. */
-const REUSE = PROOF_AGE / 10;
+/** How long a proof is reused, in ms. The rest of its validity is a margin for clock skew. */
+const PROOF_REUSE_TIME = PROOF_AGE / 10;
 
 /** Returns the headers for the requests to a node. */
 export type HeadersFor = (node: Node) => DialOptions["headers"];
 
 /**
- * Returns what adds a proof for nodes on the edge, and for addresses, which may be of one.
+ * Returns a function that adds the proof header to requests. It does so for nodes on the edge, and for calls by
+ * address, because an address may belong to such a node.
  *
  * @throws {TypeError} If the secret is too short.
  */
@@ -29,13 +30,13 @@ export function edgeProofs(secret: string, clock: Clock): HeadersFor {
     if (metadata[EDGE_NODE] === undefined && metadata[DIRECT] === undefined) return undefined;
     // The service checks the proof against the host of the request.
     const host = metadata[DIRECT] === undefined ? address : metadata[AUTHORITY] ?? address;
-    const called = isHostPort(host) ? host : `${host}:${metadata.secure === "true" ? 443 : 80}`;
-    let [headers, since] = [{}, -Infinity];
+    const hostAndPort = isHostPort(host) ? host : `${host}:${metadata.secure === "true" ? 443 : 80}`;
+    let [headers, createdAt] = [{}, -Infinity];
     return async () => {
       const now = clock.wall();
-      if (Math.abs(now - since) < REUSE) return headers;
-      headers = { [EDGE_PROOF]: await key.proofFor(called) };
-      since = now;
+      if (Math.abs(now - createdAt) < PROOF_REUSE_TIME) return headers;
+      headers = { [EDGE_PROOF]: await key.proofFor(hostAndPort) };
+      createdAt = now;
       return headers;
     };
   };

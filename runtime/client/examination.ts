@@ -19,11 +19,11 @@ import { untilAborted } from "../util/async.ts";
 import { Connect, type ConnectOptions } from "./connect.ts";
 
 /**
- * Number of steps in which the host must accept a connection. A step takes at least 250 ms, and the kernel repeats a lost
- * SYN after a second.
+ * Number of wait steps within which the host must accept a connection. A step takes at least 250 ms, and the kernel
+ * resends a lost SYN after a second.
  */
 const ACCEPT_STEPS = 5;
-/** Number of steps between a second connection that has failed and the next one. */
+/** Number of wait steps between a failed second connection and the next try. */
 const PAUSE_STEPS = 4;
 
 /** Options of an {@link Examination}. */
@@ -32,54 +32,63 @@ export interface ExaminationOptions extends Omit<ConnectOptions, "repeats"> {
   readonly connection: Connection;
   /** Opens another connection to the same address. */
   readonly dial: (signal: AbortSignal) => Promise<Connection>;
-  /** Retires the silent connection, and takes the second one over. */
+  /** Retires the silent connection, and uses the second connection in its place. */
   readonly replace: (second: Connection) => void;
 }
 
-/** Examines one silence. It ends when the peer sends something or the connection is closed. */
+/**
+ * Diagnoses one period of silence on a connection. The diagnosis ends when the peer sends something or the connection
+ * is closed.
+ */
 export class Examination {
   readonly #silence: Silence;
   readonly #options: ExaminationOptions;
   #finding: Finding = "unknown";
   #connect: Connect | undefined;
   #isWanted = true;
-  #isAccepted = false;
+  #hasHostAccepted = false;
 
   constructor(silence: Silence, options: ExaminationOptions) {
     this.#silence = silence;
     this.#options = options;
-    // Each of these rejects only because the silence has ended.
-    for (const work of [this.#report(), this.#examine()]) work.catch(() => {});
+    // Ignore rejections: both tasks reject only because the silence has ended.
+    for (const work of [this.#reportRepeatedly(), this.#diagnose()]) work.catch(() => {});
     silence.ended.addEventListener("abort", () => this.#connect?.abort(silence.ended.reason));
   }
 
-  /** Whether the node may only be busy: its host can be checked, and is not found to be gone. */
+  /** Whether the node may only be busy: its host can be probed, and has not been found to be gone. */
   get isBusy(): boolean {
     return this.#options.knock !== undefined && this.#finding !== "gone";
   }
 
-  /** Says that calls would use a connection to the node, although none waits at the silent one. */
+  /** Records that calls need a connection to the node, even though no call waits on the silent connection. */
   want(): void {
     this.#isWanted = true;
   }
 
-  /** Reports again and again, because new calls arrive, and the registry may remove the node or find another. */
-  async #report(): Promise<never> {
+  /**
+   * Reports the current finding after every wait step. Once is not enough, because new calls arrive, and the registry
+   * may remove the node or find another node.
+   */
+  async #reportRepeatedly(): Promise<never> {
     for (;;) {
       if (this.#isWanted || this.#options.connection.inflight > 0) this.#connect?.want();
       if (this.#connect?.isOver === false) this.#isWanted = false;
-      await this.#wait(1);
+      await this.#waitSteps(1);
       this.#silence.report(this.#finding);
     }
   }
 
-  /** Calls stay on the first connection, in their order, until the second one shows that it would serve them better. */
-  async #examine(): Promise<void> {
+  /**
+   * Opens a second connection and compares it with the silent one. Calls stay on the first connection, in their order,
+   * until the comparison shows that the second would serve them better.
+   */
+  async #diagnose(): Promise<void> {
     const silence = this.#silence;
     const greeted = new AbortController();
     this.#checkHost(AbortSignal.any([silence.ended, greeted.signal])).catch(() => {});
-    for (;; await this.#wait(PAUSE_STEPS)) {
-      const second = await this.#secondConnection();
+    for (;; await this.#waitSteps(PAUSE_STEPS)) {
+      const second = await this.#openSecondConnection();
       if (second === undefined) continue;
       greeted.abort();
       this.#finding = "unknown";
@@ -87,23 +96,27 @@ export class Examination {
       if (finding !== undefined) {
         silence.moveUnsent();
         this.#options.replace(second);
-        return this.#find(finding);
+        return this.#setFinding(finding);
       }
       await second[Symbol.asyncDispose]();
     }
   }
 
-  async #secondConnection(): Promise<Connection | undefined> {
+  async #openSecondConnection(): Promise<Connection | undefined> {
     const { clock, lingers, connection } = this.#options;
     if (!this.#isWanted && connection.inflight === 0) return undefined;
-    // Each attempt takes a place in the queue of a blocked node. When that is full, its host seems to be gone.
-    const repeats = (): boolean => !this.#isAccepted;
-    this.#connect = new Connect((signal) => this.#dialGreeted(signal), { clock, lingers, repeats });
+    // Stop making new attempts once the host has accepted a connection. Each attempt takes a slot in the accept queue
+    // of a blocked node, and when that queue is full, the host seems to be gone.
+    const repeats = (): boolean => !this.#hasHostAccepted;
+    this.#connect = new Connect((signal) => this.#dialAndAwaitGreeting(signal), { clock, lingers, repeats });
     return await this.#connect.connection.catch((): undefined => undefined);
   }
 
-  /** A node that stops, or has too many connections, says so with its greeting. Calls must then stay where they are. */
-  async #dialGreeted(signal: AbortSignal): Promise<Connection> {
+  /**
+   * Opens a second connection and waits for the node's greeting. Throws if the greeting says that the node is shutting
+   * down or has too many connections, because calls must then stay on the first connection.
+   */
+  async #dialAndAwaitGreeting(signal: AbortSignal): Promise<Connection> {
     const second = await this.#options.dial(signal);
     await untilAborted(Promise.resolve(second.greeting), signal).catch(() => {});
     if (second.accepting && !signal.aborted) return second;
@@ -114,24 +127,28 @@ export class Examination {
   async #checkHost(signal: AbortSignal): Promise<void> {
     const { knock, connection } = this.#options;
     if (knock === undefined) return;
-    const over = new AbortController();
-    const either = AbortSignal.any([signal, over.signal]);
-    this.#isAccepted = await Promise.race([
-      // A node that stops has closed its port, and still finishes its calls.
-      knock(either).then(() => true, () => connection.peerStops === true),
-      this.#wait(ACCEPT_STEPS, either).then(() => false, () => false),
+    const probeDone = new AbortController();
+    const probeSignal = AbortSignal.any([signal, probeDone.signal]);
+    this.#hasHostAccepted = await Promise.race([
+      // A refused probe does not mean `gone` if the node is shutting down: it has closed its port, but still finishes
+      // its calls.
+      knock(probeSignal).then(() => true, () => connection.peerStops === true),
+      this.#waitSteps(ACCEPT_STEPS, probeSignal).then(() => false, () => false),
     ]);
-    over.abort();
-    if (!this.#isAccepted && !signal.aborted) this.#find("gone");
+    probeDone.abort();
+    if (!this.#hasHostAccepted && !signal.aborted) this.#setFinding("gone");
   }
 
-  #find(finding: Finding): void {
+  #setFinding(finding: Finding): void {
     this.#finding = finding;
     this.#silence.report(finding);
   }
 
-  /** Waits in steps, so that the time in which this process was blocked counts as only one of them. */
-  async #wait(steps: number, signal: AbortSignal = this.#silence.ended): Promise<void> {
+  /**
+   * Waits for a number of steps, each with its own timer, so that a period in which this process was blocked counts as
+   * only one step.
+   */
+  async #waitSteps(steps: number, signal: AbortSignal = this.#silence.ended): Promise<void> {
     const { clock } = this.#options;
     for (let step = 0; step < steps; step++) {
       await sleep(clock, this.#silence.answerTime, { signal, background: true });

@@ -1,7 +1,7 @@
 /**
- * Chooses among the connections to a node. All methods share the first connection. When that fills up, a method gets
- * extra connections of its own, so that its streams cannot take the room of other methods. Calls that only wait for their
- * response stay on the connection that they have filled: that is the backpressure on a caller who makes many at once.
+ * Chooses among the connections to a node. All methods share the first connection. When it fills up, a method gets
+ * extra connections of its own, so that its streams cannot use up the capacity of other methods. Unary calls stay on
+ * the connection that they have filled, which puts backpressure on a caller that makes many calls at once.
  *
  * @module
  */
@@ -9,21 +9,24 @@
 import type { Connection } from "../transport/transport.ts";
 import { waitsAt } from "./unanswered_calls.ts";
 
-/** Most extra connections to one node: for one method, and for all methods together. */
+/** Maximum number of extra connections to one node: for one method, and for all methods together. */
 export const EXTRA_CONNECTIONS: { readonly ofMethod: number; readonly inAll: number } = {
   ofMethod: 16,
   inAll: 64,
 };
-/** Load of the first connection from which streams avoid it. They may stay for hours, so calls keep the rest. */
-const STREAM_SHARE = 0.5;
+/**
+ * The load of the first connection (1 is full) at which new streams start to use extra connections. Streams may stay
+ * open for hours, so the remaining capacity is reserved for unary calls.
+ */
+const MAX_LOAD_FOR_STREAMS = 0.5;
 
 /** The method for which a connection is chosen. */
 export interface CalledMethod {
-  /** Its service. */
+  /** The name of the method's service. */
   readonly service: string;
-  /** Its endpoint. */
+  /** The method's endpoint name. */
   readonly endpoint: string;
-  /** Whether its input or output is known to be a stream. */
+  /** Whether the method's input or output is known to be a stream. */
   readonly streams: boolean;
 }
 
@@ -31,41 +34,47 @@ export interface CalledMethod {
 export interface OwnedConnection {
   /** The connection. */
   readonly connection: Connection;
-  /** The method for which it was opened; `undefined` for the first connection. */
+  /** The method for which the connection was opened; `undefined` for the first connection, which all methods share. */
   readonly owner: CalledMethod | undefined;
 }
 
 /** Whether a connection has so many calls that {@link chooseConnection} may prefer another one. */
 export function isCrowded({ load = 0 }: Connection): boolean {
-  return load >= STREAM_SHARE;
+  return load >= MAX_LOAD_FOR_STREAMS;
 }
 
 /**
- * Returns the connection for a call, or `undefined` if an extra one is to be opened for its method. If none may be
- * opened, the result may be full, and the call waits there.
+ * Returns the connection for a call, or `undefined` if the caller should open an extra connection for the method. If no
+ * more connections may be opened, the returned connection may be full, and the call waits on it.
  *
- * @param options `first` and `extras`: the connections to the node. `mayOpen`: whether the node may accept another one.
+ * @param options `first` and `extras`: the connections to the node. `mayOpen`: whether the node may accept another
+ *   connection.
  */
 export function chooseConnection<T extends OwnedConnection>(
   method: CalledMethod,
   { first, extras, mayOpen }: { readonly first: T; readonly extras: readonly T[]; readonly mayOpen: boolean },
 ): T | undefined {
-  if (loadOf(first) < (method.streams ? STREAM_SHARE : 1)) return first;
+  if (loadOf(first) < (method.streams ? MAX_LOAD_FOR_STREAMS : 1)) return first;
   const usable = extras.filter(({ connection }) => connection.accepting);
-  const own = usable.filter(({ owner }) =>
+  const methodConnections = usable.filter(({ owner }) =>
     owner?.endpoint === method.endpoint && owner.service === method.service
   );
-  const filled = method.streams
+  const connectionToWaitOn = method.streams
     ? undefined
-    : [first, ...own].find(({ connection }) => waitsAt(connection, method));
-  if (filled !== undefined) return filled;
+    : [first, ...methodConnections].find(({ connection }) => waitsAt(connection, method));
+  if (connectionToWaitOn !== undefined) return connectionToWaitOn;
   // The oldest connection is filled first, so that the later ones become idle when the load falls.
-  const roomy = own.find((extra) => loadOf(extra) < 1);
-  if (roomy !== undefined) return roomy;
-  if (mayOpen && own.length < EXTRA_CONNECTIONS.ofMethod && extras.length < EXTRA_CONNECTIONS.inAll) {
+  const withCapacity = methodConnections.find((extra) => loadOf(extra) < 1);
+  if (withCapacity !== undefined) return withCapacity;
+  if (
+    mayOpen && methodConnections.length < EXTRA_CONNECTIONS.ofMethod &&
+    extras.length < EXTRA_CONNECTIONS.inAll
+  ) {
     return undefined;
   }
-  return (own.length > 0 ? own : [first, ...usable]).reduce((a, b) => loadOf(b) < loadOf(a) ? b : a);
+  return (methodConnections.length > 0 ? methodConnections : [first, ...usable]).reduce((a, b) =>
+    loadOf(b) < loadOf(a) ? b : a
+  );
 }
 
 function loadOf({ connection }: OwnedConnection): number {

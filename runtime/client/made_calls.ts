@@ -17,7 +17,7 @@ import type { Clock } from "../system/clock.ts";
 import { type Logger, mayWrite, roundMs, writes } from "../system/log.ts";
 import { RetryBudget, usesBudget } from "./retries.ts";
 
-/** A call that has failed, or whose last attempt has. */
+/** An outgoing call that has failed, or whose latest attempt has failed. */
 export interface MadeCall {
   /** Name of the service. */
   readonly service: string;
@@ -27,19 +27,19 @@ export interface MadeCall {
   readonly from?: string | undefined;
   /** Whether a record or a definition contains the endpoint. */
   readonly listed: boolean;
-  /** When it began, in ms on the steady clock. */
+  /** When the call began, in ms on the steady clock. */
   readonly began: number;
   /** Number of the last attempt, from 1. */
   readonly attempt: number;
   /** Node of the last attempt. */
   readonly node: Node | undefined;
-  /** Its `traceparent`, if it is known. */
+  /** The call's `traceparent`, if it is known. */
   readonly traceparent: string | undefined;
 }
 
 /** Statistics of an endpoint that the client calls. */
 export class MadeStats extends CallStats {
-  /** Attempts beyond the first of each call. */
+  /** Number of retries: all attempts except the first of each call. */
   retries = 0;
   readonly service: string;
   readonly endpoint: string;
@@ -104,18 +104,20 @@ export class MadeCalls {
   }
 
   /**
-   * Counts a retry after an error. Returns `false` if too many calls to the endpoint fail, so that it must not be made.
+   * Counts and logs a retry after an error. Returns `false` if the retry must not be made, because too many calls to
+   * the endpoint fail.
    *
-   * @param isStranded Whether the call has left a silent connection. It could have waited there, so it must not fail now.
+   * @param isStranded Whether the call has abandoned a silent connection. Such a retry is always allowed, because the
+   *   call could have kept waiting instead of failing.
    */
   retry(call: MadeCall, error: MuonError, isStranded = false): boolean {
     const stats = this.of(call);
     if (!isStranded && usesBudget(error) && !stats.takeRetry(this.#clock.now())) {
-      this.#debug("outgoing call is not retried: too many calls fail", call, error);
+      this.#logDebug("outgoing call is not retried: too many calls fail", call, error);
       return false;
     }
     stats.retries++;
-    this.#debug("outgoing call is made again", call, error);
+    this.#logDebug("outgoing call is made again", call, error);
     return true;
   }
 
@@ -129,19 +131,23 @@ export class MadeCalls {
     stats.senders.count(call.from, isDeclared ? undefined : status);
     if (isDeclared) return stats.succeed(ms);
     stats.fail(status, ms);
-    this.#debug("outgoing call failed", call, error);
-    // A call of a sampled trace has a span, which records the error.
+    this.#logDebug("outgoing call failed", call, error);
+    // Record the failure only if the trace is not sampled. A call of a sampled trace has a span, which already records
+    // the error.
     if (this.#recorder === undefined || isDebug(endpoint)) return;
     if (traceparent !== undefined && isSampled(traceparent)) return;
-    const nodes = {
+    const optionalFields = {
       ...(call.from === undefined ? {} : { from: call.from }),
       ...(node === undefined ? {} : { node }),
       ...(attempts === undefined ? {} : { attempts }),
     };
-    this.#recorder.keep({ kind: "client", service, endpoint, status, detail, ms, ...nodes }, traceparent);
+    this.#recorder.keep(
+      { kind: "client", service, endpoint, status, detail, ms, ...optionalFields },
+      traceparent,
+    );
   }
 
-  #debug(message: string, call: MadeCall, { status, detail }: MuonError): void {
+  #logDebug(message: string, call: MadeCall, { status, detail }: MuonError): void {
     if (this.#log === undefined || !writes(this.#log, "debug")) return;
     const { service, endpoint, began, attempt, node, traceparent } = call;
     this.#log.debug(message, {

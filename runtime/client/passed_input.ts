@@ -1,5 +1,5 @@
 /**
- * The input of a call, from the moment when it is passed until the last attempt.
+ * Holds the input of a call, from the moment the caller passes it until the last attempt.
  *
  * @module
  */
@@ -19,11 +19,11 @@ import { deferErrors, encodeInput } from "./inputs.ts";
 interface EncodedInput {
   readonly body: Uint8Array;
   readonly encoding: CallEncoding;
-  /** Whether an attempt has got the bytes. */
+  /** Whether the bytes have been given to an attempt. */
   isSent: boolean;
 }
 
-/** Encodes the input once, and gives each attempt the same bytes if its connection can carry them. */
+/** Encodes the input once, and gives each attempt the same bytes if they suit the encoding of its connection. */
 export class PassedInput extends PassedValue<EncodedInput> {
   readonly #plan: CallPlan;
 
@@ -52,19 +52,23 @@ export class PassedInput extends PassedValue<EncodedInput> {
       this.value = this.current();
       this.forget();
     }
-    const kept = this.kept ??= this.#encode(encoding);
-    // The transport of an earlier attempt may still be sending them.
-    if (kept.isSent) holdForGood(kept.body);
-    kept.isSent = true;
-    return kept.body;
+    const encoded = this.kept ??= this.#encode(encoding);
+    // Never recycle bytes that are sent a second time, because the transport of an earlier attempt may still be sending
+    // them.
+    if (encoded.isSent) holdForGood(encoded.body);
+    encoded.isSent = true;
+    return encoded.body;
   }
 
-  /** Returns a function that gives the input as it was sent, also after the call has forgotten it. */
+  /**
+   * Returns a function that decodes a copy of the input as it was sent. The function still works after the call has
+   * released its input.
+   */
   copy(): () => unknown {
     this.keep();
     const { body, encoding } = this.kept!;
-    const kept = { body: new Uint8Array(body), encoding, isSent: false };
-    return this.value === undefined ? () => undefined : () => this.decode(kept);
+    const encoded = { body: new Uint8Array(body), encoding, isSent: false };
+    return this.value === undefined ? () => undefined : () => this.decode(encoded);
   }
 
   override forget(): void {
@@ -72,12 +76,12 @@ export class PassedInput extends PassedValue<EncodedInput> {
     super.forget();
   }
 
-  protected encode(like?: EncodedInput): EncodedInput {
-    return this.#encode(like?.encoding ?? expectedEncoding(this.#plan));
+  protected encode(previous?: EncodedInput): EncodedInput {
+    return this.#encode(previous?.encoding ?? expectedEncoding(this.#plan));
   }
 
   protected decode({ body, encoding }: EncodedInput): unknown {
-    // A decoded value may be a view of its bytes.
+    // Decode a copy of the bytes, because a decoded value may share memory with the bytes that it came from.
     return inputReaderOf(this.#plan, encoding).decode(new Uint8Array(body));
   }
 

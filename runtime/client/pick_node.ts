@@ -1,6 +1,6 @@
 /**
- * Picks the node for an attempt of a call: the one at the address that the caller set, one in this process, or one that
- * the selector knows from the registry.
+ * Picks the node for an attempt of a call: the node at the address that the caller set, a node in this process, or a
+ * node that the selector knows from the registry.
  *
  * @module
  */
@@ -16,58 +16,71 @@ import type { CallPlan } from "./client_core.ts";
 import { isBalanced, pickOfAddress } from "./direct_address.ts";
 
 /** Ids of the nodes on which the call has failed. */
-type Tried = readonly string[] | undefined;
+type TriedNodeIds = readonly string[] | undefined;
 
 /**
- * How long before its deadline a call stops waiting for a missing service: a share of its time, and at most some ms. A
- * handler whose own deadline is the same can then still respond without that service.
+ * How long before its deadline a call stops waiting for a missing service: `share` of its remaining time, but at most
+ * `most` ms. A calling handler with the same deadline then still has time to respond without that service.
  */
-const RESERVE = { share: 0.1, most: 50 };
+const DEADLINE_MARGIN = { share: 0.1, most: 50 };
 
 /** Picks a node. Returns `undefined` if the call has to wait, for the registry or for the schemas of a version. */
-export function pickNow(plan: CallPlan, tried: Tried): Pick | undefined {
+export function pickNow(plan: CallPlan, tried: TriedNodeIds): Pick | undefined {
   const { client: { selector, near }, options, target } = plan;
   if (options?.address !== undefined) {
     return hasOneNode(plan)
       ? pickOfAddress(options.address, options.transport, options.authority)
       : plan.client.balanced!.pickNow(options, contextAtAddress(plan, tried));
   }
-  const nearby = near?.(contextOf(plan, tried)) ?? pickOwn(plan);
+  const nearby = near?.(contextOf(plan, tried)) ?? pickLocalNode(plan);
   if (nearby !== undefined) return nearby;
-  if (selector.ready(target.service) !== undefined || unchecked(plan) !== undefined) return undefined;
-  return pickKnown(plan, tried);
+  if (selector.ready(target.service) !== undefined || pendingVersionCheck(plan) !== undefined) {
+    return undefined;
+  }
+  return pickFromKnownNodes(plan, tried);
 }
 
 /** Waits for what {@link pickNow} needs, then picks a node. Rejects if the signal is aborted. */
 export async function pickLater(
   plan: CallPlan,
-  tried: Tried,
+  tried: TriedNodeIds,
   { signal, deadline }: { readonly signal: AbortSignal; readonly deadline: number | undefined },
 ): Promise<Pick> {
   if (plan.options?.address !== undefined) {
     return await plan.client.balanced!.pickLater(plan.options, contextAtAddress(plan, tried), signal);
   }
-  const { client: { own }, target: { service } } = plan;
+  const { client: { own: ownNodes }, target: { service } } = plan;
   const ready = readyInTime(plan, deadline);
-  if (ready !== undefined && own?.serves(service)) {
-    await untilAborted(own.awaitLookup(service, ready), signal);
-    const pick = pickOwn(plan);
+  if (ready !== undefined && ownNodes?.serves(service)) {
+    await untilAborted(ownNodes.awaitLookup(service, ready), signal);
+    const pick = pickLocalNode(plan);
     if (pick !== undefined) return pick;
   }
   if (ready !== undefined) await untilAborted(ready, signal);
-  for (let checked = unchecked(plan); checked !== undefined; checked = unchecked(plan)) {
-    await untilAborted(checked, signal);
+  for (
+    let versionCheck = pendingVersionCheck(plan);
+    versionCheck !== undefined;
+    versionCheck = pendingVersionCheck(plan)
+  ) {
+    await untilAborted(versionCheck, signal);
   }
-  return pickKnown(plan, tried);
+  return pickFromKnownNodes(plan, tried);
 }
 
-/** As `Selector.ready`. The lookup is shared by all calls, so it cannot end its wait for a missing service in time for each. */
+/**
+ * Like `Selector.ready`, but stops waiting for a missing service shortly before the call's deadline. The selector
+ * cannot do that itself, because all calls share its lookup.
+ */
 function readyInTime({ client, target }: CallPlan, deadline: number | undefined): Promise<void> | undefined {
   const { selector, system: { clock } } = client;
   const ready = selector.ready(target.service);
   if (ready === undefined || deadline === undefined || !awaitsMissing(selector, target.service)) return ready;
-  const left = Math.max(0, deadline - clock.now());
-  return waitAtMost(clock, Math.floor(left - Math.min(left * RESERVE.share, RESERVE.most)), ready);
+  const timeLeft = Math.max(0, deadline - clock.now());
+  return waitAtMost(
+    clock,
+    Math.floor(timeLeft - Math.min(timeLeft * DEADLINE_MARGIN.share, DEADLINE_MARGIN.most)),
+    ready,
+  );
 }
 
 /** Returns the error for a missing service, if the call waits only for that service to appear. */
@@ -82,14 +95,14 @@ export function missingError(plan: CallPlan): MuonError | undefined {
 }
 
 /** Whether the selector knows another node for the call. */
-export function knowsAnother(plan: CallPlan, tried: Tried): boolean {
+export function knowsAnother(plan: CallPlan, tried: TriedNodeIds): boolean {
   const context = plan.options?.address === undefined
     ? contextOf(plan, tried)
     : contextAtAddress(plan, tried);
   return selectorOf(plan)?.untried(context) ?? false;
 }
 
-/** Whether the call's address names a single node, so that no selector has a say. */
+/** Whether the call's address names a single node, so that no selector is involved. */
 export function hasOneNode({ client, options }: CallPlan): boolean {
   return options?.address !== undefined && (client.balanced === undefined || !isBalanced(options.address));
 }
@@ -99,24 +112,28 @@ export function selectorOf({ client, options }: CallPlan): Selector | undefined 
   return options?.address === undefined ? client.selector : client.balanced?.selector(options);
 }
 
-/** No other node is known, so a retry may use the same one. */
-function pickOwn(plan: CallPlan): Pick | undefined {
-  const { own } = plan.client;
-  return own?.isMissing(plan.target.service) ? own.pick(contextOf(plan, undefined)) : undefined;
+/**
+ * Picks this process's own node if the registry has no node of the service. Failed nodes are not excluded: no other
+ * node is known, so a retry may use the same node.
+ */
+function pickLocalNode(plan: CallPlan): Pick | undefined {
+  const { own: ownNodes } = plan.client;
+  return ownNodes?.isMissing(plan.target.service) ? ownNodes.pick(contextOf(plan, undefined)) : undefined;
 }
 
-function pickKnown(plan: CallPlan, tried: Tried): Pick {
-  // If the process has begun to stop during the call, its own node may have failed only because its port is closed.
+function pickFromKnownNodes(plan: CallPlan, tried: TriedNodeIds): Pick {
+  // Exclude the failed nodes only if another node is known. If the process began to shut down during the call, its own
+  // node may have failed only because its port is closed.
   const nearby = plan.client.near?.(contextOf(plan, knowsAnother(plan, tried) ? tried : undefined));
   if (nearby !== undefined) return nearby;
   const { service, versions } = plan.target;
-  if (service.startsWith(DATABASES)) refuseDatabase(plan);
+  if (service.startsWith(DATABASES)) throwIfDatabase(plan);
   const pick = plan.client.selector.pick(contextOf(plan, tried));
   if (versions?.fits !== undefined) versions.picked(pick.candidate.service);
   return pick;
 }
 
-function refuseDatabase({ client: { selector }, target: { service } }: CallPlan): void {
+function throwIfDatabase({ client: { selector }, target: { service } }: CallPlan): void {
   if (!isDatabase({ name: service, nodes: selector.candidates(service).map(({ node }) => node) })) return;
   throw new MuonError(
     "failed_precondition",
@@ -125,24 +142,27 @@ function refuseDatabase({ client: { selector }, target: { service } }: CallPlan)
   );
 }
 
-/** Returns a promise if it is not known yet which versions the caller is compatible with. */
-function unchecked({ client: { selector }, options, target: { service, versions } }: CallPlan) {
+/** Returns a promise to wait for if it is not known yet which versions are compatible with the caller. */
+function pendingVersionCheck({ client: { selector }, options, target: { service, versions } }: CallPlan) {
   return versions?.check(selector.candidates(service), options?.filters);
 }
 
-function contextOf({ options, added, span, target }: CallPlan, tried: Tried): PickContext {
-  const given = target.pickContext(options, tried);
-  const context = added === undefined ? given : withAdded(given, added);
+function contextOf({ options, added, span, target }: CallPlan, tried: TriedNodeIds): PickContext {
+  const baseContext = target.pickContext(options, tried);
+  const context = added === undefined ? baseContext : withInterceptorRules(baseContext, added);
   if (span === undefined) return context;
   return { ...context, explain: span.explain, sharesDecision: options?.explain === undefined };
 }
 
-/** The filters and weights of interceptors, and the check of versions, are meant for the records of the registry. */
-function contextAtAddress(plan: CallPlan, tried: Tried): PickContext {
+/**
+ * Returns the pick context for a call by address. It omits the filters and weights of interceptors and the version
+ * check, because they are meant for registry records.
+ */
+function contextAtAddress(plan: CallPlan, tried: TriedNodeIds): PickContext {
   return { ...contextOf({ ...plan, added: undefined }, tried), fits: undefined };
 }
 
-function withAdded(context: PickContext, added: NonNullable<CallPlan["added"]>): PickContext {
+function withInterceptorRules(context: PickContext, added: NonNullable<CallPlan["added"]>): PickContext {
   const { service, endpoint, tried, strategy, ejection, explain, fits } = context;
   const filters = added.filters === undefined ? context.filters : [...context.filters, ...added.filters];
   const weights = context.weights === undefined

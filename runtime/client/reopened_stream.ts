@@ -1,5 +1,6 @@
 /**
- * The stream of an endless method as its reader sees it: when a stop has ended it, the method is called again.
+ * The stream of a method with the option `endless`, as its reader sees it. When a shutdown ends the stream, the method
+ * is called again and the stream continues.
  *
  * @module
  */
@@ -15,37 +16,47 @@ import type { PassedInput } from "./passed_input.ts";
 import { type Answers, canceled, PendingCall } from "./pending_call.ts";
 import type { Route } from "./target.ts";
 
-/** The longest pause before a call, in ms. Its length is random, so that the readers of a node do not all call at once. */
-const PAUSE = 1_000;
-/** How long the reader waits for a node, in ms. The only node of a service may be restarting. */
-const PATIENCE = 60_000;
+/**
+ * Maximum delay before the method is called again, in ms. The actual delay is random, so that the readers of a node do
+ * not all call at once.
+ */
+const MAX_REOPEN_DELAY = 1_000;
+/**
+ * How long the reader keeps trying to reach a node, in ms. It has to wait because the only node of a service may be
+ * restarting.
+ */
+const REOPEN_TIMEOUT = 60_000;
 
-/** The response of one call. */
+/** The response stream of one call. */
 export interface OpenedStream extends Pick<Stream<unknown>, "trailer" | "cancel"> {
-  /** Its items, as the interceptors of the attempt have returned them. */
+  /** The items of the stream, as the interceptors of the attempt have returned them. */
   readonly items: AsyncIterable<unknown>;
   /** Returns the metadata that comes before the first item. */
   readonly header: () => Promise<Metadata>;
 }
 
-/** The call whose stream is opened again. */
+/** The original call, whose stream is to be opened again. */
 export interface FirstCall {
-  /** Its input. */
+  /** The input of the call. */
   readonly passed: PassedInput;
-  /** Its metadata. */
+  /** The metadata of the call. */
   readonly metadata: Metadata;
-  /** What its node has declared about the endpoint. */
+  /** The endpoint's options, as the call's node has declared them. */
   readonly route: Route | undefined;
 }
 
-/** Whether the method of a call is called again after a stop. An input that is a stream cannot be sent twice. */
+/**
+ * Whether the method is called again when a shutdown ends its stream. This is not possible if the input is a stream,
+ * which cannot be sent twice.
+ */
 export function isReopened({ options }: CallPlan, { route, passed }: FirstCall): boolean {
   return route?.endless === true && !passed.isStream && !(ONE_STREAM in (options ?? {}));
 }
 
 /**
- * Returns a function that calls the method again, for one stream. Each such call is like a retry: it has the first input,
- * and the call's interceptors see one stream. The function takes the encoded id of the last item, if the stream resumes.
+ * Returns a function that calls the method again and gets one more stream. Each such call is like a retry: it sends the
+ * original input, and the call's interceptors see a single stream. If the stream can resume, pass the encoded id of the
+ * last item to the function.
  *
  * @param start Starts a call.
  */
@@ -56,8 +67,8 @@ export function furtherCalls(
 ): (lastId: string | undefined) => PendingCall {
   const input = passed.copy();
   return (lastId) => {
-    const sent = lastId === undefined ? metadata : metadata.with({ [LAST_EVENT_ID]: lastId });
-    const options = { ...plan.options, metadata: sent, [ONE_STREAM]: true };
+    const sentMetadata = lastId === undefined ? metadata : metadata.with({ [LAST_EVENT_ID]: lastId });
+    const options = { ...plan.options, metadata: sentMetadata, [ONE_STREAM]: true };
     const pending = new PendingCall(() => {});
     const client: ClientCore = { ...plan.client, aroundCall: undefined };
     start({ ...plan, client, span: undefined, input: input(), options, pending });
@@ -66,18 +77,21 @@ export function furtherCalls(
 }
 
 /** How a {@link ReopenedStream} calls its method again. */
-interface Reopening {
+interface ReopenOptions {
   readonly client: ClientCore;
   /** The result of {@link furtherCalls}. */
   readonly call: (lastId: string | undefined) => PendingCall;
-  /** The field of an item that is its id. `undefined`: each call starts from the beginning. */
+  /** The name of the field that holds an item's id. If it is `undefined`, each call starts from the beginning. */
   readonly resumeBy: string | undefined;
 }
 
-/** Joins the streams of several calls. Its header is that of the first, and its trailer that of the last. */
+/**
+ * Joins the streams of several calls into one stream. It has the header of the first call and the trailer of the last
+ * call.
+ */
 export class ReopenedStream implements Answers {
   readonly #client: ClientCore;
-  readonly #call: Reopening["call"];
+  readonly #callAgain: ReopenOptions["call"];
   readonly #resumeBy: string | undefined;
   readonly #canceled = new AbortController();
   readonly #trailer = Promise.withResolvers<Metadata>();
@@ -86,17 +100,17 @@ export class ReopenedStream implements Answers {
   #current: Pick<OpenedStream, "cancel"> | undefined;
   #lastId: string | undefined;
 
-  /** @param first `undefined` if the stop has come before the first item. */
+  /** @param first The stream of the original call, or `undefined` if the shutdown came before the first item. */
   constructor(
     first: OpenedStream | undefined,
-    { client, call, resumeBy }: Reopening,
+    { client, call, resumeBy }: ReopenOptions,
   ) {
     this.#client = client;
-    this.#call = call;
+    this.#callAgain = call;
     this.#resumeBy = resumeBy;
-    this.#first = first === undefined ? this.#reopen() : Promise.resolve(this.#follow(first));
+    this.#first = first === undefined ? this.#reopen() : Promise.resolve(this.#switchToStream(first));
     this.#first.catch(this.#trailer.reject);
-    // The reader gets the error from its loop, and need not read the trailer.
+    // Prevent an unhandled rejection: the reader gets the error from its loop, and may never read the trailer.
     this.#trailer.promise.catch(() => {});
     this.#items = this.#read();
   }
@@ -116,7 +130,7 @@ export class ReopenedStream implements Answers {
   [Symbol.asyncIterator](): AsyncIterator<unknown> {
     return {
       next: () => this.#items.next(),
-      // A generator would first wait for its next item, which may never come.
+      // Cancel the stream first. The generator's own `return` would wait for the next item, which may never come.
       return: () => {
         this.cancel(canceled());
         return this.#items.return();
@@ -147,18 +161,21 @@ export class ReopenedStream implements Answers {
   async #reopen(): Promise<OpenedStream> {
     const { system: { clock, random }, connections } = this.#client;
     const { signal } = this.#canceled;
-    const latest = clock.now() + PATIENCE;
+    const deadline = clock.now() + REOPEN_TIMEOUT;
     for (;;) {
       const pause = Promise.withResolvers<void>();
-      const timer = clock.after(Math.ceil(random.next() * PAUSE), pause.resolve, { background: false });
+      const timer = clock.after(Math.ceil(random.next() * MAX_REOPEN_DELAY), pause.resolve, {
+        background: false,
+      });
       await untilAborted(pause.promise, signal).finally(() => timer.cancel());
       signal.throwIfAborted();
-      // The reader's own service stops, and will cancel this stream when it closes its connections.
+      // Do not call again while the reader's own service is shutting down. The service cancels this stream when it
+      // closes its connections.
       if (connections.isDraining) continue;
-      const call = this.#current = this.#call(this.#lastId);
+      const call = this.#current = this.#callAgain(this.#lastId);
       try {
         await call;
-        return this.#follow({
+        return this.#switchToStream({
           items: call,
           header: () => call.header,
           trailer: call.trailer,
@@ -166,14 +183,14 @@ export class ReopenedStream implements Answers {
         });
       } catch (error) {
         const { status, notProcessed } = MuonError.from(error);
-        const mayPass = isEndOfEndless(error) || status === "unavailable" ||
+        const isTransient = isEndOfEndless(error) || status === "unavailable" ||
           status === "resource_exhausted" && notProcessed;
-        if (!mayPass || connections.isClosed || clock.now() >= latest) throw error;
+        if (!isTransient || connections.isClosed || clock.now() >= deadline) throw error;
       }
     }
   }
 
-  #follow(opened: OpenedStream): OpenedStream {
+  #switchToStream(opened: OpenedStream): OpenedStream {
     this.#current = opened;
     opened.trailer.then(this.#trailer.resolve, (error) => {
       if (!isEndOfEndless(error)) this.#trailer.reject(error);

@@ -4,11 +4,11 @@
  * @module
  */
 
-const groups = new WeakMap<AbortSignal, SignalCalls>();
+const callsBySignal = new WeakMap<AbortSignal, SignalCalls>();
 
 /**
- * The calls that one signal cancels. They share one listener, because a signal goes through all its listeners whenever
- * one is added or removed. With thousands of calls, that is slow.
+ * The calls that one signal cancels. They share one listener, because a signal scans all its listeners whenever a
+ * listener is added or removed, which is slow with thousands of calls.
  */
 export class SignalCalls {
   readonly #signal: AbortSignal;
@@ -18,10 +18,10 @@ export class SignalCalls {
     this.#signal = signal;
   }
 
-  /** Returns the calls of a signal that a caller passed. */
+  /** Returns the shared instance for a signal that a caller passed, and creates it on first use. */
   static of(signal: AbortSignal): SignalCalls {
-    let calls = groups.get(signal);
-    if (calls === undefined) groups.set(signal, calls = new SignalCalls(signal));
+    let calls = callsBySignal.get(signal);
+    if (calls === undefined) callsBySignal.set(signal, calls = new SignalCalls(signal));
     return calls;
   }
 

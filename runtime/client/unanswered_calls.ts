@@ -1,7 +1,7 @@
 /**
- * Counts the calls that fill a connection while they wait for their responses. Further calls wait behind them as long as
- * they are answered: that is backpressure, and it keeps the order of calls. Only if they hang or fail do other methods
- * move to extra connections.
+ * Counts the calls that fill a connection while they wait for their responses. As long as these calls get responses,
+ * new calls queue behind them, which gives backpressure and keeps calls in order. Other methods move to extra
+ * connections only if the counted calls hang or fail.
  *
  * @module
  */
@@ -10,9 +10,15 @@ import type { MuonError } from "../model/errors.ts";
 import type { Clock } from "../system/clock.ts";
 import type { Connection } from "../transport/transport.ts";
 
-/** A method has filled a connection if this share of its open calls are unanswered calls of the method. */
-const FILLING_SHARE = 1 / 8;
-/** Time in ms in which a counted call must be answered, and none may time out or be refused, for the calls to flow. */
+/**
+ * A method counts as filling a connection if its pending calls make up at least this fraction of the connection's open
+ * calls.
+ */
+const FILLING_FRACTION = 1 / 8;
+/**
+ * Interval at which the counted calls are checked for progress, in ms. They make progress if, within an interval, at
+ * least one gets a response and none times out or is refused.
+ */
 export const FLOW_CHECK = 100;
 
 /** A method that is called. */
@@ -23,11 +29,11 @@ interface Method {
 
 /** The calls that were sent over one connection while it was crowded. */
 class UnansweredCalls {
-  /** Their number by method. */
+  /** Number of pending calls, by method. */
   readonly counts = new Map<string, number>();
-  /** Whether they were answered until the last check. */
+  /** Whether the calls made progress in the interval before the last check. */
   isFlowing = true;
-  /** How calls have ended since that check. */
+  /** How calls have ended since the last check. One failure outweighs any number of responses. */
   outcome: "none" | "answered" | "failed" = "none";
 
   constructor(connection: Connection, clock: Clock) {
@@ -35,48 +41,55 @@ class UnansweredCalls {
       this.isFlowing = this.outcome === "answered";
       this.outcome = "none";
       if (this.counts.size > 0) clock.after(FLOW_CHECK, check, { routine: true });
-      else unanswered.delete(connection);
+      else pendingByConnection.delete(connection);
     };
     clock.after(FLOW_CHECK, check);
   }
 }
 
-const unanswered = new WeakMap<Connection, UnansweredCalls>();
+const pendingByConnection = new WeakMap<Connection, UnansweredCalls>();
 
-/** Counts a call that is sent over a crowded connection. Call the result when its response has begun, or it has failed. */
+/**
+ * Counts a call that is sent over a crowded connection. Call the returned function when the response has begun or the
+ * call has failed.
+ */
 export function countUnanswered(
   connection: Connection,
   method: Method,
   clock: Clock,
 ): (error?: MuonError) => void {
-  const calls = unanswered.get(connection) ?? new UnansweredCalls(connection, clock);
+  const calls = pendingByConnection.get(connection) ?? new UnansweredCalls(connection, clock);
   const { counts } = calls;
   const name = nameOf(method);
-  unanswered.set(connection, calls);
+  pendingByConnection.set(connection, calls);
   counts.set(name, (counts.get(name) ?? 0) + 1);
   return (error) => {
-    const hasFilled = fills(connection, counts.get(name));
-    const left = counts.get(name)! - 1;
-    if (left > 0) counts.set(name, left);
+    const hasFilled = fillsConnection(connection, counts.get(name));
+    const remaining = counts.get(name)! - 1;
+    if (remaining > 0) counts.set(name, remaining);
     else counts.delete(name);
-    // The answers of a healthy method must not hide that the others hang.
+    // Only calls of a method that fills the connection count as progress or failure. The responses of a healthy method
+    // must not hide that other methods hang.
     if (!hasFilled) return;
     if (error?.status === "deadline_exceeded" || error?.notProcessed) calls.outcome = "failed";
     else if (calls.outcome === "none" && error?.status !== "canceled") calls.outcome = "answered";
   };
 }
 
-/** Whether a call of a method that does not stream is to wait at a connection, even if the connection is full. */
+/**
+ * Whether a unary call should wait on a connection even if the connection is full. It should if its own method fills
+ * the connection, or if another method does and makes progress.
+ */
 export function waitsAt(connection: Connection, method: Method): boolean {
-  const calls = unanswered.get(connection);
+  const calls = pendingByConnection.get(connection);
   if (calls === undefined) return false;
   const { counts, isFlowing } = calls;
-  return fills(connection, counts.get(nameOf(method))) ||
-    (isFlowing && counts.values().some((count) => fills(connection, count)));
+  return fillsConnection(connection, counts.get(nameOf(method))) ||
+    (isFlowing && counts.values().some((count) => fillsConnection(connection, count)));
 }
 
-function fills(connection: Connection, calls = 0): boolean {
-  return calls > 0 && calls >= FILLING_SHARE * connection.inflight;
+function fillsConnection(connection: Connection, calls = 0): boolean {
+  return calls > 0 && calls >= FILLING_FRACTION * connection.inflight;
 }
 
 function nameOf({ service, endpoint }: Method): string {

@@ -8,20 +8,26 @@ import { NO_NAMESPACE } from "../model/peer_namespace.ts";
 import type { Node } from "../model/record/record.ts";
 import { DIRECT } from "./direct_address.ts";
 
-/** Returns the `namespaces` of a call to a node. */
+/**
+ * Returns the request header's `namespaces` for a call to a node: the comma-separated namespaces in which the call may
+ * run, or `undefined` for any.
+ */
 export type WantedNamespaces = (node: Node) => string | undefined;
 
 /**
- * A node that has written its own record is in the namespace of that record. A node that others have listed, as in DNS,
- * may be a shared one without a namespace, and a caller without a namespace may reach any of those nodes.
+ * Returns the function that restricts a client's calls to namespaces. A node that has registered itself must be in the
+ * client's namespace, where its record is. A node that something else has listed, such as DNS, may also be a shared
+ * node without a namespace. A client without a namespace may call any such listed node.
  *
  * @param own The namespace of the client; `undefined` if it names none.
  */
 export function wantedNamespaces(own: string | undefined): WantedNamespaces {
-  const ofListed = own === undefined || own === NO_NAMESPACE ? undefined : `${own},${NO_NAMESPACE}`;
+  const namespacesOfListedNodes = own === undefined || own === NO_NAMESPACE
+    ? undefined
+    : `${own},${NO_NAMESPACE}`;
   return ({ metadata }) => {
     if (metadata.muon === undefined) return undefined;
     if (metadata.registry !== undefined) return own;
-    return metadata[DIRECT] === undefined ? ofListed : undefined;
+    return metadata[DIRECT] === undefined ? namespacesOfListedNodes : undefined;
   };
 }
